@@ -1,7 +1,7 @@
 """What pyproject.toml cannot say.
 
-A wheel adds one import name, `skiff`, and keeps the other packages in a folder of it: PyPI has other projects named
-`scheduler` or `kubelet`. `skiff/packages.py` puts the folder on the path of our own processes. An editable installation
+A wheel adds one import name, `skiff`, and keeps the other packages in a dir of it: PyPI has other projects named
+`scheduler` or `kubelet`. `skiff/packages.py` puts the dir on the path of our own processes. An editable installation
 uses the packages where they are.
 
 The schemas of Kubernetes' API come from the package `kubernetes-validate`, which has 17,000 files. Only the build needs

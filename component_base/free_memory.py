@@ -50,8 +50,8 @@ def tune_heap() -> None:
     By default each thread gets its own arena, and malloc_trim does not release the free end of such an arena. That
     retained the 20 MB and more that the apiserver's threads needed to build OpenAPI documents.
 
-    Event loops read TLS into 256 KB buffers, of which a record fills 16. By default glibc maps each of them anew, which
-    tripled the CPU time for receiving (findings/asyncio-tls-maps-memory-for-every-read.sh).
+    Event loops read TLS into 256 KB buffers, of which a record fills 16. By default glibc maps each of them again,
+    which tripled the CPU time for receiving (findings/asyncio-tls-maps-memory-for-every-read.sh).
     """
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:

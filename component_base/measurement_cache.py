@@ -48,8 +48,8 @@ class MeasurementCache(Generic[Key, Measurement]):
             if now - refresh_at > 10 * self._period and key not in keys
         ]:
             del entries[key]  # not requested for a long time
-        found = {key: entries[key] for key in keys if key in entries}
-        return {key: (measured_at, value) for key, (measured_at, _, value) in found.items() if value is not None}
+        cached = {key: entries[key] for key in keys if key in entries}
+        return {key: (measured_at, value) for key, (measured_at, _, value) in cached.items() if value is not None}
 
     async def _refresh(self, key: Key) -> None:
         value = None

@@ -1,6 +1,6 @@
 """Symlink-safe access to directories that others may change concurrently, such as container volumes.
 
-Each system call resolves a path anew, and between two calls a container can replace a directory with a symlink to a
+Each syscall resolves a path again, and between two calls a container can replace a directory with a symlink to a
 host file. So everything is opened by descriptor, one component at a time, from a trusted directory, and never through a
 symlink. Nothing is recursive, since a container may nest directories to any depth.
 """

@@ -1,4 +1,4 @@
-"""`python -m etcd_raft`: one member of the store. It has etcd's flags, and prints one line when it is ready.
+"""`python -m etcd_raft`: one member of the datastore. It has etcd's flags, and prints one line when it is ready.
 
 `python -m etcd_raft restore FILE` and `… status FILE` are about saved snapshots, see `etcd_raft.backup`.
 """

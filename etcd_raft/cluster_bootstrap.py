@@ -144,7 +144,7 @@ def _check_data_dir_owner(settings: StoreSettings, recovered: RecoveredState) ->
 def force_new_cluster(storage: Storage, recovered: RecoveredState) -> RecoveredState:
     """--force-new-cluster: the other members are lost for good; continues alone with this member's data.
 
-    Without a majority, entries that were never acknowledged cannot be told from others, so all are kept. This member
+    Without a majority, unacknowledged entries cannot be distinguished from others, so all are kept. This member
     may have missed some that clients have seen, so the revision is raised: they notice, and read everything again.
     """
     membership = _stored_membership(recovered)

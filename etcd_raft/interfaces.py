@@ -1,4 +1,4 @@
-"""The interfaces between the replicated log and the rest of the store.
+"""The interfaces between the replicated log and the rest of the datastore.
 
 Committed entries are applied to a `StateMachine`. The gRPC services use a `ReplicatedLog`: they propose bytes and get
 the object that applying these bytes has returned, they wait for linearizable reads, and they read the membership. Each
@@ -77,7 +77,7 @@ class Member:
 
 
 class EtcdError(RpcError):
-    """The node or the store rejects a request, with the code and the text that etcd's clients know.
+    """The node or the datastore rejects a request, with the code and the text that etcd's clients know.
 
     If the text says that a proposal timed out, it may still be applied later: the entry may be in a log already.
     """

@@ -54,7 +54,7 @@ GROUP_VERSIONS: tuple[GroupVersion, ...] = (
 
 def _parse_resources(kind: Kind) -> Iterator[ResourceInfo]:
     """Each line of `kind.resources` is: group/version plural kind scope(n|c) verb-set [short=a,b] [cat=x]
-    [stored=version] [key=prefix in the store] subresources, each name:verb-set[:kind[:apiVersion]]; without a kind,
+    [stored=version] [key=prefix in the datastore] subresources, each name:verb-set[:kind[:apiVersion]]; without a kind,
     the parent's counts.
     """
     for line in kind.resources.split("\n"):

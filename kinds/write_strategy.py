@@ -150,9 +150,9 @@ def _drop_disabled(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> None
 
 
 def _drop_fields(parts: Iterable[Obj], fields: dict[str, Any], old: Obj | None = None) -> None:
-    found = list(_find_set_fields(parts, fields))
-    in_use = {path for _, path in _find_set_fields((old,), fields)} if found and old is not None else set()
-    for part, path in found:
+    set_fields = list(_find_set_fields(parts, fields))
+    in_use = {path for _, path in _find_set_fields((old,), fields)} if set_fields and old is not None else set()
+    for part, path in set_fields:
         if path not in in_use:
             part.pop(path[-1], None)
 

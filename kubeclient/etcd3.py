@@ -128,7 +128,7 @@ class EtcdClient:
         return response.header.revision if response.succeeded else 0
 
     async def revision(self) -> int:
-        """The store's revision, linearizable: not older than the call."""
+        """The datastore's revision, linearizable: not older than the call."""
         return int((await self._call(_KV, "Range", _HEADER_ONLY_RANGE, idempotent=True)).header.revision)
 
     async def compact(self, revision: int, physical: bool = False) -> None:

@@ -136,7 +136,7 @@ class Watch:
         self.on_failover()  # the client may have failed over while connecting
 
     def _handle_control_response(self, response: rpc_pb2.WatchResponse) -> None:
-        """Takes a response without events. Raises RpcError if the store has ended the watch."""
+        """Takes a response without events. Raises RpcError if the datastore has ended the watch."""
         if response.compact_revision:
             raise RpcError(Code.OUT_OF_RANGE, _COMPACTED)
         if response.canceled:

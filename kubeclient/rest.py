@@ -255,7 +255,7 @@ class RestClient:
         response = await self._round_trip(
             method, url_path, all_headers | {"Authorization": f"Bearer {token}"}, content, timeout
         )
-        if response.status != 401:  # 401: the account was created anew, or the signing key has changed
+        if response.status != 401:  # 401: the account was recreated, or the signing key has changed
             return response
         await response.close()
         self._token_provider.invalidate(token)

@@ -1,7 +1,7 @@
 """Creates and connects all components that run pods. `run` adds the HTTP servers and node status updates."""
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from component_base.clock import Clock
@@ -82,6 +82,27 @@ class Agent:
         self.pod_resources = PodResources(
             settings.root, self.pod_workers.active_pods, self.device_manager, self.dra_manager
         )
+        self._create_volume_managers(refresh)
+        self.image_pull_manager = ImagePullManager(PullRecords(settings.root), settings.image_verification, clock)
+        node_credentials = NodeCredentials(settings.root, settings.credential_providers, api, clock)
+        self.puller = ImagePuller(
+            runtime,
+            self.image_pull_manager,
+            events,
+            clock,
+            node_credentials=node_credentials,
+            max_parallel_pulls=settings.parallel_pulls,
+        )
+        self.prober = ProbeManager(partial(run_probe, runtime=runtime), events, clock, self.pod_workers.on_probe_result)
+        self.stopper = PodStopper(runtime, events, clock)
+        self.pleg = Pleg(runtime, clock, self.pod_workers.wake_pod)
+        self.cgroups = CgroupManager()
+        self.swap_bytes = machine.swap_bytes if settings.memory_swap_behavior == "LimitedSwap" else 0
+        self.sysctls = allowed_sysctls(machine.kernel, settings.allowed_unsafe_sysctls)
+        self.network_policy_gate = NetworkPolicyGate(settings.network_policy_socket, settings.hostname, clock)
+
+    def _create_volume_managers(self, refresh: Callable[[str], None]) -> None:
+        settings, api, events, clock = self.settings, self.api, self.events, self.clock
         csi_node_info = CsiNodeInfoManager(api, settings.hostname)
         other_plugin_handlers = self.dra_drivers, self.device_manager.plugins
         self.plugin_manager = PluginManager(
@@ -107,23 +128,6 @@ class Agent:
         self.local_provisioner = LocalProvisioner(
             standard_volumes, settings.hostname, api, clock, mounts, self.volumes.in_use
         )
-        self.image_pull_manager = ImagePullManager(PullRecords(settings.root), settings.image_verification, clock)
-        node_credentials = NodeCredentials(settings.root, settings.credential_providers, api, clock)
-        self.puller = ImagePuller(
-            runtime,
-            self.image_pull_manager,
-            events,
-            clock,
-            node_credentials=node_credentials,
-            max_parallel_pulls=settings.parallel_pulls,
-        )
-        self.prober = ProbeManager(partial(run_probe, runtime=runtime), events, clock, self.pod_workers.on_probe_result)
-        self.stopper = PodStopper(runtime, events, clock)
-        self.pleg = Pleg(runtime, clock, self.pod_workers.wake_pod)
-        self.cgroups = CgroupManager()
-        self.swap_bytes = machine.swap_bytes if settings.memory_swap_behavior == "LimitedSwap" else 0
-        self.sysctls = allowed_sysctls(machine.kernel, settings.allowed_unsafe_sysctls)
-        self.network_policy_gate = NetworkPolicyGate(settings.network_policy_socket, settings.hostname, clock)
 
     def event(self, event_type: str, reason: str, message: str) -> None:
         """Records an event about the Node. Before registration, the node name serves as its UID, as in upstream."""

@@ -1,4 +1,4 @@
-"""Regenerate `skiff_pb` from the contracts in this folder: `make proto`; `--check` says whether they agree.
+"""Regenerate `skiff_pb` from the contracts in this directory: `make proto`; `--check` says whether they agree.
 
 `skiff_pb` makes the messages' classes itself from what protoc writes here, and `component_base.rpc` hosts and calls any
 service from its descriptor. So there is no generated Python.

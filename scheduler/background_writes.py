@@ -103,7 +103,7 @@ class PreemptionExecutor:
             except failures() as error:
                 log.debug("preemption failed for %s: %s", pod.key, error)
                 if nomination is not None and self._nominated.get(uid) is nomination:
-                    del self._nominated[uid]  # perhaps no victim was deleted: start anew
+                    del self._nominated[uid]  # perhaps no victim was deleted: start over
                     self._on_failure()
 
     async def _evict(self, victim: Pod, preemptor: Pod, node: str) -> None:

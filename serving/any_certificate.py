@@ -1,6 +1,6 @@
 """TLS that accepts any client certificate, for applications that check it themselves.
 
-OpenSSL's own check can only close the connection: the client gets no explanation, and a valid token beside the
+OpenSSL's own check can only close the connection: the client gets no explanation, and a valid token next to the
 certificate does not help. Go's servers can request certificates without checking them (RequestClientCert). OpenSSL can,
 too, but Python's ssl module does not offer it. So this module calls OpenSSL through ctypes, with a pointer that it
 reads from CPython's `SSLContext` object. Decision 44 has the alternatives.
@@ -28,7 +28,7 @@ _accept_all = _VerifyCallback(lambda store_context, argument: 1)
 def accept(context: ssl.SSLContext, ca_files: Sequence[Path]) -> None:
     """Makes `context` accept every certificate; the client must still prove that it has the key.
 
-    Clients are told the subjects in `ca_files`, so that browsers and Go's clients choose one of their certificates.
+    Clients are sent the subjects in `ca_files`, so that browsers and Go's clients choose one of their certificates.
 
     On an unknown interpreter, or if OpenSSL is linked statically and cannot be called, this logs a warning and the
     strict check stays.

@@ -1,6 +1,6 @@
 """Configuration files of flags; above all `--config FILE` of a component, where most fields stand for other flags.
 
-A YAML file beside the component's flags is the schema of its kind, in the words of CustomResourceDefinitions and these:
+A YAML file next to the component's flags is its kind's schema, in the terms of CustomResourceDefinitions and these:
 
     flag: NAME    the field sets this flag, unless that is given; "", 0 and 0s mean its default
     zero: true    0 is 0

@@ -196,7 +196,7 @@ class Http2Protocol(Http2Connection):
         if self.state.should_go_away(self):
             self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
         cycle = stream.cycle = Http2Cycle(stream, scope, True, ("expect", "100-continue") in headers)
-        scope["extensions"]["skiff.answer"] = cycle
+        scope["extensions"]["skiff.response"] = cycle
         self.on_message(stream)
         if not cycle.disconnected:
             self._running += 1

@@ -2,9 +2,9 @@
 
 - `scope["extensions"]["skiff.tls"]["client_certificate"]`: DER of the client's certificate, None without one. TLS has
   verified it, unless the server accepts any; then `client_chain` has the further certificates the client sent.
-- `scope["extensions"]["skiff.upgrade"]`, an `Upgrade` when the client asks for one: `await hijack()` returns the raw
+- `scope["extensions"]["skiff.upgrade"]`, an `Upgrade` when the client requests one: `await hijack()` returns the raw
   connection after the request head, and the caller then responds on it. Until then the request is like any other.
-- `scope["extensions"]["skiff.answer"]`, the `RequestCycle`, for applications that send a complete response at once.
+- `scope["extensions"]["skiff.response"]`, the `RequestCycle`, for applications that send a complete response at once.
 - `scope["extensions"]["skiff.notes"]`, a dict shared by all requests of the connection whose heads differ in nothing
   but Content-Length, for what the application has derived from them.
 - `scope["extensions"]["skiff.guard"]` limits the connection until the application calls `mark_authenticated`.
@@ -105,7 +105,7 @@ class HttpServerState(ServerState):
             )
 
     def should_go_away(self, connection: object) -> bool:
-        """Counts a request; True if its client has to connect anew afterwards."""
+        """Counts a request; True if its client has to reconnect afterwards."""
         # Requests in a row count once: a connection that has all of the load would only take it to the next process.
         counts, self._last_connection_id = (
             self.surplus_connections and id(connection) != self._last_connection_id,
@@ -410,7 +410,7 @@ class Http1Protocol(HttpToolsProtocol):
         scope = head.scope.copy()
         scope["extensions"] = extensions
         cycle = Http1Cycle(self, scope, keep_alive, expects_continue)
-        extensions["skiff.answer"] = cycle
+        extensions["skiff.response"] = cycle
         extensions["skiff.notes"] = head.app_cache
         return cycle
 

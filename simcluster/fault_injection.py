@@ -147,7 +147,7 @@ class FaultInjector:
             await self._app(scope, receive, send)
             return
         target = head.target
-        cycle = scope["extensions"]["skiff.answer"]
+        cycle = scope["extensions"]["skiff.response"]
         user_agent = head.headers.get("user-agent", "")
         request = RecordedRequest(user_agent, target.verb, resource_label(target), target.namespace, target.name)
         fault = self._select_fault(request)
@@ -158,7 +158,9 @@ class FaultInjector:
                 self.requests.append(request)
                 self.drop_connections(cycle)
                 return
-        recorder = scope["extensions"]["skiff.answer"] = ResponseRecorder(self, request, cycle, "dryRun" in head.query)
+        recorder = scope["extensions"]["skiff.response"] = ResponseRecorder(
+            self, request, cycle, "dryRun" in head.query
+        )
         if fault is not None and fault.code:
             await _send_error(fault.code, target, recorder.send)
             return
@@ -215,7 +217,7 @@ def _decode_body(body: bytes) -> Obj:
         return orjson.loads(body)
     if body.startswith(b"k8s\0"):
         return protobuf.decode(body)
-    from apimachinery.schema import yaml_body  # few clients ask for it
+    from apimachinery.schema import yaml_body  # few clients request it
 
     return yaml_body.parse(body)[0]
 

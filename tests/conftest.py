@@ -25,7 +25,7 @@ settings.register_profile(
 )
 settings.load_profile("skiff")
 
-# A command that names no folder must neither see nor change the cluster that a developer has on this host.
+# A command that names no directory must neither see nor change the cluster that a developer has on this host.
 os.environ["SKIFF_STATE_DIR"] = "/proc/no-cluster"
 _HOST_RECORDS = tempfile.TemporaryDirectory(prefix="skiff-records-", ignore_cleanup_errors=True)
 os.environ["SKIFF_HOST_RECORD_DIR"] = _HOST_RECORDS.name

@@ -1,4 +1,4 @@
-"""A small CSI driver: each volume is a folder, or for `volumeMode: Block` a file behind a loop device, which is
+"""A small CSI driver: each volume is a directory, or for `volumeMode: Block` a file behind a loop device, which is
 bind-mounted where the kubelet wants it.
 
 As a program (root): `python -m tests.csi_driver KUBELET_ROOT` registers `folder.example.com` there until it is killed.
@@ -56,7 +56,7 @@ def _output(*command: str) -> str:
 
 
 class DirectoryDriver:
-    """The services Node and Registration. Calls named in `fail` are refused, those in `hang` never answered; `calls`
+    """The services Node and Registration. Calls named in `fail` are rejected, those in `hang` never answered; `calls`
     records the requests.
     """
 

@@ -26,7 +26,7 @@ class DevicePlugin:
         answer: api.ContainerAllocateResponse | None = None,
     ) -> None:
         """`directory`: the kubelet's. `prefers`: the device to be given first. `resets`: wants a call before each
-        start. `nodes`: the NUMA nodes of devices. `answer`: beside the name of the devices in GPUS.
+        start. `nodes`: the NUMA nodes of devices. `answer`: in addition to the name of the devices in GPUS.
         """
         self._directory, self._resource, self._nodes = directory, resource, nodes or {}
         self._prefers, self._resets = prefers, resets

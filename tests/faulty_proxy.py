@@ -1,4 +1,4 @@
-"""Stands between a gRPC service and its client, and plays a peer that fails, answers late or at great length, or is cut
+"""Sits between a gRPC service and its client, and simulates a peer that fails, responds late or at length, or is cut
 off before or after it has done what it was asked.
 """
 

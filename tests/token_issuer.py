@@ -27,8 +27,8 @@ class Issuer(HttpsServer):
     def _answer(self, request: Request) -> StubResponse:
         if request.path in self.texts:
             return StubResponse(200, self.texts[request.path].encode())
-        found = self.answers.get(request.path)
-        return StubResponse(404) if found is None else StubResponse(200, found)
+        reply = self.answers.get(request.path)
+        return StubResponse(404) if reply is None else StubResponse(200, reply)
 
     def add(self, path: str = "") -> str:
         """Another issuer, below a path, with the same keys; returns its URL."""

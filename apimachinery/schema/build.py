@@ -244,7 +244,7 @@ class CachingObjectNode(nodes.ObjectNode):
 
     The result depends only on the value's text. It is stored as text, too, and parsed for each caller, since callers
     change their copies; that takes a tenth of the time of checking every field again. Values with problems are not
-    cached, so that every sender is told about them. Nor are those with empty parts, which their sender owns, or
+    cached, so that every sender is warned of them. Nor are those with empty parts, which their sender owns, or
     with quantities that were sent as floats.
     """
 

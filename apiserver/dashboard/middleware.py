@@ -48,7 +48,7 @@ class DashboardMiddleware:
             error = errors.unauthorized("Log in: there is no session, or it has ended.")
             await _respond(send, error.code, (b"content-type", b"application/json"), orjson.dumps(error.body()))
             return
-        allowed = ("skiff.answer", "skiff.upgrade", "skiff.guard")  # drops the client certificate and cached headers
+        allowed = ("skiff.response", "skiff.upgrade", "skiff.guard")  # drops the client certificate and cached headers
         extensions = {name: extension for name, extension in scope.get("extensions", {}).items() if name in allowed}
         raw: bytes = scope.get("raw_path") or scope["path"].encode()
         overrides = {

@@ -1,4 +1,4 @@
-"""Builds OpenAPI documents from the resources and their schemas when a client asks for them."""
+"""Builds OpenAPI documents from the resources and their schemas when a client requests them."""
 
 import hashlib
 from base64 import urlsafe_b64encode

@@ -92,7 +92,7 @@ def _set_default(field: Obj, value: Any) -> None:
         field.pop("default", None)
         return
     field["default"] = value
-    if "$ref" in field:  # OpenAPI ignores everything beside a reference
+    if "$ref" in field:  # OpenAPI ignores everything next to a reference
         field["allOf"] = [{"$ref": field.pop("$ref")}]
 
 

@@ -1,4 +1,4 @@
-"""OpenAPI 2 documents in the protobuf form that kubectl and client-go ask for (gnostic's openapi.v2.Document).
+"""OpenAPI 2 documents in the protobuf form that kubectl and client-go request (gnostic's openapi.v2.Document).
 
 Writes only what clients read: complete definitions, and paths with parameters, bodies and extensions. Documents of
 other servers may lack any optional field; such a document must not make ours unreadable.

@@ -86,7 +86,7 @@ class ProxyTargetResolver:
                 await self._objects.get_or_raise(require("v1", "services"), namespace, name, bypass_cache=True), number
             )
         endpoints = await self._objects.get_latest(require("v1", "endpoints"), namespace, name)
-        if endpoints is None:  # the client has asked for a Service, so the error names that
+        if endpoints is None:  # the client has requested a Service, so the error names that
             raise errors.not_found("services", "", name)
         candidates = []
         for subset in endpoints.get("subsets") or ():

@@ -106,7 +106,7 @@ class NodePortAllocator:
             allocation = orjson.loads(kv.value)
             same_range = allocation.get("range") == f"{self.ports[0]}-{self.ports[-1]}"
             return kv, int.from_bytes(base64.b64decode(allocation.get("data") or "")) if same_range else None
-        except ValueError:  # protobuf of an upstream apiserver: made anew from the Services
+        except ValueError:  # protobuf of an upstream apiserver: rebuilt from the Services
             return kv, None
 
     async def _write(self, kv: KeyValue | None, bits: int) -> bool:

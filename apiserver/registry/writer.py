@@ -106,7 +106,7 @@ class WriteHook:
     """Additional work when objects of a kind are written, such as allocating a Service's addresses."""
 
     async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> FinishHook | None:
-        """Runs before validation and may change `new`. Can return a callback that is told whether the
+        """Runs before validation and may change `new`. Can return a callback that receives whether the
         write succeeded.
         """
 

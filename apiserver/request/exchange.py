@@ -66,7 +66,7 @@ class HttpExchange:
         #: Called when the response headers are sent; a watch then releases its seats.
         self.on_begin: Callable[[], None] | None = None
         #: The connection itself, for code that sends often and checks `is_paused`; None for responses in another form.
-        self.sink: Any = scope["extensions"].get("skiff.answer") if "extensions" in scope else None
+        self.sink: Any = scope["extensions"].get("skiff.response") if "extensions" in scope else None
 
     def negotiate(self, watch: bool = False, tables: bool = True, is_collection: bool = False) -> Representation:
         """Negotiates the response format from the Accept header. Raises StatusError 406."""

@@ -142,7 +142,7 @@ class Lister:
                     await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
             except RpcError as error:
                 raise _revision_error(error, query, revision, self._reflector.revision) from None
-        # it may have changed while we asked etcd
+        # it may have changed while we queried etcd
         if is_recent and (later := cache.changes_since(revision)) is not None:
             return page_from_cache(cache, query, after, revision, later)
         return await self._list_from_etcd(cache, query, after, revision)

@@ -174,7 +174,7 @@ async def token_review(
     try:
         identity = await tokens.authenticate_token(token, audiences)
     except InvalidTokenError as error:
-        # Upstream compares with a token of its own before it asks the others.
+        # Upstream compares with a token of its own before it tries the others.
         status["error"] = aggregate(("invalid bearer token", *error.reasons))
     else:
         if identity is None:

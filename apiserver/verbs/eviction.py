@@ -96,7 +96,7 @@ async def evict_pod(
 
 
 def _check_options(requested: Obj, write: WriteContext, name: str) -> None:
-    """Raises StatusError if the body asks for a dry run of another kind than the query, or for what only DELETE can."""
+    """Raises StatusError if the body requests a dry run of another kind than the query, or what only DELETE can."""
     if requested.get(deletion.UNSAFE_DELETE_OPTION):
         path = Path("deleteOptions").child(deletion.UNSAFE_DELETE_OPTION)
         field_error = invalid(path, True, "can not be set for pod eviction, try after removing the option")

@@ -92,7 +92,7 @@ async def applier(
             raise errors.conflict(info.plural, info.group, exchange.target.name, cause)
         if (
             "resourceVersion" in applied_metadata
-        ):  # an empty one asks for an update of any version, which not every kind allows
+        ):  # an empty one requests an update of any version, which not every kind allows
             applied["metadata"]["resourceVersion"] = applied_metadata["resourceVersion"] or ""
         for obj in (applied, *([config] if "name" in applied_metadata else ())):  # it may send an empty name
             decode.require_name(obj, exchange.target.name)

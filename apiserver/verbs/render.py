@@ -57,7 +57,7 @@ class Renderer:
         self._include = include_object or "Metadata"
         self._clock = clock
         self._meta = f"meta.k8s.io/{representation.version}"
-        # Clients who ask for this version get the bytes of the cache's entries.
+        # Clients who request this version get the bytes of the cache's entries.
         self._as_cached = is_cached_version(info) and info.strategy.read_decorator is None and projection is None
 
     @property

@@ -171,7 +171,7 @@ def _next_status(counts: JobPodCounts, outcome: Condition | None, now: float) ->
         new_conditions, start = (
             conditions.set_condition(old.conditions, suspended, now),
             None,
-        )  # a resumed Job starts anew
+        )  # a resumed Job starts over
     start = start or (None if job.spec.suspend else timestamp)
     completion = None
     if outcome is not None:

@@ -76,7 +76,9 @@ def finish_time(pod: Pod, now: float) -> float:
 
 @dataclass(slots=True)
 class Backoff:
-    """Counts failures since the last success, each pod once; anew after a restart of the controller, as in upstream."""
+    """Counts failures since the last success, each pod once; reset after a restart of the controller, as in
+    upstream.
+    """
 
     #: The Job's uid.
     job_uid: str

@@ -264,7 +264,9 @@ class ImageLoader:
             await self._content.set_name(name, media_type, digest_of(manifest), len(manifest), name_labels, lease)
 
     async def _store_file(self, files: ImageFiles, name: str, lease: str) -> dict[str, Any]:
-        """Copies a file of the archive into the store; returns its descriptor, whose media type is that of a layer."""
+        """Copies a file of the archive into the content store; returns its descriptor, whose media type is a
+        layer's.
+        """
         hasher = hashlib.sha256()
         head = b""
         size = 0

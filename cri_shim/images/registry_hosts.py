@@ -170,12 +170,12 @@ def _read_directory(directory: Path) -> _HostsFile:
     file = directory / "hosts.toml"
     if file.exists() and (text := file.read_text()):
         return msgspec.convert(tomllib.loads(text), _HostsFile)
-    found = _HostsFile(ca=sorted(path.name for path in directory.glob("*.crt")))
-    found.client = [
+    hosts_file = _HostsFile(ca=sorted(path.name for path in directory.glob("*.crt")))
+    hosts_file.client = [
         (path.name, f"{path.stem}.key") if path.with_suffix(".key").exists() else path.name
         for path in sorted(directory.glob("*.cert"))
     ]
-    return found
+    return hosts_file
 
 
 def _endpoint(url: str, table: _HostTable, directory: Path) -> Endpoint:

@@ -36,7 +36,11 @@ def python_parts(root: Path) -> Iterator[Part]:
         about = Parser().parsestr((directory / "METADATA").read_text())
         name = about["Name"]
         version = about["Version"]
-        trove = [one.rpartition(" :: ")[2] for one in about.get_all("Classifier", []) if one.startswith("License ::")]
+        trove = [
+            classifier.rpartition(" :: ")[2]
+            for classifier in about.get_all("Classifier", [])
+            if classifier.startswith("License ::")
+        ]
         licence = about["License-Expression"] or ", ".join(trove) or (about["License"] or "").split("\n")[0]
         files = sorted(filter(Path.is_file, directory.rglob("*")))
         texts = [path for path in files if re.match(r"(?i)licen[cs]e|copying|notice", path.name)]

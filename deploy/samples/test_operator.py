@@ -45,7 +45,7 @@ def test_a_website_is_handled(cluster):
         cluster.wait("website/w", lambda site: site.get("status", {}).get("image") == "web:1")
 
 
-def test_it_copes_with_trouble_and_comes_to_rest(cluster):
+def test_recovers_from_faults_and_converges(cluster):
     cluster.apply(WEBSITES)
     with cluster.run_operator(kopf.operator, standalone=True):
         cluster.inject_fault("patch", "websites", code=503, times=2)

@@ -126,14 +126,14 @@ def translated(sources: list[str]) -> list[Extension]:
 
 def imported(sources: list[str]) -> set[str]:
     """Returns the project files that these modules import, whose constants mypyc inlines."""
-    found: set[str] = set()
+    modules: set[str] = set()
     for source in sources:
         for node in ast.walk(ast.parse(Path(source).read_text())):
             if isinstance(node, ast.ImportFrom) and node.module is not None:
                 names = [node.module, *(f"{node.module}.{alias.name}" for alias in node.names)]
-                found.update(f"{name.replace('.', '/')}.py" for name in names)
-                found.update(f"{name.replace('.', '/')}/__init__.py" for name in names)
-    return {file for file in found if Path(file).exists()}
+                modules.update(f"{name.replace('.', '/')}.py" for name in names)
+                modules.update(f"{name.replace('.', '/')}/__init__.py" for name in names)
+    return {file for file in modules if Path(file).exists()}
 
 
 if __name__ == "__main__":

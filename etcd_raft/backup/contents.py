@@ -1,4 +1,4 @@
-"""The buckets of etcd's database, and how the store's state is converted to them and back.
+"""The buckets of etcd's database, and how the datastore's state is converted to them and back.
 
     key          revision (main u64, `_`, sub u64, `t` for a deletion) -> KeyValue
     lease        id u64 -> Lease                     alarm      AlarmMember -> nothing

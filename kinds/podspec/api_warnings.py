@@ -98,7 +98,7 @@ def _is_trivial_spec(spec: Obj, annotations: Obj) -> bool:
 
 
 def _has_integer_quantities(resources: Obj | None) -> bool:
-    """Whether all amounts are certainly integers, judged by the form of canonical quantities."""
+    """Whether all amounts are certainly integers, based on the form of canonical quantities."""
     resource_lists = (resources.get("limits"), resources.get("requests")) if resources else ()
     return all(
         _SURELY_WHOLE.fullmatch(text)

@@ -47,7 +47,7 @@ def is_for_controller(key: str) -> bool:
 
 
 def restricts_access(key: str, value: str) -> bool:
-    """Returns whether an annotation asks for authentication, an allow-list or a deny-list."""
+    """Returns whether an annotation requests authentication, an allow-list or a deny-list."""
     name = key.rpartition("/")[2].lower().replace("_", "-")
     if value.strip().lower() in _DISABLED:
         return False

@@ -33,7 +33,7 @@ def lookup(image: str, kubelet_root: Path, environ: Mapping[str, str]) -> list[c
         own_files.insert(0, Path(directory, "config.json"))
     user = environ.get("SUDO_USER")
     user_files = [Path(os.path.expanduser(f"~{user}"), ".docker/config.json")] if user else []
-    found = []
+    logins = []
     for file in dict.fromkeys(own_files + user_files):
         try:
             config = parse_docker_config(file.read_bytes())
@@ -41,10 +41,10 @@ def lookup(image: str, kubelet_root: Path, environ: Mapping[str, str]) -> list[c
             continue
         except (OSError, ValueError) as error:
             raise ValueError(f"cannot read registry credentials from {file}: {error}") from error
-        found += [credential.auth for credential in match_registry_auths(image, [(config.auths or {}, None)])]
+        logins += [credential.auth for credential in match_registry_auths(image, [(config.auths or {}, None)])]
         if file in own_files:  # another user's file must not select what root executes
-            found.append(_query_helper(config, split_registry(image)[0]))
-    return [auth for auth in found if auth.ByteSize()]
+            logins.append(_query_helper(config, split_registry(image)[0]))
+    return [auth for auth in logins if auth.ByteSize()]
 
 
 def _query_helper(config: DockerConfig, registry: str) -> cri.AuthConfig:

@@ -1,6 +1,6 @@
 """One task for each probe of each running container. Plan and status read the results as `ProbeResults`.
 
-A probe belongs to a container id, so a restarted container starts anew. Liveness and readiness probes wait for the
+A probe belongs to a container id, so a restarted container starts over. Liveness and readiness probes wait for the
 startup probe. Tasks sleep on the clock between probes, so tests can run them on virtual time.
 """
 

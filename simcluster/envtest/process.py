@@ -54,7 +54,7 @@ async def _run(loop: ClusterLoop, stub: socket.socket, import_cache: ImportCache
     for address in settings.listen_client:
         store.add_listener(address.target, settings.client_tls if address.is_tls else None)
     await store.start()
-    # Meanwhile envtest learns that the store is healthy, and starts `kube-apiserver`.
+    # Meanwhile envtest learns that the datastore is healthy, and starts `kube-apiserver`.
     await asyncio.to_thread(importlib.import_module, "simcluster.envtest.cluster")
     from simcluster.envtest import cluster
 

@@ -4,4 +4,4 @@ Start with `config/plan.py` (the components, their flags and their order), `supe
 and the lists of phases at the end of `phases/startup.py`, `phases/join.py` and `phases/teardown.py`.
 """
 
-from skiff import packages  # noqa: F401 - finds those that stand beside this one in a wheel
+from skiff import packages  # noqa: F401 - makes sibling packages importable in a wheel

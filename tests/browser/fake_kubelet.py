@@ -36,10 +36,10 @@ def run_fake_kubelet(directory: Path, address: str = "127.0.0.1") -> Iterator[in
 def _plain(connection: ServerConnection, request: Request) -> Response | None:
     if request.path.startswith("/exec/"):
         return None
-    found = request.path.startswith("/containerLogs/")
-    body = LOGS.encode() if found else b""
+    is_log_request = request.path.startswith("/containerLogs/")
+    body = LOGS.encode() if is_log_request else b""
     headers = Headers([("Content-Type", "text/plain"), ("Content-Length", str(len(body))), ("Connection", "close")])
-    return Response(200 if found else 404, "", headers, body)
+    return Response(200 if is_log_request else 404, "", headers, body)
 
 
 def _shell(connection: ServerConnection) -> None:

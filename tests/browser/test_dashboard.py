@@ -157,8 +157,8 @@ def test_command_creates_admin_token_valid_until_exit(page: Page, shop: Shop) ->
     page.get_by_role("button", name="Log in").click()
     expect(page.get_by_role("link", name="node-1")).to_be_visible()
     shop.end_login("dashboard-admin-short")
-    page.reload()  # for some seconds the apiserver still remembers who it is, but not the rights
-    expect(page.get_by_label("Token").or_(page.get_by_role("alert"))).to_be_visible()
+    page.reload()  # for some seconds the apiserver still remembers who it is, but not the permissions
+    expect(page.get_by_label("Token").or_(page.get_by_role("alert")).first).to_be_visible()
     expect(page.get_by_role("link", name="node-1")).to_have_count(0)
 
 
@@ -343,8 +343,10 @@ def test_selected_workloads_are_restarted_and_deleted_together(page: Page, shop:
         page.get_by_role("button", name=f"{deed} 2").click()
         page.get_by_role("dialog").get_by_role("button", name=deed).click()
         expect(page.get_by_role("button", name=f"{deed} 2")).to_have_count(0)
-        templates = [one["spec"]["template"]["metadata"] for one in shop.api.get(path).json()["items"]]
-        assert [one for one in templates if "annotations" in one] == (templates if deed == "Restart" else [])
+        templates = [replica_set["spec"]["template"]["metadata"] for replica_set in shop.api.get(path).json()["items"]]
+        assert [template for template in templates if "annotations" in template] == (
+            templates if deed == "Restart" else []
+        )
     assert templates == []
     for name in ("east", "west"):
         shop.api.delete(f"/api/v1/namespaces/shop/pods/{name}", params={"gracePeriodSeconds": 0})

@@ -1,4 +1,4 @@
-"""The dashboard with odd objects, few rights and changing users; and that it writes what the user means."""
+"""The dashboard with odd objects, few permissions and changing users; and that it writes what the user means."""
 
 from __future__ import annotations
 
@@ -68,11 +68,11 @@ def test_a_group_that_has_only_subresources(page: Page, shop: Shop) -> None:
     """Such as that of custom metrics: each metric is a subresource."""
 
     def add_group(route: Route) -> None:
-        found = route.fetch().json()
+        body = route.fetch().json()
         metrics = {"resources": [{"name": "pods/requests", "kind": "MetricValueList", "verbs": ["get"]}]}
         name = "custom.metrics.k8s.io"
-        found["items"].append({"metadata": {"name": name}, "versions": [from_legacy(name, "v1beta1", metrics)]})
-        route.fulfill(json=found)
+        body["items"].append({"metadata": {"name": name}, "versions": [from_legacy(name, "v1beta1", metrics)]})
+        route.fulfill(json=body)
 
     page.route("**/apis", add_group)
     log_in(page, shop, "viewer", "#!/pods?namespace=shop")

@@ -1,4 +1,4 @@
-"""The lessons in Chromium, with the terminal beside them, as `skiffctl learn page` shows them."""
+"""The lessons in Chromium, with the terminal next to them, as `skiffctl learn page` shows them."""
 
 from __future__ import annotations
 

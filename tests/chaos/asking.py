@@ -1,4 +1,4 @@
-"""Clients that ask again and again, and note for each question when it began, and whether it was answered.
+"""Clients that send requests repeatedly, and record when each began and whether it got a response.
 
 python -m tests.chaos.asking http ADDRESS            a Service
 python -m tests.chaos.asking name SERVER NAME        a DNS server
@@ -46,7 +46,7 @@ async def name(server: str, wanted: str) -> bool:
 
 
 async def probe_forever(once: Callable[[], Awaitable[bool]]) -> None:
-    """Every 50 ms, whether the last question was answered or not."""
+    """Every 50 ms, whether the last request completed or not."""
 
     async def noted() -> None:
         began, answered = time.monotonic(), False
@@ -76,7 +76,7 @@ def read_results(log: Path) -> list[tuple[float, bool]]:
 
 
 def longest_gap(questions: Sequence[tuple[float, bool]], after: float = 0) -> float:
-    """The longest time without an answer that ended after this moment."""
+    """The longest time without a response that ended after this moment."""
     times = [began for began, answered in questions if answered]
     return max(later - earlier for earlier, later in itertools.pairwise(times) if later > after)
 
@@ -93,7 +93,7 @@ def successes_since(log: Path, moment: float = 0) -> int:
 
 @contextmanager
 def client(host: Host, label: str, *words: str | Path) -> Iterator[Path]:
-    """Asks from this host; yields the log when there were answers."""
+    """Sends requests from this host; yields the log when there were responses."""
     log = host.directory / f"asking-{label}.log"
     with log.open("wb") as output:
         command = host.command(sys.executable, "-m", "tests.chaos.asking", *words)

@@ -1,4 +1,4 @@
-"""kubectl, which knows only one address: that of a balancer, if there are several masters.
+"""kubectl, which knows only one address: that of a balancer, if there are several control plane nodes.
 
     python -m tests.chaos.balanced KUBECTL KUBECONFIG PREFIX
 

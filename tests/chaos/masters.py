@@ -15,12 +15,12 @@ SERVICES = ("apiserver", "etcd", "controller_manager", "scheduler", "kube_proxy"
 
 
 def leader(masters: Sequence[Host]) -> Host:
-    """The leader of the masters' own store; with a store outside, of the controllers."""
+    """The leader of the embedded datastore; with an external one, of the controllers."""
     what = "etcd" if "etcd" in masters[0].pids() else "controller_manager"
     for host in masters if len(masters) > 1 else ():
         shown = host.skiff("status", check=False).stdout
         if found := re.search(rf"^{what} +(\S+) +(?:members|-)", shown, re.MULTILINE):
-            return next(one for one in masters if one.name == found[1])
+            return next(host for host in masters if host.name == found[1])
     return masters[0]
 
 

@@ -36,7 +36,7 @@ def break_all(writing: Writing) -> None:
 
 
 def leader(lab: Lab) -> Host:
-    """Waits until all members answer, and agree."""
+    """Waits until all members respond, and agree."""
 
     def leaders() -> list[Host]:
         output = [_status(lab, host) for host in lab.etcd_hosts]

@@ -1,6 +1,6 @@
-"""The store's members as processes in network namespaces, under load, while the tests break things.
+"""The datastore's members as processes in network namespaces, under load, while the tests break things.
 
-Each test ends with the checkers that also judge the simulation: no acknowledged write is lost, the history is strictly
+Each test ends with the checkers that also check the simulation: no acknowledged write is lost, the history is strictly
 serializable, and every watch kept its promises. `CHAOS_KILLS` sets how often the leader is killed.
 """
 

@@ -1,7 +1,7 @@
 """A worker loses its services, then its network, and gets it back when its pods have been replaced elsewhere. At last
 all hosts get other addresses while they are off.
 
-Meanwhile clients ask Services and names, and a StatefulSet's pod notes when it runs. Part of `make chaos-lab`.
+Meanwhile clients query Services and names, and a StatefulSet's pod notes when it runs. Part of `make chaos-lab`.
 """
 
 from __future__ import annotations
@@ -105,8 +105,8 @@ def deploy(lab: Lab, notes: Path) -> None:
         services.append(service("near", {"app": "near"}))
     file = lab.directory / "objects.json"
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [*expected.values(), *services]}))
-    master = lab.control_planes[0]
-    master.run(SKIFFCTL, "apply", f"--kubeconfig={master.kubeconfigs / 'admin.conf'}", "-f", file)
+    control_plane = lab.control_planes[0]
+    control_plane.run(SKIFFCTL, "apply", f"--kubeconfig={control_plane.kubeconfigs / 'admin.conf'}", "-f", file)
     for app in expected:
         node = left.name if app == "near" else lost.name
         eventually(lambda app=app, node=node: nodes_of(lab, app) == [node], f"pod of {app}")  # type: ignore[misc]
@@ -122,19 +122,19 @@ def nodes_of(lab: Lab, app: str) -> list[str]:
 
 
 def pods(lab: Lab, app: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(get(lab.control_planes[0], "pods", f"--selector=app={app}", "-o=json"))[
+    items: list[dict[str, Any]] = json.loads(get(lab.control_planes[0], "pods", f"--selector=app={app}", "-o=json"))[
         "items"
     ]
-    return found
+    return items
 
 
 def _readiness(pod: dict[str, Any]) -> dict[str, Any]:
-    return next((one for one in pod["status"].get("conditions", ()) if one["type"] == "Ready"), {})
+    return next((entry for entry in pod["status"].get("conditions", ()) if entry["type"] == "Ready"), {})
 
 
 def address(lab: Lab, service: str) -> str:
-    found: str = json.loads(get(lab.control_planes[0], "service", service, "-o=json"))["spec"]["clusterIP"]
-    return found
+    cluster_ip: str = json.loads(get(lab.control_planes[0], "service", service, "-o=json"))["spec"]["clusterIP"]
+    return cluster_ip
 
 
 def kill_services(lab: Lab) -> None:

@@ -1,4 +1,4 @@
-"""Clients that write while something fails: one through each master, and kubectl, which knows one address."""
+"""Clients that write while something fails: one through each apiserver, and kubectl, which knows one address."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ class Writing:
         print("|---|---|---|---|---|", flush=True)
 
     def measure(self, what: str, struck: Host | None, event: Event, after: Sequence[Host] | None = None) -> None:
-        """Prints a line of the table. `struck` is the master that the event concerns, if it is one. `after` are the
-        masters that still answer; by default all.
+        """Prints a line of the table. `struck` is the node that the event concerns, if it is one. `after` are the
+        control plane nodes that still respond; by default all.
 
-        A client whose master is lost goes on at another one.
+        A client whose control plane node is lost goes on at another one.
         """
-        masters = self.lab.control_planes
+        control_planes = self.lab.control_planes
         self._runs += 1
         clients = self.lab.api_host
-        running = {host.name: client(host, clients, f"run{self._runs}") for host in masters}
+        running = {host.name: client(host, clients, f"run{self._runs}") for host in control_planes}
         running["kubectl"] = balanced.start_kubectl(self.lab, f"run{self._runs}-kubectl")
         logs = {name: log for name, (_, log) in running.items()}
         enough = {name: FEW if name == "kubectl" else ENOUGH for name in logs}
@@ -67,17 +67,17 @@ class Writing:
         own = f"{waits.pop(struck.name):.1f} s" if struck else "–"
         kubectl_waits = waits.pop("kubectl")
         others = f"{max(waits.values()):.1f} s" if waits else "–"
-        lost = max(len(self.acknowledged - _names_served_by(host)) for host in (after or masters))
+        lost = max(len(self.acknowledged - _names_served_by(host)) for host in (after or control_planes))
         print(f"| {what} | {own} | {others} | {kubectl_waits:.1f} s | {lost} |", flush=True)
 
     def settle(self) -> None:
-        """Returns when all services of all masters are ready."""
+        """Returns when all services of all control plane nodes are ready."""
         for host in self.lab.control_planes:
             eventually(lambda host=host: host.skiff("status", check=False).returncode == 0, f"{host.name}", 180)  # type: ignore[misc]
 
 
 def _names_served_by(host: Host) -> set[str]:
-    """The names that this master returns, once its apiserver runs again."""
+    """The names that this control plane node returns, once its apiserver runs again."""
     for _ in range(60):
         try:
             return stored(host)

@@ -1,4 +1,4 @@
-"""A whole cluster for tests: `skiff up` in its own network namespace and state folder.
+"""A whole cluster for tests: `skiff up` in its own network namespace and state directory.
 
 It does not touch the host's network, its containerd, or a cluster that runs on the host. Commands that need the cluster
 run inside the namespace.
@@ -48,11 +48,11 @@ def need(condition: bool, sentence: str) -> None:
 
 def kubectls() -> list[Path]:
     """The oldest and the newest kubectl on this machine; one, if there is only one."""
-    found: dict[tuple[int, ...], Path] = {}
+    by_version: dict[tuple[int, ...], Path] = {}
     for directory in KUBECTL_DIRECTORIES:
         for path in Path(directory).glob("kubectl.1.*"):
-            found[tuple(int(part) for part in path.name.split(".")[1:])] = path
-    ordered = [found[version] for version in sorted(found)]
+            by_version[tuple(int(part) for part in path.name.split(".")[1:])] = path
+    ordered = [by_version[version] for version in sorted(by_version)]
     if not ordered and (plain := shutil.which("kubectl")):
         ordered = [Path(plain)]
     return [ordered[0], ordered[-1]] if len(ordered) > 1 else ordered
@@ -75,7 +75,7 @@ class Cluster:
         return ["nsenter", f"--net=/run/netns/{self.namespace}"]
 
     def words(self, command: Sequence[str]) -> list[str]:
-        """What this host has to start so that `command` runs beside the cluster."""
+        """What this host has to start so that `command` runs next to the cluster."""
         return [*self.prefix, *command]
 
     def run(
@@ -211,7 +211,7 @@ def eventually(condition: Callable[[], Any], what: str, seconds: float = 90, pau
 
 
 def fetch_responses(kubectl: Kubectl, namespace: str, pod: str, url: str, times: int) -> set[str]:
-    """The answers to `times` requests from inside a pod."""
+    """The responses to `times` requests from inside a pod."""
     script = f"for i in $(seq {times}); do wget -qO- {url}; done"
     return set(kubectl("exec", "-n", namespace, pod, "--", "sh", "-c", script).stdout.split("\n")) - {""}
 

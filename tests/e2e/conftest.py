@@ -1,5 +1,5 @@
-"""One cluster for all tests of this folder. When a test fails, the report has the cluster's state and the end of every
-service's log.
+"""One cluster for all tests of this directory. When a test fails, the report has the cluster's state and the end of
+every service's log.
 """
 
 from __future__ import annotations

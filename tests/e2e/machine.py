@@ -62,8 +62,13 @@ class Machine(Cluster):
     def words(self, command: Sequence[str]) -> list[str]:
         if Path(command[0]).name.startswith("kubectl"):
             return list(command)
-        given = ("StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR", "ConnectTimeout=60")
-        options = (word for option in given for word in ("-o", option))
+        ssh_options = (
+            "StrictHostKeyChecking=no",
+            "UserKnownHostsFile=/dev/null",
+            "LogLevel=ERROR",
+            "ConnectTimeout=60",
+        )
+        options = (word for option in ssh_options for word in ("-o", option))
         return ["ssh", "-i", f"{DISK}/key", f"-p{SSH}", *options, "root@127.0.0.1", shlex.join(command)]
 
     def inside(self, script: str, check: bool = True) -> str:
@@ -77,8 +82,8 @@ class Machine(Cluster):
         """Waits for a boot whose identity is not `before`, and returns its own."""
 
         def boot() -> str:
-            found = self.inside("cat /proc/sys/kernel/random/boot_id", check=False)
-            return "" if found == before else found
+            result = self.inside("cat /proc/sys/kernel/random/boot_id", check=False)
+            return "" if result == before else result
 
         return str(eventually(boot, "a boot"))
 

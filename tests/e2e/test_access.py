@@ -60,7 +60,7 @@ def test_invalid_token_is_rejected(cluster: Cluster, newest: Kubectl) -> None:
 
 
 def test_every_component_has_its_own_identity(newest: Kubectl) -> None:
-    """No service is in system:masters, so the test can check the rights of each."""
+    """No service is in system:masters, so the test can check the permissions of each."""
     for user, verb, resource, allowed in (
         ("system:kube-scheduler", "create", "pods --subresource=binding", "yes"),
         ("system:kube-scheduler", "delete", "secrets", "no"),
@@ -89,19 +89,19 @@ def test_kubelet_certificate_is_not_signed_by_cluster_ca(cluster: Cluster, newes
     for ca, answered in (("ca", False), ("kubelet-ca", True)):
         file = cluster.directory / "pki" / f"{ca}.crt"
         assert (cluster.run("curl", "-s", "--cacert", file, address, check=False).returncode == 0) is answered
-    given = newest("get", "configmap", "-n=kube-system", "kubelet-serving-ca", "-o=jsonpath={.data.ca\\.crt}").stdout
-    assert given == (cluster.directory / "pki" / "kubelet-ca.crt").read_text()
+    ca_pem = newest("get", "configmap", "-n=kube-system", "kubelet-serving-ca", "-o=jsonpath={.data.ca\\.crt}").stdout
+    assert ca_pem == (cluster.directory / "pki" / "kubelet-ca.crt").read_text()
 
 
 def test_only_authenticated_ports_are_exposed(cluster: Cluster) -> None:
     """The streaming server only listens on the node's loopback. Without `--metrics=pods`, which this cluster has, the
     metrics do, too. They need a right.
     """
-    heard = [
+    received = [
         line.split()[3]
         for line in cluster.run("ss", "--listening", "--tcp", "--numeric", "--no-header").stdout.splitlines()
     ]
-    open_ports = {int(place.rpartition(":")[2]) for place in heard if not place.startswith(("127.", "[::1]"))}
+    open_ports = {int(place.rpartition(":")[2]) for place in received if not place.startswith(("127.", "[::1]"))}
     ports = Ports()
     only_health, only_pods_and_nodes = {ports.proxy_health}, {ports.dns, ports.dns_metrics}
     with_credentials = {ports.apiserver, ports.kubelet}

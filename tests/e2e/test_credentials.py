@@ -82,13 +82,13 @@ class Nodes:
 
     def verdicts(self, config: Path) -> set[str]:
         """Returns what the apiservers make of a kubeconfig: accepted, denied, or the text of another error."""
-        found = set()
+        collected = set()
         for host in self.control_plane:
             done = self.attempt(config, f"--server=https://{host.address}:6443", "get", "--raw=/api")
-            found.add(
+            collected.add(
                 "denied" if "must be logged in" in done.stderr else done.stderr if done.returncode else "accepted"
             )
-        return found
+        return collected
 
     def join(self, host: Host, *token_flags: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         line = self.first.skiff("token", "create", *token_flags).stdout
@@ -196,7 +196,7 @@ def test_a_lost_admin_kubeconfig_is_denied_and_its_session_terminated(nodes: Nod
     kubelet = (f"--server=https://{nodes.worker.address}:10250", "--insecure-skip-tls-verify")
     assert "Forbidden" in nodes.attempt(lost, *kubelet, "get", "--raw=/pods").stderr
     admins = [host.kubeconfigs / "admin.conf" for host in nodes.control_plane]
-    eventually(lambda: all(nodes.verdicts(one) == {"accepted"} for one in admins), "a new admin.conf on each node")
+    eventually(lambda: all(nodes.verdicts(admin) == {"accepted"} for admin in admins), "a new admin.conf on each node")
 
 
 def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes: Nodes) -> None:

@@ -1,7 +1,7 @@
 """Other people's storage driver with its sidecars, installed by their own manifests: `make test-csi SOURCES=folder`.
 
-The folder has clones of kubernetes-csi's repositories, and in each the programs in `bin/`, as `make build` leaves them:
-csi-driver-host-path, external-attacher, -health-monitor, -provisioner, -resizer and -snapshotter, livenessprobe,
+The directory has clones of kubernetes-csi's repositories, and in each the binaries in `bin/`, as `make build` leaves
+them: csi-driver-host-path, external-attacher, -health-monitor, -provisioner, -resizer and -snapshotter, livenessprobe,
 node-driver-registrar.
 """
 
@@ -78,8 +78,8 @@ def install(cluster: Cluster, kubectl: Kubectl, directory: Path) -> None:
     files = [controller, *((DEPLOY / f"csi-hostpath-{name}.yaml").read_text() for name in names)]
     text = "\n---\n".join(files).replace("/var/lib/kubelet", str(cluster.directory / "kubelet"))
     text = text.replace("/var/lib/csi-hostpath-data", str(directory / "data"))
-    objects = [one for one in yaml.safe_load_all(text) if one]
-    images = {container["image"] for one in objects for container in containers(one)}
+    objects = [manifest for manifest in yaml.safe_load_all(text) if manifest]
+    images = {container["image"] for manifest in objects for container in containers(manifest)}
     for number, image in enumerate(sorted(images)):
         make_image(cluster, image, directory / str(number))
     example = (SOURCES / "csi-driver-host-path/examples/csi-storageclass.yaml").read_text()
@@ -90,8 +90,10 @@ def install(cluster: Cluster, kubectl: Kubectl, directory: Path) -> None:
 
 def containers(workload: dict[str, Any]) -> list[dict[str, Any]]:
     """None, if the object is no workload."""
-    found: list[dict[str, Any]] = workload.get("spec", {}).get("template", {}).get("spec", {}).get("containers", [])
-    return found
+    container_specs: list[dict[str, Any]] = (
+        workload.get("spec", {}).get("template", {}).get("spec", {}).get("containers", [])
+    )
+    return container_specs
 
 
 @pytest.fixture(scope="module")
@@ -140,7 +142,7 @@ class CsiHarness:
 
     def attached(self) -> list[str]:
         items = self.kubectl.json("get", "volumeattachments")["items"]
-        return [one["spec"]["source"]["persistentVolumeName"] for one in items]
+        return [item["spec"]["source"]["persistentVolumeName"] for item in items]
 
     def field(self, what: str, path: str) -> str:
         return self.kubectl("get", what, "-n", self.namespace, f"-o=jsonpath={{{path}}}").stdout

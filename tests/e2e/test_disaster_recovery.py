@@ -61,17 +61,17 @@ def hosts() -> Iterator[list[Host]]:
     directory.chmod(0o711)
     (directory / "password").write_text("correct horse\n")
     lan = Lan(f"skiff-backup{os.getpid()}", "10.89.95")
-    found = [Host(name, number, directory / name, lan) for number, name in enumerate("abcd", 1)]
-    connect(found)
+    all_hosts = [Host(name, number, directory / name, lan) for number, name in enumerate("abcd", 1)]
+    connect(all_hosts)
     try:
-        yield found
+        yield all_hosts
     finally:
-        for host in found:
+        for host in all_hosts:
             host.lose_power()
-        for host in found:
+        for host in all_hosts:
             if Layout.of(host.directory).settings.exists():
                 host.skiff("delete", "--yes", "--grace-period=0", check=False)
-        disconnect(found)
+        disconnect(all_hosts)
         shutil.rmtree(directory, ignore_errors=True)
 
 

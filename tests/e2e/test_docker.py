@@ -16,7 +16,7 @@ from tests.e2e.cluster import NODE_IP, ROOT, Cluster, Kubectl, eventually, is_re
 
 @dataclass
 class Engine:
-    """A Docker Engine with a folder of its own, in the network namespace of the cluster that uses it."""
+    """A Docker Engine with a directory of its own, in the network namespace of the cluster that uses it."""
 
     cluster: Cluster
     directory: Path

@@ -101,9 +101,9 @@ def test_a_killed_container_is_started_again_in_its_pod(newest: Kubectl, applica
     newest("exec", "-n", application, pod, "--", "sh", "-c", "kill -9 -1; kill 1", check=False)
 
     def restarted() -> bool:
-        found = newest.json("get", "pod", pod, "-n", application)
-        status = found["status"]["containerStatuses"][0]
-        return status["restartCount"] == 1 and is_ready(found) and "terminated" in status["lastState"]
+        current_pod = newest.json("get", "pod", pod, "-n", application)
+        status = current_pod["status"]["containerStatuses"][0]
+        return status["restartCount"] == 1 and is_ready(current_pod) and "terminated" in status["lastState"]
 
     assert eventually(restarted, "the container runs again")
     assert len(eventually(lambda: len(addresses(newest, application)) == 2 and [1], "both are endpoints")) == 1

@@ -62,7 +62,7 @@ def worker(outsider: Worker, invitation: list[str]) -> Worker:
 
 
 def server(name: str, node: str | None = None, replicas: int = 1) -> str:
-    """A Deployment whose pods answer HTTP with their name, and its Service. Its pods leave a lost node after a
+    """A Deployment whose pods respond to HTTP with their name, and its Service. Its pods leave a lost node after a
     second.
     """
     labels = {"app": name}
@@ -116,8 +116,8 @@ def deploy(kubectl: Kubectl, namespace: str, text: str, name: str, replicas: int
         pods = kubectl.pods(namespace, f"app={name}")
         return pods if len(pods) == replicas and all(map(is_ready, pods)) else []
 
-    found: list[dict[str, Any]] = eventually(ready, f"{replicas} ready pods of {name}")
-    return found
+    ready_items: list[dict[str, Any]] = eventually(ready, f"{replicas} ready pods of {name}")
+    return ready_items
 
 
 def _is_served_by(kubectl: Kubectl, namespace: str, pod: str, url: str, name: str) -> bool:
@@ -151,13 +151,13 @@ def node_is_ready(kubectl: Kubectl, name: str) -> bool:
 def test_invalid_join_token_is_rejected(
     outsider: Worker, invitation: list[str], flags: dict[str, str], sentence: str
 ) -> None:
-    given = {**dict(zip(invitation[::2], invitation[1::2], strict=True)), "--node-name": "other", **flags}
-    refused = outsider.join(
-        *(f"{flag}={value}" for flag, value in given.items()), f"--node-ip={outsider.address}", check=False
+    join_flags = {**dict(zip(invitation[::2], invitation[1::2], strict=True)), "--node-name": "other", **flags}
+    rejected = outsider.join(
+        *(f"{flag}={value}" for flag, value in join_flags.items()), f"--node-ip={outsider.address}", check=False
     )
-    assert refused.returncode == 1
-    assert sentence in refused.stderr
-    assert refused.stderr.count("\n") == 1, refused.stderr
+    assert rejected.returncode == 1
+    assert sentence in rejected.stderr
+    assert rejected.stderr.count("\n") == 1, rejected.stderr
     assert not outsider.directory.exists()
 
 
@@ -184,12 +184,12 @@ def test_the_worker_is_ready_with_an_identity_of_its_own(newest: Kubectl, worker
     assert node_is_ready(newest, "e2e")
     assert node_is_ready(newest, worker.name)
     assert not (worker.directory / "kubeconfig" / "bootstrap-kubelet.conf").exists()
-    masters = worker.directory / "kubeconfig" / "apiservers"
-    eventually(lambda: masters.read_text() == "https://10.89.77.1:6443\n", "the list of apiservers")
+    apiservers_file = worker.directory / "kubeconfig" / "apiservers"
+    eventually(lambda: apiservers_file.read_text() == "https://10.89.77.1:6443\n", "the list of apiservers")
     cidrs = {node["spec"]["podCIDR"] for node in newest.json("get", "nodes")["items"]}
     assert len(cidrs) == 2
-    refused = worker.node.run("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "https://10.89.77.1:6443/api")
-    assert refused.stdout == "403"
+    rejected = worker.node.run("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "https://10.89.77.1:6443/api")
+    assert rejected.stdout == "403"
 
 
 def test_a_worker_has_the_settings_it_joined_with(newest: Kubectl, worker: Worker) -> None:
@@ -199,12 +199,12 @@ def test_a_worker_has_the_settings_it_joined_with(newest: Kubectl, worker: Worke
 
 
 def test_the_control_planes_host_cannot_join_and_a_worker_makes_no_tokens(cluster: Cluster, worker: Worker) -> None:
-    refused = cluster.skiff("join", "--server=https://10.89.77.9:6443", check=False)
-    assert refused.returncode == 1
-    assert "this host has a control plane of its own" in refused.stderr
-    refused = worker.node.skiff("token", "create", check=False)
-    assert refused.returncode == 1
-    assert "this host is a worker; run it on the control plane, https://10.89.77.1:6443" in refused.stderr
+    rejected = cluster.skiff("join", "--server=https://10.89.77.9:6443", check=False)
+    assert rejected.returncode == 1
+    assert "this host has a control plane of its own" in rejected.stderr
+    rejected = worker.node.skiff("token", "create", check=False)
+    assert rejected.returncode == 1
+    assert "this host is a worker; run it on the control plane, https://10.89.77.1:6443" in rejected.stderr
 
 
 def test_a_worker_renews_the_certificates_of_its_agents_as_itself(newest: Kubectl, worker: Worker) -> None:
@@ -221,7 +221,7 @@ def test_pods_of_both_nodes_reach_each_other_and_the_services(newest: Kubectl, w
     for source, target in ((here, there), (there, here)):
         pod, name = source["metadata"]["name"], target["metadata"]["name"]
         service = target["metadata"]["labels"]["app"]
-        pod_ips = [one["ip"] for one in target["status"]["podIPs"]]
+        pod_ips = [pod_ip["ip"] for pod_ip in target["status"]["podIPs"]]
         addresses = newest.json("get", "service", "-n", namespace, service)["spec"]["clusterIPs"]
         assert len(pod_ips) == len(addresses) == 1 + WITH_IPV6
         for address in pod_ips:
@@ -244,8 +244,8 @@ def a_load_balancer_has_the_addresses_of_both_nodes(kubectl: Kubectl, namespace:
 
     def addresses() -> list[str]:
         balancer = kubectl.json("get", "service", "outside", "-n", namespace)["status"]["loadBalancer"]
-        found = [one["ip"] for one in balancer.get("ingress", ())]
-        return found if len(found) == 2 * (1 + WITH_IPV6) else []
+        ingress_ips = [ingress["ip"] for ingress in balancer.get("ingress", ())]
+        return ingress_ips if len(ingress_ips) == 2 * (1 + WITH_IPV6) else []
 
     def answer(address: str) -> bool:
         return (
@@ -260,7 +260,7 @@ def a_load_balancer_has_the_addresses_of_both_nodes(kubectl: Kubectl, namespace:
 def policies_hold_from_the_first_packet(
     kubectl: Kubectl, namespace: str, here: dict[str, Any], there: dict[str, Any]
 ) -> None:
-    """The pod `there` takes requests of `here` only, and what is labelled `lonely` may only ask DNS servers."""
+    """The pod `there` takes requests of `here` only, and what is labelled `lonely` may only query DNS servers."""
     friends: dict[str, Any] = {"podSelector": {"matchLabels": {"app": "here"}}}
     dns = {"ports": [{"port": 53, "protocol": "UDP"}]}
     specs = {
@@ -274,7 +274,7 @@ def policies_hold_from_the_first_packet(
     last = {name: pod["status"]["podIPs"][-1]["ip"] for name, pod in (("here", here), ("there", there))}
     urls = {name: f"http://{join_host_port(address, 8080)}" for name, address in last.items()}
     own, other = here["metadata"]["name"], there["metadata"]["name"]
-    # Its own node may always ask it, and a pod itself.
+    # Its own node may always reach it, and a pod itself.
     eventually(lambda: fetch_responses(kubectl, namespace, other, urls["there"], 1) == {other}, "an answer to itself")
     assert fetch_responses(kubectl, namespace, own, urls["there"], 2) == {other}
     ask = (
@@ -300,9 +300,9 @@ def test_source_ip_is_preserved_across_nodes(newest: Kubectl, worker: Worker, na
         "exec", "-n", namespace, there["metadata"]["name"], "--", "sh", "-c", listen, stdout=-1, stderr=-1
     )
     ask = f"for i in $(seq 100); do nc -w 2 {there['status']['podIP']} 9000 </dev/null && break; sleep 0.5; done"
-    heard = newest("exec", "-n", namespace, here["metadata"]["name"], "--", "sh", "-c", ask, check=False).stdout
+    received = newest("exec", "-n", namespace, here["metadata"]["name"], "--", "sh", "-c", ask, check=False).stdout
     listener.communicate(timeout=90)
-    assert here["status"]["podIP"] in heard, heard
+    assert here["status"]["podIP"] in received, received
 
 
 def test_logs_and_exec_reach_the_worker_over_verified_tls(newest: Kubectl, worker: Worker, namespace: str) -> None:
@@ -318,7 +318,7 @@ def test_logs_and_exec_reach_the_worker_over_verified_tls(newest: Kubectl, worke
 def test_an_image_that_no_registry_has_comes_from_the_node_that_has_it(
     newest: Kubectl, worker: Worker, namespace: str, tmp_path: Path
 ) -> None:
-    """Also after it was built anew. A worker's images are for others when an administrator says so."""
+    """Also after it was rebuilt. A worker's images are for others when an administrator says so."""
     architecture = GO_ARCHITECTURES[platform.machine()]
 
     def load(node: Cluster, name: str, text: str) -> None:
@@ -383,8 +383,8 @@ def test_pods_of_a_lost_worker_come_back_elsewhere_and_it_rejoins_even_after_a_y
     names = {pod["metadata"]["name"] for pod in newest.pods(namespace, "app=web")}
     assert fetch_responses(newest, namespace, client, f"http://web.{namespace}", 20) <= names
     expire_certificate(worker)
-    refused = worker.join(check=False)
-    assert "the certificate of this node has expired; run `skiff token create --node-name " in refused.stderr
+    rejected = worker.join(check=False)
+    assert "the certificate of this node has expired; run `skiff token create --node-name " in rejected.stderr
     assert f"node {worker.name} already exists" in worker.join(*worker.invitation(), check=False).stderr
     worker.join(*worker.cluster.skiff("token", "create", f"--node-name={worker.name}").stdout.split()[2:])
     assert node_is_ready(newest, worker.name)

@@ -50,10 +50,10 @@ class Lab:
 
     def pods(self) -> dict[str, tuple[str, str]]:
         """Ready pods of the sample: name -> (node, address)."""
-        found = json.loads(self.kubectl("get", "pods", "-l", "app=hello", "-o", "json"))["items"]
+        items = json.loads(self.kubectl("get", "pods", "-l", "app=hello", "-o", "json"))["items"]
         return {
             pod["metadata"]["name"]: (pod["spec"]["nodeName"], pod["status"]["podIP"])
-            for pod in found
+            for pod in items
             if "deletionTimestamp" not in pod["metadata"]
             and any(c["type"] == "Ready" and c["status"] == "True" for c in pod["status"].get("conditions", ()))
         }
@@ -87,7 +87,7 @@ def container(node: str) -> str:
 
 
 def host(node: str) -> Host:
-    return next(one for one in machine.require_lab().hosts if one.name == node)
+    return next(host for host in machine.require_lab().hosts if host.name == node)
 
 
 def lose_power(node: str) -> None:
@@ -109,7 +109,7 @@ def switch(node: str, on: bool) -> None:
 def test_writes_survive_loss_of_control_plane_node_and_etcd_member(lab: Lab) -> None:
     assert lab.ready_nodes() == {"worker-1", "worker-2"}
     written: list[str] = []
-    numbers = itertools.count()  # After a write without a clear answer, continue with another name.
+    numbers = itertools.count()  # After a write without a clear response, continue with another name.
 
     def write() -> bool:
         name = f"config-{next(numbers)}"
@@ -122,8 +122,8 @@ def test_writes_survive_loss_of_control_plane_node_and_etcd_member(lab: Lab) -> 
             lose_power("cp-1")
             lose_power("store-1")
         eventually(write, "a write", 60)
-    found = lab.kubectl("get", "configmaps", "-o=name").split()
-    assert {f"configmap/{name}" for name in written} <= set(found)
+    listed_names = lab.kubectl("get", "configmaps", "-o=name").split()
+    assert {f"configmap/{name}" for name in written} <= set(listed_names)
     assert lab.ready_nodes() == {"worker-1", "worker-2"}
 
 

@@ -56,7 +56,9 @@ spec:
 
 
 def speaking(protocol: str) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("endpoint", [one for one in ENDPOINTS if protocol in one.speaks], ids=str)
+    return pytest.mark.parametrize(
+        "endpoint", [listener for listener in ENDPOINTS if protocol in listener.speaks], ids=str
+    )
 
 
 def _resolve_over_udp(query: dns.message.Message, host: str, port: int) -> dns.message.Message:
@@ -91,23 +93,30 @@ class Node:
         for component, columns in self.sockets("tu"):
             host, _, port = columns[4].rpartition(":")
             address = "127.0.0.1" if host in ("*", "0.0.0.0", "[::]") else host.strip("[]"), int(port)
-            own = [one for one in ENDPOINTS if (one.component, one.transport) == (component, columns[0])]
-            found = [one for one in own if one.port == address[1]]
-            if len({one.speaks for one in found}) > 1:  # plain on loopback, and TLS on the node's address
-                found = [one for one in found if ("tls" in one.speaks) == (host != "127.0.0.1")]
-            found = found or [one for one in own if one.port == ANY_PORT and one not in self.addresses][:1]
+            own = [
+                listener
+                for listener in ENDPOINTS
+                if (listener.component, listener.transport) == (component, columns[0])
+            ]
+            found = [listener for listener in own if listener.port == address[1]]
+            if len({listener.speaks for listener in found}) > 1:  # plain on loopback, and TLS on the node's address
+                found = [listener for listener in found if ("tls" in listener.speaks) == (host != "127.0.0.1")]
+            found = (
+                found
+                or [listener for listener in own if listener.port == ANY_PORT and listener not in self.addresses][:1]
+            )
             self.addresses |= dict.fromkeys(found, address)
             if not found and not (component == "kube_proxy" and address[1] in NODE_PORTS):  # of other Services
                 self.unknown.append(f"{component} {columns[0]} {columns[4]}")
-        missing = [str(one) for one in ENDPOINTS if one not in self.addresses]
+        missing = [str(listener) for listener in ENDPOINTS if listener not in self.addresses]
         assert not missing, f"nothing listens for {missing}"
 
     def memory_mb(self, component: str, field: str) -> float:
         """Returns VmRSS or VmHWM, and resets the latter. Under `make hostile`, additional apiserver workers count."""
         pid, total = self.pids[component], 0
-        for one in (pid, *(processes.child_pids(pid) if CLIENTS and component == "apiserver" else ())):
-            total += int(re.findall(rf"{field}:\s+(\d+)", Path(f"/proc/{one}/status").read_text())[0])
-            Path(f"/proc/{one}/clear_refs").write_text("5")
+        for process_id in (pid, *(processes.child_pids(pid) if CLIENTS and component == "apiserver" else ())):
+            total += int(re.findall(rf"{field}:\s+(\d+)", Path(f"/proc/{process_id}/status").read_text())[0])
+            Path(f"/proc/{process_id}/clear_refs").write_text("5")
         return total / 1024
 
     def tls(self, endpoint: Endpoint) -> ssl.SSLContext:
@@ -170,11 +179,11 @@ def node(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         stack.callback(netns.popns)
 
         def discovered() -> Node:
-            found = Node(
+            target_node = Node(
                 cluster, {name: one.pid for name, one in tools.items()}, urlsplit(url).path.removesuffix("/ui/")
             )
-            found.discover()
-            return found
+            target_node.discover()
+            return target_node
 
         yield eventually(discovered, "all listeners are open")
 
@@ -243,7 +252,7 @@ def test_anonymous_clients_get_little_memory_and_others_are_served(node: Node, e
     log = node.cluster.directory / "log" / f"{component}.log"
     logged = log.stat().st_size if log.exists() else 0
     growth = {}
-    for chosen in [[one] for one in all_attacks] if ONE_BY_ONE else [all_attacks]:
+    for chosen in [[attack] for attack in all_attacks] if ONE_BY_ONE else [all_attacks]:
         name = chosen[0].name if ONE_BY_ONE else "all"
         cpu, started = processes.cpu_seconds(node.pids[component]), time.monotonic()
         sent, waits = _attack(node, endpoint, chosen)

@@ -1,7 +1,7 @@
-"""Prometheus finds all services where kube-prometheus' ServiceMonitors look, and what its rules and dashboards ask for.
+"""Prometheus finds all services where kube-prometheus' ServiceMonitors look, and what its rules and dashboards query.
 
 `kube_prometheus.txt` has the metrics and labels in the queries of its files. KUBE_PROMETHEUS=FOLDER reads those of the
-folder `manifests` of a newer release instead, and prints what the text file should have.
+directory `manifests` of a newer release instead, and prints what the text file should have.
 """
 
 from __future__ import annotations
@@ -90,25 +90,25 @@ def queries(directory: Path) -> Iterator[str]:
 
 def queried_metrics(directory: Path) -> list[str]:
     """Metric and job, and the labels by which queries select."""
-    found: dict[str, set[str]] = {}
+    labels_by_metric: dict[str, set[str]] = {}
     for query in queries(directory):
         for name, selected in re.findall(r"([a-zA-Z_:][\w:]*)\s*\{([^}]*)\}", query):
             metric, job = re.sub("_(bucket|count|sum)$", "", name), re.search(r'job="([\w-]+)"', selected)
             if job is not None and job[1] in {each[0] for each in MONITORED} and not OTHERS.match(metric):
                 labels = set(re.findall(r"(\w+)\s*(?:=~|!=|=)", selected)) - LABELS_OF_TARGETS
-                found.setdefault(f"{metric} {job[1]}", set()).update(labels)
-    return [" ".join((name, *sorted(found[name]))) for name in sorted(found.keys() - NOT_THERE)]
+                labels_by_metric.setdefault(f"{metric} {job[1]}", set()).update(labels)
+    return [" ".join((name, *sorted(labels_by_metric[name]))) for name in sorted(labels_by_metric.keys() - NOT_THERE)]
 
 
 def scraped(cluster: Cluster, newest: Kubectl, token: str) -> dict[str, set[str]]:
     """The names of all labels that a metric of a job has."""
-    found: dict[str, set[str]] = {}
+    labels_by_metric: dict[str, set[str]] = {}
     for job, service, port_name, paths in MONITORED:
         place = f"{NODE_IP}:10250"
         if service:
             namespace, name = service.split("/")
             (subset,) = newest.json("get", "endpoints", name, f"--namespace={namespace}")["subsets"]
-            (port,) = [one["port"] for one in subset["ports"] if one["name"] == port_name]
+            (port,) = [endpoint_port["port"] for endpoint_port in subset["ports"] if endpoint_port["name"] == port_name]
             place = f"{subset['addresses'][0]['ip']}:{port}"
         for path in paths:
             header = f"Authorization: Bearer {token}"
@@ -116,8 +116,8 @@ def scraped(cluster: Cluster, newest: Kubectl, token: str) -> dict[str, set[str]
             text = cluster.run("curl", "-sSf", "--cacert", ca, "-H", header, f"https://{place}{path}").stdout
             for metric, labels in re.findall(r"^(\w+?)(?:_bucket|_count|_sum)?(?:\{(.*)\})? \S+", text, re.MULTILINE):
                 named = re.findall(r'(\w+)="[^"]', labels)
-                found.setdefault(f"{metric} {job}", set()).update(named)
-    return found
+                labels_by_metric.setdefault(f"{metric} {job}", set()).update(named)
+    return labels_by_metric
 
 
 def test_every_kube_prometheus_query_has_metrics(cluster: Cluster, newest: Kubectl, namespace: str) -> None:
@@ -129,8 +129,8 @@ def test_every_kube_prometheus_query_has_metrics(cluster: Cluster, newest: Kubec
     newest("expose", "pod", "busy", "--port=80", f"--namespace={namespace}")
     newest("wait", "pod/busy", "--for=condition=Ready", "--timeout=60s", f"--namespace={namespace}")
     token = newest("create", "token", "prometheus", f"--namespace={namespace}").stdout.strip()
-    refused = cluster.run("curl", "-sk", f"https://{NODE_IP}:10249/metrics").stdout
-    assert "Forbidden" in refused
+    rejection = cluster.run("curl", "-sk", f"https://{NODE_IP}:10249/metrics").stdout
+    assert "Forbidden" in rejection
     expected = KNOWN.read_text().splitlines()
     if directory := os.environ.get("KUBE_PROMETHEUS"):
         print(*(expected := queried_metrics(Path(directory))), sep="\n")
@@ -139,12 +139,12 @@ def test_every_kube_prometheus_query_has_metrics(cluster: Cluster, newest: Kubec
         expected = [line for line in expected if not line.startswith("container_fs_")]
 
     def is_complete() -> bool:
-        found = scraped(cluster, newest, token)
+        scraped_metrics = scraped(cluster, newest, token)
         lines = [line.split() for line in expected]
         missing = [
             (metric, job, labels)
             for metric, job, *labels in lines
-            if f"{metric} {job}" not in found or not found[f"{metric} {job}"].issuperset(labels)
+            if f"{metric} {job}" not in scraped_metrics or not scraped_metrics[f"{metric} {job}"].issuperset(labels)
         ]
         assert not missing, missing
         return True

@@ -116,9 +116,9 @@ class Reader:
 
 @pytest.mark.timeout(600)
 def test_the_tutorial(cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path) -> None:
-    found = steps("tutorial")
-    assert len(found) > 5
-    Reader(cluster, newest.program, tmp_path, namespace).walk(found)
+    page_steps = steps("tutorial")
+    assert len(page_steps) > 5
+    Reader(cluster, newest.program, tmp_path, namespace).walk(page_steps)
 
 
 def test_network_policies(cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path) -> None:
@@ -129,9 +129,9 @@ def test_network_policies(cluster: Cluster, newest: Kubectl, namespace: str, tmp
 @pytest.mark.pages
 @pytest.mark.timeout(900)
 def test_the_introduction(cluster: Cluster, newest: Kubectl, tmp_path: Path) -> None:
-    found = steps("introduction")
-    assert len(found) > 5
-    Reader(cluster, newest.program, tmp_path).walk(found)
+    page_steps = steps("introduction")
+    assert len(page_steps) > 5
+    Reader(cluster, newest.program, tmp_path).walk(page_steps)
 
 
 #: What `helm create` writes, with the image that is there.
@@ -195,7 +195,7 @@ def test_charts_are_installed_upgraded_and_uninstalled(newest: Kubectl, namespac
 
     def left() -> list[Any]:
         kinds = "deployments,services,ingresses,hpa,persistentvolumeclaims,networkpolicies,pods"
-        found: list[Any] = newest.json("get", kinds, "-n", namespace)["items"]
-        return found
+        items: list[Any] = newest.json("get", kinds, "-n", namespace)["items"]
+        return items
 
     eventually(lambda: not left(), "nothing of them is left")

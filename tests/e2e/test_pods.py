@@ -146,8 +146,8 @@ def pod(kubectl: Kubectl, namespace: str, name: str) -> Any:
 
 def ready(kubectl: Kubectl, namespace: str, name: str) -> Any:
     def look() -> Any:
-        found = pod(kubectl, namespace, name)
-        return found if is_ready(found) else None
+        current_pod = pod(kubectl, namespace, name)
+        return current_pod if is_ready(current_pod) else None
 
     return eventually(look, f"{name} is ready")
 
@@ -227,7 +227,7 @@ def call_apiserver_from_pod(kubectl: Kubectl, namespace: str, run: Any) -> None:
         json.loads(kubectl.cluster.run(*curl, header, api, input=ca).stdout)["message"] for header in bearer.values()
     ]
     assert f'User "system:serviceaccount:{namespace}:default" cannot list resource "pods"' in responses[0]
-    assert responses[1] == "Unauthorized"  # a token for another audience is refused
+    assert responses[1] == "Unauthorized"  # a token for another audience is rejected
 
 
 TROUBLED = """
@@ -429,9 +429,9 @@ spec:
 
 def test_pods_with_user_namespaces(newest: Kubectl, namespace: str) -> None:
     (node,) = newest.json("get", "nodes")["items"]
-    if not all(one["features"]["userNamespaces"] for one in node["status"]["runtimeHandlers"]):
+    if not all(handler["features"]["userNamespaces"] for handler in node["status"]["runtimeHandlers"]):
         pytest.skip("this host has no runc 1.2 or kernel 6.3, which user namespaces need")
-    found = set()
+    collected = set()
     for name, shared in (("one", "false"), ("two", "true")):
         apply(newest, namespace, OWN_USERS.replace("NAME", name).replace("SHARED", shared))
         ready(newest, namespace, name)
@@ -439,6 +439,6 @@ def test_pods_with_user_namespaces(newest: Kubectl, namespace: str) -> None:
         inside, outside, count = map(int, users.split())
         assert (inside, count) == (0, 65536)
         assert outside >= 65536
-        found.add(outside)
+        collected.add(outside)
         assert owners == ["0:0", "0:200", "0:200", "0:200", "0:0"]
-    assert len(found) == 2
+    assert len(collected) == 2

@@ -1,4 +1,4 @@
-"""skiffctl against a whole cluster: it takes the same words as kubectl and gives the same answers."""
+"""skiffctl against a whole cluster: it takes the same arguments as kubectl and gives the same output."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def pod_spec(rng: random.Random) -> dict[str, Any]:
     )
     return {
         "containers": [{"name": "main", **IMAGE, "volumeMounts": mounts, "resources": {"limits": {"memory": "64Mi"}}}],
-        "initContainers": [one for one in steps if rng.random() < 0.3],
+        "initContainers": [step for step in steps if rng.random() < 0.3],
         "volumes": volumes,
         "shareProcessNamespace": rng.random() < 0.2,
         "terminationGracePeriodSeconds": rng.choice([2, 5]),
@@ -120,11 +120,11 @@ def work(kubectl: Kubectl, namespace: str, rng: random.Random, end: float, done:
 def leftovers(cluster: Cluster) -> list[str]:
     mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
     places = ("kubelet/pods/*", "kubelet/node-folders/pvc-*", "kubelet/cni/*/*:*", "kubelet/cni/*/10.*", "cri-shim/*/*")
-    found = [
+    leftovers = [
         str(path) for place in (*places, "run/cri-shim/*/*", "log/pods/*") for path in cluster.directory.glob(place)
     ]
-    return found + [
-        one for one in mounts if one.startswith((f"{cluster.directory}/kubelet/", f"{cluster.directory}/run/"))
+    return leftovers + [
+        mount for mount in mounts if mount.startswith((f"{cluster.directory}/kubelet/", f"{cluster.directory}/run/"))
     ]
 
 
@@ -152,17 +152,20 @@ def test_workloads_survive_random_component_faults(
         troubling.result()
 
     def is_settled() -> bool:
-        for one in newest.json("get", "-n", namespace, "deployments,statefulsets,jobs")["items"]:
-            status, expected = one["status"], one["spec"].get("replicas")
+        for workload in newest.json("get", "-n", namespace, "deployments,statefulsets,jobs")["items"]:
+            status, expected = workload["status"], workload["spec"].get("replicas")
             counts = {status.get(name, 0) for name in ("replicas", "updatedReplicas", "readyReplicas")}
-            assert status.get("succeeded") if one["kind"] == "Job" else counts == {expected}, (one["metadata"], status)
+            assert status.get("succeeded") if workload["kind"] == "Job" else counts == {expected}, (
+                workload["metadata"],
+                status,
+            )
         return True
 
     eventually(is_settled, "all workloads have reached their goals", 420)  # a container's back-off takes up to 300 s
     deeds = Counter(path.name.partition("-")[0] for path in tmp_path.iterdir() for _ in path.read_text())
     responses = Counter(newest("logs", "-n", namespace, "asker").stdout.splitlines())
     print(f"{len(deeds)} Jobs; requests beside them: {dict(responses)}")
-    jobs = [one["metadata"]["name"] for one in newest.json("get", "-n", namespace, "jobs")["items"]]
+    jobs = [job["metadata"]["name"] for job in newest.json("get", "-n", namespace, "jobs")["items"]]
     for name in deeds - Counter(jobs):
         for pod in newest.pods(namespace, f"job-name={name}"):
             print(pod["metadata"]["name"], pod["metadata"]["creationTimestamp"], pod["status"]["containerStatuses"])

@@ -37,7 +37,7 @@ def earlier() -> Iterator[Cluster]:
 
 @contextmanager
 def watched(cluster: Cluster, url: str, name: str) -> Iterator[None]:
-    """Prints for how long the URL gave no good answer at most."""
+    """Prints for how long the URL gave no good response at most."""
     done, longest = threading.Event(), 0.0
 
     def ask() -> None:

@@ -110,9 +110,9 @@ def test_pods_and_policies_return_after_a_reboot(cluster: Machine, newest: Kubec
     cluster.booted(earlier)
 
     def after() -> set[str]:
-        found = ready_pods(newest, namespace)
-        assert all(pod["status"]["containerStatuses"][0]["restartCount"] for pod in found)
-        return {pod["metadata"]["uid"] for pod in found}
+        running_pods = ready_pods(newest, namespace)
+        assert all(pod["status"]["containerStatuses"][0]["restartCount"] for pod in running_pods)
+        return {pod["metadata"]["uid"] for pod in running_pods}
 
     eventually(lambda: after() == before, "the same pods run again")
     assert eventually(answer, "exec") == "refused"
@@ -121,7 +121,7 @@ def test_pods_and_policies_return_after_a_reboot(cluster: Machine, newest: Kubec
 
 
 def test_an_upgrade_changes_services_and_leaves_pods_alone(cluster: Machine, newest: Kubectl, namespace: str) -> None:
-    """To this version in another folder, whose files are links."""
+    """To this version in another directory, whose files are links."""
     newest("apply", "-n", namespace, "-f", "-", input=web(1))
     newest("rollout", "status", "-n", namespace, "deployment/web", "--timeout=90s")
     (before,) = ready_pods(newest, namespace)

@@ -19,7 +19,7 @@ PROGRAMS = Path(os.environ.get("SKIFF_TEST_WHEEL", ""))
 
 @pytest.fixture
 def far_away() -> Iterator[Cluster]:
-    """Its commands and services run in a folder outside the checkout, whose packages they would find otherwise."""
+    """Its commands and services run in a directory outside the checkout, whose packages they would find otherwise."""
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
     created = Cluster(directory / "s", "skiff-wheel")
     created.make_network()

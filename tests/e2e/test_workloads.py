@@ -97,8 +97,8 @@ def test_a_stateful_set_comes_up_in_order_with_names_of_its_own(newest: Kubectl,
     assert ready["lastTransitionTime"] <= second["metadata"]["creationTimestamp"]
 
     def resolves() -> bool:
-        found = newest("exec", "-n", namespace, "db-0", "--", "nslookup", f"db-1.db.{namespace}.svc.cluster.local")
-        return second["status"]["podIP"] in found.stdout
+        result = newest("exec", "-n", namespace, "db-0", "--", "nslookup", f"db-1.db.{namespace}.svc.cluster.local")
+        return second["status"]["podIP"] in result.stdout
 
     eventually(resolves, "a pod has a name through its headless Service")
     newest("delete", "pod", "-n", namespace, "db-1", "--wait=false")
@@ -124,8 +124,8 @@ def test_pdb_blocks_eviction_until_relaxed(newest: Kubectl, namespace: str) -> N
     body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod, "namespace": namespace}}
     path = f"/api/v1/namespaces/{namespace}/pods/{pod}/eviction"
     evict = ("create", "--raw", path, "-f", "-")
-    refused = newest(*evict, input=json.dumps(body), check=False)
-    assert "Cannot evict pod as it would violate the pod's disruption budget" in refused.stdout + refused.stderr
+    rejected = newest(*evict, input=json.dumps(body), check=False)
+    assert "Cannot evict pod as it would violate the pod's disruption budget" in rejected.stdout + rejected.stderr
     newest("patch", "pdb", "web", "-n", namespace, "-p", '{"spec": {"minAvailable": 1}}')
     eventually(lambda: healthy(1), "the budget allows one")
     newest(*evict, input=json.dumps(body))
@@ -210,7 +210,7 @@ def test_a_volume_is_bound_when_its_first_pod_is_scheduled_and_keeps_the_data(
 def test_volumes_of_a_csi_driver_are_attached_mounted_and_given_back(
     cluster: Cluster, newest: Kubectl, namespace: str
 ) -> None:
-    """A folder and a raw device. The driver runs on the host; the test plays its attacher sidecar."""
+    """A directory and a raw device. The driver runs on the host; the test simulates its attacher sidecar."""
     kubelet = cluster.directory / "kubelet"
     driver = cluster.popen(sys.executable, "-m", "tests.csi_driver", kubelet, cwd=ROOT)
     modes = {f"{namespace}-folder": "Filesystem", f"{namespace}-raw": "Block"}
@@ -243,9 +243,9 @@ def test_volumes_of_a_csi_driver_are_attached_mounted_and_given_back(
         attached = ("--subresource=status", "--type=merge", "-p", '{"status": {"attached": true}}')
         eventually(lambda: newest("patch", *attachments, *attached), "the controller asks for the volumes")
         newest("wait", "-n", namespace, "pod/writer", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=90s")
-        kept = kubelet / "plugins" / csi_driver.NAME / "volumes"
-        assert (kept / directory / "below" / "file").read_text() == "kept\n"
-        assert (kept / f"{raw}.img").read_bytes().startswith(b"raw\n")
+        volumes_dir = kubelet / "plugins" / csi_driver.NAME / "volumes"
+        assert (volumes_dir / directory / "below" / "file").read_text() == "kept\n"
+        assert (volumes_dir / f"{raw}.img").read_bytes().startswith(b"raw\n")
         newest("delete", "-n", namespace, "pod/writer", *(f"pvc/{name}" for name in modes))
         newest("wait", "--for=delete", *attachments, "--timeout=90s")
         assert csi_driver.NAME not in Path("/proc/self/mountinfo").read_text()

@@ -1,4 +1,5 @@
-"""A second node for the cluster of these tests: a network namespace and a state folder of its own, one cable between.
+"""A second node for the cluster of these tests: a network namespace and a state directory of its own, one cable
+between.
 
 cluster's namespace        skiff-e2e-lan          worker's namespace
 eth0 ───────────────── end ── bridge ── port ───────────── eth0

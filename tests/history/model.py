@@ -1,6 +1,6 @@
 """The simplest possible store: a dictionary, a revision, and etcd's requests executed one at a time.
 
-The checkers use it to know the right answers. It shares no code with the store.
+The checkers use it to know the right responses. It shares no code with the datastore.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Model:
             self.rows[change.key] = Row(change.value, old.create, revision, old.version + 1, change.lease)
 
     def try_out(self, request: Any) -> tuple[Any, tuple[Change, ...]]:
-        """What the request would answer now (without headers) and what it would change; changes nothing."""
+        """What the request would return now (without headers) and what it would change; changes nothing."""
         trial = Model()
         trial.revision, trial.rows = self.revision, dict(self.rows)
         changes: list[Change] = []
@@ -122,8 +122,8 @@ class Model:
         response = rpc_pb2.TxnResponse(succeeded=holds)
         for operation in request.success if holds else request.failure:
             kind = operation.WhichOneof("request")
-            found = self._execute(getattr(operation, kind), changes)
-            getattr(response.responses.add(), kind.replace("request", "response")).CopyFrom(found)
+            result = self._execute(getattr(operation, kind), changes)
+            getattr(response.responses.add(), kind.replace("request", "response")).CopyFrom(result)
         return response
 
     def _holds(self, compare: rpc_pb2.Compare) -> bool:

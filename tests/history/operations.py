@@ -1,8 +1,8 @@
-"""What clients saw: each operation with the times of its call and its answer. The checkers in this folder read these
+"""What clients saw: each operation with the times of its call and its response. The checkers in this dir read these
 records.
 
-The simulation's clients and the load generator for real processes write the same records, so one checker judges both.
-Requests and answers are etcd's own messages.
+The simulation's clients and the load generator for real processes write the same records, so one checker checks both.
+Requests and responses are etcd's own messages.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from skiff_pb.etcd import rpc_pb2
 
 
 class Violation(AssertionError):
-    """The store has broken a promise; the message says which one and where."""
+    """The datastore has violated a guarantee; the message says which one and where."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text if len(text) < 2000 else f"{text[:1000]} … {text[-1000:]}")
@@ -61,7 +61,7 @@ class Change:
 
     @classmethod
     def of(cls, kv: rpc_pb2.KeyValue) -> Change:
-        """From a record of the store; version 0 means a deletion."""
+        """From a record of the datastore; version 0 means a deletion."""
         return cls(kv.key, kv.value, kv.lease) if kv.version else cls(kv.key, None)
 
 

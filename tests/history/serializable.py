@@ -1,13 +1,13 @@
-"""Checks that a history is strictly serializable, using the revisions in the answers.
+"""Checks that a history is strictly serializable, using the revisions in the responses.
 
-Each answer of etcd names the revision at which it was given, and revisions are the order of all changes. So the checker
-need not search for an order: the one that the store claims is the only candidate. It is right if
+Each response of etcd names the revision at which it was given, and revisions are the order of all changes. So the
+checker need not search for an order: the one that the datastore claims is the only candidate. It is right if
 
-- every answer is what the model answers at that revision, and each write made exactly the changes of its revision;
+- every response is what the model returns at that revision, and each write made exactly the changes of its revision;
 
-- no revision has two writers, and each has a possible one: a client, with or without an answer, or a lease that ended;
+- no revision has two writers, and each has a possible one: a client, with or without a response, or a lease that ended;
 
-- it respects real time: an operation that was answered before another began has the lower revision.
+- it respects real time: an operation that completed before another began has the lower revision.
 """
 
 from __future__ import annotations
@@ -120,7 +120,7 @@ class _Check:
         self._check_read(past, operation)
 
     def _check_real_time(self) -> None:
-        """Goes through the operations by time, with the highest revision answered so far."""
+        """Goes through the operations by time, with the highest revision returned so far."""
         ends = sorted(
             ((o.end, revision, o) for o, revision, _ in self._placed if o.end is not None), key=lambda item: item[0]
         )
@@ -135,7 +135,7 @@ class _Check:
 
 
 def _body(response: Any) -> Any:
-    """The answer without its headers, which are compared as revisions."""
+    """The response without its headers, which are compared as revisions."""
     copy = type(response)()
     copy.CopyFrom(response)
     _strip(copy)

@@ -2,8 +2,8 @@
 
 Ordered: revisions never go back. Unique: no event comes twice. Reliable: no event is missing. Atomic: the events of one
 revision come in one response, or in fragments that are marked as such. Resumable: a watch that starts at a revision
-gets everything from there on, or the answer that it is compacted. Bookmarkable: after a progress notice for a revision,
-no event at or below it follows.
+gets everything from there on, or the response that it is compacted. Bookmarkable: after a progress notice for a
+revision, no event at or below it follows.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Told = tuple[int, bytes, bytes | None]
 
 
 def check(records: Iterable[WatchRecord], chronicle: CommitLog, compactions: Collection[int] = ()) -> None:
-    """Raises Violation. `compactions` are the revisions at which clients asked for a compaction."""
+    """Raises Violation. `compactions` are the revisions at which clients requested a compaction."""
     past = _states(chronicle)
     for record in records:
         _Watch(record, chronicle, compactions, past).run()

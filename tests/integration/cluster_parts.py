@@ -4,7 +4,7 @@
     server = start_apiserver(folder, store.url)
     with server.http() as client: client.get("/api/v1/namespaces")
 
-The store is Debian's etcd where it is installed, else (or with SKIFF_TEST_STORE=ours) ours. Everything listens on free
+The datastore is Debian's etcd where installed, else (or with SKIFF_TEST_STORE=ours) ours. Everything listens on free
 ports of 127.0.0.1; whoever starts a process stops it (`stop`, or the `with` statement).
 """
 
@@ -243,7 +243,7 @@ def caught_up(api: httpx.Client) -> None:
     """Waits until all caches contain the writes so far.
 
     As in upstream, authorisation, admission and custom kinds learn of a write through the watch, a moment after its
-    answer. A fresh read waits for that.
+    response. A fresh read waits for that.
     """
     assert api.get("/api/v1/namespaces/default").status_code == 200
 

@@ -1,4 +1,4 @@
-"""An HTTPS server on loopback whose answers a test chooses: webhooks and extension servers for tests.
+"""An HTTPS server on loopback whose responses a test chooses: webhooks and extension servers for tests.
 
 with HttpsServer(lambda request: Answer(200, {...}), dns=["w.ns.svc"]) as server: server.url, server.authority
 """
@@ -30,8 +30,8 @@ class Request:
 
     @property
     def object(self) -> Obj:
-        found: Obj = json.loads(self.body)
-        return found
+        body: Obj = json.loads(self.body)
+        return body
 
 
 @dataclass(frozen=True)
@@ -85,7 +85,7 @@ def _handler(
         def handle(self) -> None:
             try:
                 super().handle()
-            except OSError:  # the client refused the certificate or disconnected
+            except OSError:  # the client rejected the certificate or disconnected
                 self.close_connection = True
 
         def _do(self) -> None:

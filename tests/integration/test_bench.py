@@ -1,4 +1,4 @@
-"""Measurements and comparisons can be interrupted, and played clients wait their turn."""
+"""Measurements and comparisons can be interrupted, and simulated clients wait their turn."""
 
 import asyncio
 import signal

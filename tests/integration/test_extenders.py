@@ -1,4 +1,4 @@
-"""Scheduler extenders over HTTPS. What each answer leads to is what upstream's kube-scheduler 1.36 made of it."""
+"""Scheduler extenders over HTTPS. What each response leads to is what upstream's kube-scheduler 1.36 made of it."""
 
 import asyncio
 import json
@@ -48,8 +48,8 @@ class World:
     def answer(self, request: Request) -> StubResponse:
         verb = request.path.rpartition("/")[2]
         self.asked.append((verb, request.object))
-        found = self.answers[verb]
-        return found if isinstance(found, StubResponse) else StubResponse(200, found)
+        reply = self.answers[verb]
+        return reply if isinstance(reply, StubResponse) else StubResponse(200, reply)
 
     def put(self, name: str, **more: Any) -> None:
         self.service.on_pod(None, make_pod(name, **more))
@@ -106,10 +106,10 @@ async def test_extender_filters_and_scores_nodes(start: Start, caches: bool) -> 
     (_, first), (_, second) = world.asked
     assert first["Pod"]["metadata"]["name"] == "p"
     names = [
-        one["NodeNames"] if caches else [n["metadata"]["name"] for n in one["Nodes"]["items"]]
-        for one in (first, second)
+        extender["NodeNames"] if caches else [n["metadata"]["name"] for n in extender["Nodes"]["items"]]
+        for extender in (first, second)
     ]
-    assert [sorted(one) for one in names] == [["a", "b", "c"], ["a", "b"]]
+    assert [sorted(node_names) for node_names in names] == [["a", "b", "c"], ["a", "b"]]
 
 
 @pytest.mark.parametrize(

@@ -35,13 +35,13 @@ pytestmark = pytest.mark.root
 @pytest.fixture
 def layout(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Layout:
     need(os.geteuid() == 0, "sandboxes need root")
-    found = Layout.of(tmp_path_factory.mktemp("s"))
-    found.run.mkdir()
-    modules = found.state / "modules"
+    state_layout = Layout.of(tmp_path_factory.mktemp("s"))
+    state_layout.run.mkdir()
+    modules = state_layout.state / "modules"
     modules.mkdir()
     (modules / "sleeper.py").write_text("import os, time; print(f'pid {os.getpid()}.', flush=True); time.sleep(300)")
     monkeypatch.setenv("PYTHONPATH", str(modules))
-    return found
+    return state_layout
 
 
 async def started(layout: Layout, name: str, but: int = 0) -> int:
@@ -83,10 +83,10 @@ async def test_a_component_has_no_privileges_and_only_its_own_current_keys(layou
     for file in (*keys, foreign):
         write_private(file, b"1")
     async with running(layout, "scheduler", f"--tls-sni-cert-key={keys[0]},{keys[1]}:host") as pid:
-        found = attributes(pid)
-        assert found["Uid"] == found["Gid"] == [str(access.uid_of("scheduler"))] * 4
-        assert (found["NoNewPrivs"], found["Groups"]) == (["1"], [])
-        assert {int(found[name][0], 16) for name in ("CapPrm", "CapBnd", "CapAmb")} == {0}
+        process_attributes = attributes(pid)
+        assert process_attributes["Uid"] == process_attributes["Gid"] == [str(access.uid_of("scheduler"))] * 4
+        assert (process_attributes["NoNewPrivs"], process_attributes["Groups"]) == (["1"], [])
+        assert {int(process_attributes[name][0], 16) for name in ("CapPrm", "CapBnd", "CapAmb")} == {0}
         assert "Max core file size 0 0" in " ".join(read_text_or_empty(Path(f"/proc/{pid}/limits")).split())
         assert within(pid, "cat", *keys) == "11"
         assert "No such file" in within(pid, "cat", foreign)

@@ -235,7 +235,7 @@ def test_components_create_no_httpx_client_without_a_limit() -> None:
     """Use `size_limits.limited_client`. The apiserver's proxy streams bodies, or calls `read_response`."""
     components = "apiserver", "controller_manager", "scheduler", "kubelet", "cri_shim", "kube_proxy", "cluster_dns"
     unlimited = re.compile(r"httpx\.(AsyncClient|Client|get|post|request|stream)\(")
-    found = [
+    results = [
         str(path) for name in components for path in Path(name).rglob("*.py") if unlimited.search(path.read_text())
     ]
-    assert found == ["apiserver/proxy/target.py"]
+    assert results == ["apiserver/proxy/target.py"]

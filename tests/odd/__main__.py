@@ -1,4 +1,4 @@
-"""`make odd N=20000`: makes odd objects in batches on a cluster of played nodes (ON=nodes: with real containers).
+"""`make odd N=20000`: makes odd objects in batches on a cluster of fake nodes (ON=nodes: with real containers).
 
 First all services decide about N objects in memory, which takes seconds for a thousand. Then, after each batch on the
 cluster, an ordinary application must work as quickly as before, and the logs must be clean.
@@ -41,7 +41,7 @@ def main() -> int:
     known: set[str] = set()
     if chosen.on == "played":
         asyncio.run(in_memory(chosen.n, chosen.seed, known))
-    with (target_clusters.real if chosen.on == "nodes" else target_clusters.played)() as new:
+    with (target_clusters.real if chosen.on == "nodes" else target_clusters.simulated_cluster)() as new:
         seeds = iter(range(chosen.seed, chosen.seed + -(-chosen.n // chosen.size)))
         for seed in seeds:
             with new() as place:
@@ -91,9 +91,9 @@ def batch(seed: int, size: int, runs: bool) -> Iterator[Odd]:
 def explain(odds: Sequence[Odd], signature: str, new: Callable[[], Any]) -> None:
     def breaks(some: Sequence[Odd]) -> bool:
         with new() as place:
-            found = signature in Hunt(place).batch(some, timeout=30.0).faults
-        say(f"  {len(some)} objects: {'again' if found else 'not'}")
-        return found
+            reproduced = signature in Hunt(place).batch(some, timeout=30.0).faults
+        say(f"  {len(some)} objects: {'again' if reproduced else 'not'}")
+        return reproduced
 
     left = smallest(odds, breaks)
     print(

@@ -1,4 +1,4 @@
-"""An ordinary application that must work beside all odd objects: pods with a volume, a Service, an Ingress."""
+"""An ordinary application that must work next to all odd objects: pods with a volume, a Service, an Ingress."""
 
 from __future__ import annotations
 
@@ -92,9 +92,9 @@ def sing(place: TargetCluster, timeout: float = TIMEOUT) -> dict[str, float]:
     objects = _objects()
 
     def step(name: str, condition: Callable[[], Any]) -> Any:
-        found = wait(name, condition, timeout)
+        result = wait(name, condition, timeout)
         steps[name] = round(time.monotonic() - started, 2)
-        return found
+        return result
 
     for path, obj in objects:
         code, response = place.admin("POST", path, obj)
@@ -104,7 +104,7 @@ def sing(place: TargetCluster, timeout: float = TIMEOUT) -> dict[str, float]:
     step("available", lambda: _get(place, objects[1]).get("status", {}).get("availableReplicas") == 2)
     address = _get(place, objects[2])["spec"]["clusterIP"]
     step("endpoints", lambda: _endpoints(place) == 2)
-    step("name", lambda: address in _ask(place, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
+    step("name", lambda: address in _query(place, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
     step(
         "published",
         lambda: place.admin("GET", f"/api/v1/namespaces/{routes.NAMESPACE}/secrets/{NAMESPACE}.{NAME}")[0] == 200,
@@ -114,9 +114,9 @@ def sing(place: TargetCluster, timeout: float = TIMEOUT) -> dict[str, float]:
         step("ingress", lambda: _page(f"{place.front}/", "canary.example") == "canary\n")
     for path, _ in objects:
         place.admin.need("DELETE", f"{path}/{NAME}")
-    step("deleted", lambda: not any(_get(place, one) for one in objects) and not _pods(place))
+    step("deleted", lambda: not any(_get(place, obj) for obj in objects) and not _pods(place))
     step("volume gone", lambda: not _volumes(place))
-    step("forgotten", lambda: not _ask(place, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
+    step("forgotten", lambda: not _query(place, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
     return steps
 
 
@@ -124,8 +124,8 @@ def state(place: TargetCluster) -> str:
     """For a report: the canary's objects and events."""
     lines = []
     for what in ("pods", "persistentvolumeclaims", "events"):
-        for one in place.admin.need("GET", f"{_ROOT}/{what}")["items"] or []:
-            lines.append(f"{what} {one['metadata']['name']} {one.get('message') or one.get('status')}"[:600])
+        for item in place.admin.need("GET", f"{_ROOT}/{what}")["items"] or []:
+            lines.append(f"{what} {item['metadata']['name']} {item.get('message') or item.get('status')}"[:600])
     return "\n".join(lines)
 
 
@@ -135,27 +135,27 @@ def _get(place: TargetCluster, one: tuple[str, Obj]) -> Obj:
 
 
 def _pods(place: TargetCluster) -> list[Obj]:
-    found: list[Obj] = place.admin.need("GET", f"{_ROOT}/pods")["items"] or []
-    return found
+    items: list[Obj] = place.admin.need("GET", f"{_ROOT}/pods")["items"] or []
+    return items
 
 
 def _volumes(place: TargetCluster) -> list[Obj]:
-    found = place.admin.need("GET", "/api/v1/persistentvolumes")["items"] or []
+    volumes = place.admin.need("GET", "/api/v1/persistentvolumes")["items"] or []
     return [
-        one
-        for one in found
-        if (one["spec"].get("claimRef") or {}).get("namespace") == NAMESPACE
-        and one["spec"].get("storageClassName") == "standard"
-        and one["metadata"]["name"].startswith("pvc-")
+        volume
+        for volume in volumes
+        if (volume["spec"].get("claimRef") or {}).get("namespace") == NAMESPACE
+        and volume["spec"].get("storageClassName") == "standard"
+        and volume["metadata"]["name"].startswith("pvc-")
     ]
 
 
 def _endpoints(place: TargetCluster) -> int:
-    found = place.admin.need("GET", f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices")["items"] or []
-    return sum(bool(one["conditions"].get("ready")) for piece in found for one in piece["endpoints"] or [])
+    slices = place.admin.need("GET", f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices")["items"] or []
+    return sum(bool(endpoint["conditions"].get("ready")) for piece in slices for endpoint in piece["endpoints"] or [])
 
 
-def _ask(place: TargetCluster, name: str) -> set[str]:
+def _query(place: TargetCluster, name: str) -> set[str]:
     question = dns.message.make_query(name, "A")
     try:
         response = dns.query.udp(question, place.dns[0], timeout=5, port=place.dns[1])

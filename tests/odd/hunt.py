@@ -66,7 +66,7 @@ class Hunt:
         )
 
     def _account(self, name: str) -> Api:
-        """Its rights come from RBAC alone."""
+        """Its permissions come from RBAC alone."""
         place = "/api/v1/namespaces/people/serviceaccounts"
         self.place.admin.need("POST", place, {"metadata": {"name": name}})
         created = self.place.admin.need("POST", f"{place}/{name}/token", {"spec": {"expirationSeconds": 10**8}})
@@ -74,15 +74,15 @@ class Hunt:
 
     def batch(self, odds: Sequence[Odd], timeout: float = canary.TIMEOUT) -> Outcome:
         """Afterwards the cluster is as before."""
-        found = Outcome()
+        outcome = Outcome()
         self.place.news()
         for name, work in (
             ("rooms", self._open),
-            ("make", lambda: self._make(odds, found)),
+            ("make", lambda: self._make(odds, outcome)),
             ("tie", self._tie),
             ("rest", lambda: self.place.rest(WHILE_SECONDS)),
             ("quiet", self._listen),
-            ("canary", lambda: found.steps.update(canary.sing(self.place, timeout))),
+            ("canary", lambda: outcome.steps.update(canary.sing(self.place, timeout))),
             ("clean", self._clean),
         ):
             started = time.monotonic()
@@ -91,15 +91,15 @@ class Hunt:
                 work()
             except canary.Late as error:
                 late = f"not within {time.monotonic() - started:.0f} s: {error}"
-                found.faults[f"{name}: {error}".splitlines()[0][:120]] = (
+                outcome.faults[f"{name}: {error}".splitlines()[0][:120]] = (
                     f"{late}\n{canary.state(self.place)}" if name == "canary" else late
                 )
             except (TimeoutError, httpx.HTTPError, RuntimeError, OSError) as error:
-                found.faults[f"{name}: {type(error).__name__}"] = str(error)
-            found.seconds[name] = round(time.monotonic() - started, 1)
+                outcome.faults[f"{name}: {type(error).__name__}"] = str(error)
+            outcome.seconds[name] = round(time.monotonic() - started, 1)
         for signature, lines in logs.faults(self.place.news()):
-            found.faults.setdefault(signature, lines)
-        return found
+            outcome.faults.setdefault(signature, lines)
+        return outcome
 
     def _listen(self) -> None:
         """When nobody does anything, nobody writes much: a status that wakes its writer is written for ever."""
@@ -110,7 +110,7 @@ class Hunt:
             raise canary.Late("\n".join(["nothing rests", f"{rate:.0f} writes a second", *restless]))
 
     def _revision(self) -> int:
-        """The store's, which counts all writes."""
+        """The datastore revision, which counts all writes."""
         return int(self.place.admin.need("GET", "/api/v1/namespaces?limit=1")["metadata"]["resourceVersion"])
 
     def _restless(self) -> list[str]:
@@ -125,9 +125,9 @@ class Hunt:
         return [f"{key}: {count} times" for key, count in changes.most_common(20) if count > 1]
 
     def _versions(self) -> Iterator[tuple[str, str]]:
-        for info in (one for one in KINDS if one.kind not in ("Event", "Lease")):
-            for one in self.place.admin("GET", info.path(""))[1].get("items") or ():
-                meta = one["metadata"]
+        for info in (resource for resource in KINDS if resource.kind not in ("Event", "Lease")):
+            for item in self.place.admin("GET", info.path(""))[1].get("items") or ():
+                meta = item["metadata"]
                 last = (meta.get("managedFields") or [{}])[-1].get("manager", "")
                 yield f"{info.path('')} {meta.get('namespace', '')}/{meta['name']} by {last}", meta["resourceVersion"]
 
@@ -167,7 +167,7 @@ class Hunt:
         return odd.info.path(NAMESPACES[odd.number % len(NAMESPACES)] if odd.info.namespaced else "")
 
     def _create(self, odd: Odd) -> tuple[Odd, int, Obj]:
-        """(what was sent at last, how often it was refused before, the answer)."""
+        """(what was sent at last, how often it was rejected before, the response)."""
         response: Obj = {}
         for tries in range(TRIES):
             try:
@@ -249,7 +249,7 @@ class Hunt:
         if code == 404:
             return ""
         conditions = found["status"].get("conditions") or ()
-        return " ".join(one["message"] for one in conditions if one["status"] == "True") or namespace
+        return " ".join(cond["message"] for cond in conditions if cond["status"] == "True") or namespace
 
     def _free(self, free: Obj) -> None:
         """Takes away the finalizers for which nobody is there, also those that templates have given to pods, and ends

@@ -51,7 +51,7 @@ NODES = 600
 
 
 def stored(odd: Odd, now: float) -> Obj | None:
-    """The object as the apiserver would store it, without the changes that it refuses."""
+    """The object as the apiserver would store it, without the changes that it rejects."""
     for _ in range(TRIES):
         try:
             obj = decode_typed(odd.info, odd.object()).obj
@@ -94,7 +94,7 @@ def status_of(info: ResourceInfo) -> ObjectNode | None:
 
 
 def with_status(info: ResourceInfo, old: Obj, status: Any, now: float) -> Obj | None:
-    """Another state of the object, or None if the apiserver refuses the status."""
+    """Another state of the object, or None if the apiserver rejects the status."""
     try:
         new = decode_typed(info, {**msgspec.json.decode(msgspec.json.encode(old)), "status": status}).obj
     except DecodeError:
@@ -156,7 +156,7 @@ class Services:
                 if not name:
                     self.informers.setdefault(path, []).append(informer)
         self._revision = 0
-        node = next(one for one in RESOURCES if one.kind == "Node")
+        node = next(resource for resource in RESOURCES if resource.kind == "Node")
         for number in range(NODES):
             one = new_node(f"node-{number}", f"10.1.{number // 250}.{number % 250}", {}, {}, clock.now())
             self.hear("ADDED", node, {"apiVersion": "v1", "kind": "Node", **one})
@@ -187,7 +187,7 @@ class Services:
                     await controller.prepare(key)
                     controller.reconcile(key, self._clock.now())
                 except Unasked:
-                    pass  # it would have to ask the apiserver
+                    pass  # it would have to query the apiserver
                 except Exception:  # see above
                     logging.getLogger("odd").exception("%s %s", controller.name, key)
         return done

@@ -1,6 +1,6 @@
 """Odd objects: a valid one of any kind with a few changes, or one of the sets that are only odd together.
 
-The apiserver says which change it refuses. `Odd.without` takes that one back, so that the others are tried after all.
+The apiserver says which change it rejects. `Odd.without` takes that one back, so that the others are tried after all.
 """
 
 from __future__ import annotations
@@ -67,9 +67,9 @@ class Odd:
         return created
 
     def without(self, fields: set[str]) -> Odd:
-        """Without the changes that a refusal names, or without the last one if it names none of them."""
-        kept = tuple(one for one in self.changes if not any(_concerns(one[0], name) for name in fields))
-        return replace(self, changes=kept if len(kept) < len(self.changes) else self.changes[:-1])
+        """Without the changes that a rejection names, or without the last one if it names none of them."""
+        retained = tuple(change for change in self.changes if not any(_concerns(change[0], name) for name in fields))
+        return replace(self, changes=retained if len(retained) < len(self.changes) else self.changes[:-1])
 
 
 def _copied(value: Any) -> Any:
@@ -140,22 +140,22 @@ def _let_run(value: Any, image: bool) -> None:
         if isinstance(value.get("containers"), list):
             for name in ("schedulingGates", "schedulerName", "affinity", "nodeSelector", "topologySpreadConstraints"):
                 value.pop(name, None)
-            for one in value["containers"] if image else ():
-                one |= {"image": TOOLBOX, "imagePullPolicy": "IfNotPresent", "command": ["sleep", "1000"]}
-        for one in value.values():
-            _let_run(one, image)
+            for item in value["containers"] if image else ():
+                item |= {"image": TOOLBOX, "imagePullPolicy": "IfNotPresent", "command": ["sleep", "1000"]}
+        for item in value.values():
+            _let_run(item, image)
     elif isinstance(value, list):
-        for one in value:
-            _let_run(one, image)
+        for item in value:
+            _let_run(item, image)
 
 
 def changed(rng: random.Random, odd: Odd) -> Odd:
     node = type_of(odd.info.group, odd.info.version, odd.info.kind)
     assert node is not None
     for _ in range(rng.randint(1, MOST_CHANGES)):
-        found = list(places(odd.object(), node, ()))
+        locations = list(places(odd.object(), node, ()))
         # Few places are at the top or in metadata, so some changes are made there on purpose.
-        path, holder, type_here = rng.choice(found[:3] if rng.random() < 0.25 else found)
+        path, holder, type_here = rng.choice(locations[:3] if rng.random() < 0.25 else locations)
         if (change := _change(rng, path, holder, type_here)) and not _is_meant(odd.info, change[0]):
             odd = replace(odd, changes=(*odd.changes, change))
     return odd
@@ -229,7 +229,11 @@ def _copy(one: Any, number: int) -> Any:
 
 def _info(obj: Obj) -> ResourceInfo:
     group, _, version = obj["apiVersion"].rpartition("/")
-    return next(one for one in RESOURCES if (one.group, one.version, one.kind) == (group, version, obj["kind"]))
+    return next(
+        resource
+        for resource in RESOURCES
+        if (resource.group, resource.version, resource.kind) == (group, version, obj["kind"])
+    )
 
 
 def _made(version: str, kind: str, name: str, meta: Obj | None = None, **body: Any) -> Obj:
@@ -244,14 +248,14 @@ def _ingress(name: str, host: str, service: str, **spec: Any) -> Obj:
 
 def certificates(rng: random.Random, number: int) -> list[Obj]:
     """An Ingress with each odd certificate."""
-    found = []
+    collected = []
     for index, (chain, key) in enumerate(rng.sample(values.pairs(), 4)):
         name = f"tls{number}-{index}"
         data = {"tls.crt": base64.b64encode(chain).decode(), "tls.key": base64.b64encode(key).decode()}
-        found.append(_made("v1", "Secret", name, type="kubernetes.io/tls", data=data))
+        collected.append(_made("v1", "Secret", name, type="kubernetes.io/tls", data=data))
         hosts = rng.choice(([], [f"{name}.example"], ["*.example"]))
-        found.append(_ingress(name, f"{name}.example", "web", tls=[{"secretName": name, "hosts": hosts}]))
-    return found
+        collected.append(_ingress(name, f"{name}.example", "web", tls=[{"secretName": name, "hosts": hosts}]))
+    return collected
 
 
 def slices(rng: random.Random, number: int) -> list[Obj]:

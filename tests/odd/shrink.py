@@ -19,7 +19,7 @@ def smallest(odds: Sequence[Odd], breaks: Breaks) -> list[Odd]:
         size = -(-len(left) // parts)
         pieces = [left[start : start + size] for start in range(0, len(left), size)]
         rests = [[odd for other in pieces if other is not piece for odd in other] for piece in pieces]
-        found = next((one for one in (*pieces, *(rests if parts > 2 else ())) if breaks(one)), None)
+        found = next((candidate for candidate in (*pieces, *(rests if parts > 2 else ())) if breaks(candidate)), None)
         if found is not None:
             left, parts = found, 2 if len(found) <= size else max(parts - 1, 2)
         elif size == 1:
@@ -28,7 +28,7 @@ def smallest(odds: Sequence[Odd], breaks: Breaks) -> list[Odd]:
             parts = min(parts * 2, len(left))
     for index, odd in enumerate(left):
         for change in odd.changes:
-            simpler = replace(left[index], changes=tuple(one for one in left[index].changes if one is not change))
+            simpler = replace(left[index], changes=tuple(other for other in left[index].changes if other is not change))
             if breaks([*left[:index], simpler, *left[index + 1 :]]):
                 left[index] = simpler
     return left

@@ -1,4 +1,4 @@
-"""The clusters on which odd objects are made: one of played nodes in one process, and `skiff up` with containers."""
+"""The clusters on which odd objects are made: one of fake nodes in one process, and `skiff up` with containers."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ FLAGS = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig")
 
 
 class Api:
-    """Answers are (status, body). One connection pool for all threads."""
+    """Responses are (status, body). One connection pool for all threads."""
 
     def __init__(self, server: str, tls: ssl.SSLContext, token: str = "") -> None:
         self.server, self._tls = server, tls
@@ -62,7 +62,7 @@ class Api:
 
     @property
     def _ca(self) -> str:
-        return "".join(ssl.DER_cert_to_PEM_cert(one) for one in self._tls.get_ca_certs(binary_form=True))
+        return "".join(ssl.DER_cert_to_PEM_cert(der) for der in self._tls.get_ca_certs(binary_form=True))
 
 
 def _admin(kubeconfig: Path) -> Api:
@@ -98,14 +98,14 @@ class TargetCluster:
 
     def news(self) -> str:
         """What the logs have got since the last call."""
-        found = []
+        collected = []
         for path in self.logs():
             with path.open("rb") as log:
                 log.seek(self._read.get(path, 0))
                 data = log.read()
             self._read[path] = self._read.get(path, 0) + len(data)
-            found.append(data.decode(errors="replace"))
-        return "\n".join(found)
+            collected.append(data.decode(errors="replace"))
+        return "\n".join(collected)
 
 
 class _LoggingHost(fork_server.ForkServer):
@@ -126,7 +126,7 @@ class _LoggingHost(fork_server.ForkServer):
 
 
 @contextmanager
-def played() -> Iterator[Callable[[], Any]]:
+def simulated_cluster() -> Iterator[Callable[[], Any]]:
     """Yields a function that opens a new cluster in milliseconds."""
     with closing(_LoggingHost()) as host:
 
@@ -141,7 +141,7 @@ def played() -> Iterator[Callable[[], Any]]:
                 rests = [True]
 
                 def rest(seconds: float) -> None:
-                    if not rests[0]:  # the connection still waits for its last answer
+                    if not rests[0]:  # the connection still waits for its last response
                         time.sleep(2)
                         return
                     cluster._control.socket.settimeout(REST_SECONDS)

@@ -13,7 +13,7 @@ COUNT, SEED = 400, 5
 async def test_storable_objects_crash_no_component() -> None:
     odds = islice(objects.endless(random.Random(SEED), True), COUNT)
     tally = memory.Tally()
-    found = {signature: lines async for signature, lines in memory.hunt(odds, SEED, memory.Nobody(), tally)}
-    assert not found, "\n\n".join(found.values())
+    faults = {signature: lines async for signature, lines in memory.hunt(odds, SEED, memory.Nobody(), tally)}
+    assert not faults, "\n\n".join(faults.values())
     assert tally.stored > COUNT * 0.8
     assert tally.decided > COUNT

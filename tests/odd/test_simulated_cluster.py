@@ -1,4 +1,4 @@
-"""The short form of `make odd`: the same few objects in each run, and an ordinary application must work beside them."""
+"""The short form of `make odd`: the same few objects each run, and an ordinary application must work next to them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ COUNT, SEED = 60, 2
 
 
 def test_application_works_alongside_odd_objects() -> None:
-    with target_clusters.played() as new, new() as place:
+    with target_clusters.simulated_cluster() as new, new() as place:
         outcome = Hunt(place).batch(list(batch(SEED, COUNT, runs=False)))
     assert not outcome.faults, "\n\n".join(f"{name}\n{lines}" for name, lines in outcome.faults.items())
     assert outcome.accepted > COUNT * 0.8

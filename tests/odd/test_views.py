@@ -30,8 +30,9 @@ CLIENT: Any = None
 
 def views() -> dict[str, list[Any]]:
     """Collection -> what decodes its objects, in all services."""
-    found = {
-        path: [one._decode for one in all_] for path, all_ in memory.Services(CLIENT, SystemClock()).informers.items()
+    decoders = {
+        path: [informer._decode for informer in all_]
+        for path, all_ in memory.Services(CLIENT, SystemClock()).informers.items()
     }
     for path, view in (
         ("/api/v1/pods", Pod),
@@ -39,8 +40,8 @@ def views() -> dict[str, list[Any]]:
         ("/api/v1/secrets", kubelet_objects._ObjectData),
         ("/api/v1/configmaps", kubelet_objects._ObjectData),
     ):
-        found.setdefault(path, []).append(msgspec.json.Decoder(view).decode)
-    return found
+        decoders.setdefault(path, []).append(msgspec.json.Decoder(view).decode)
+    return decoders
 
 
 VIEWS = views()

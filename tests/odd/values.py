@@ -97,16 +97,16 @@ REFERENCES: tuple[Any, ...] = (
 #: Field -> values with a meaning that some service acts on.
 FIELDS: dict[str, tuple[Any, ...]] = {
     "podCIDR": RANGES,
-    "podCIDRs": (*([one] for one in RANGES), ["10.244.9.0/24", "2001:db8:9::/64"]),
+    "podCIDRs": (*([cidr] for cidr in RANGES), ["10.244.9.0/24", "2001:db8:9::/64"]),
     "cidr": RANGES,
-    "cidrs": tuple([one] for one in RANGES),
+    "cidrs": tuple([cidr] for cidr in RANGES),
     "except": ([], ["10.96.0.0/16"], ["192.0.2.0/25", "192.0.2.0/26"], ["10.0.0.0/9"] * 3),
-    "loadBalancerSourceRanges": (*([one] for one in RANGES), [], [" 10.0.0.0/8 "],
+    "loadBalancerSourceRanges": (*([cidr] for cidr in RANGES), [], [" 10.0.0.0/8 "],
         [f"10.{n}.0.0/16" for n in range(250)] * 4),
-    "externalIPs": (*([one] for one in ADDRESSES), [f"198.51.{n // 250}.{n % 250 + 1}" for n in range(1000)]),
+    "externalIPs": (*([address] for address in ADDRESSES), [f"198.51.{n // 250}.{n % 250 + 1}" for n in range(1000)]),
     "loadBalancerIP": ADDRESSES,
     "clusterIP": ("None", "", "10.96.0.77", "10.96.255.254"),
-    "addresses": ([], *([one] for one in ADDRESSES), [f"203.0.113.{n}" for n in range(1, 100)]),
+    "addresses": ([], *([address] for address in ADDRESSES), [f"203.0.113.{n}" for n in range(1, 100)]),
     "ip": ADDRESSES,
     "podIP": ADDRESSES,
     "hostIP": ("0.0.0.0", "127.0.0.1", "::", *ADDRESSES),
@@ -202,13 +202,13 @@ def note_keys() -> tuple[str, ...]:
         "scheduler",
         "simcluster",
     )
-    found = {
+    generated = {
         key
         for directory in directories
         for file in (root / directory).rglob("*.py")
         for key in re.findall(r'"([a-z0-9.-]+\.(?:io|dev)/[A-Za-z0-9._-]+)"', file.read_text())
     }
-    return tuple(sorted(key for key in found if not re.search(r"/v\d\w*$", key)))
+    return tuple(sorted(key for key in generated if not re.search(r"/v\d\w*$", key)))
 
 
 def notes(rng: random.Random) -> dict[str, str | None]:
@@ -227,8 +227,8 @@ def odd(rng: random.Random, node: SchemaNode, name: str = "", depth: int = 0) ->
         return notes(rng)
     if isinstance(node, ObjectNode):
         share = 0.5 if depth == 0 else 0.25
-        fields = [one for one in node.fields.values() if one.required or rng.random() < share / (depth + 1)]
-        return {one.name: odd(rng, one.node, one.name, depth + 1) for one in fields} if depth < 6 else {}
+        fields = [field for field in node.fields.values() if field.required or rng.random() < share / (depth + 1)]
+        return {field.name: odd(rng, field.node, field.name, depth + 1) for field in fields} if depth < 6 else {}
     if isinstance(node, ListNode):
         return [odd(rng, node.element, "", depth + 1) for _ in range(rng.choice((0, 1, 1, 2, 5)))] if depth < 6 else []
     if isinstance(node, MapNode):
@@ -271,7 +271,7 @@ def pairs() -> tuple[tuple[bytes, bytes], ...]:
         rsa.generate_private_key(65537, 2048), dsa.generate_private_key(1024),
     ]  # fmt: skip
     now = _year(2026)
-    found = []
+    collected = []
     for number, key in enumerate(keys):
         names: list[x509.GeneralName] = [
             x509.DNSName(f"k{number}.example"),
@@ -279,14 +279,14 @@ def pairs() -> tuple[tuple[bytes, bytes], ...]:
             x509.RFC822Name("a@b"),
         ]
         start, end = (_year(1951), _year(2099)) if number % 2 else (now, now)
-        found.append(
+        collected.append(
             (_certificate(key, "é" * 20 if number % 3 else "", names if number else [], start, end), _key(key))
         )
-    good, key = found[0][0], found[0][1]
+    good, key = collected[0][0], collected[0][1]
     many: list[x509.GeneralName] = [x509.DNSName(f"h{n}.example") for n in range(3000)]
-    found += [
+    collected += [
         (_certificate(keys[0], "a", many, now, _year(2099)), key),
-        (good, found[1][1]),
+        (good, collected[1][1]),
         (good * 50, key),
         (key, good),
         (good + key, key + good),
@@ -299,7 +299,7 @@ def pairs() -> tuple[tuple[bytes, bytes], ...]:
             serialization.NoEncryption())),
         (x509.load_pem_x509_certificate(good).public_bytes(serialization.Encoding.DER), key),
     ]  # fmt: skip
-    return tuple(found)
+    return tuple(collected)
 
 
 _PEM = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8

@@ -41,8 +41,8 @@ class Request:
             connection.request("GET", self.path, headers=headers)
             response = connection.getresponse()
             names = ("Content-Type", "Content-Range", "Docker-Content-Digest")
-            kept = [header for header in response.getheaders() if header[0] in names]
-            return Response(response.status, response.read(), kept)
+            forwarded = [header for header in response.getheaders() if header[0] in names]
+            return Response(response.status, response.read(), forwarded)
 
 
 Handler = Callable[[Request], Response]

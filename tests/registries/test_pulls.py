@@ -326,5 +326,5 @@ async def test_zstd_archive_with_an_index_and_an_sbom(scene: Scene, tmp_path: Pa
     async with open_images(f"unix://{scene.node.containerd_socket}") as images:
         assert await images.load(str(tmp_path / "a.tar.zst")) == [name]
         assert any(info.is_loaded_as(parse_reference(name)) for info in await images.all())
-    found = await until(lambda: image_status(scene.node, f"{name}@{digest_of(index)}"), bool)
-    assert found.id == scene.image_id
+    image_info = await until(lambda: image_status(scene.node, f"{name}@{digest_of(index)}"), bool)
+    assert image_info.id == scene.image_id

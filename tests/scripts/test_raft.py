@@ -1,9 +1,9 @@
-"""Stories about the Raft core as text: commands, a line of dashes, and what the members said and became.
+"""Test scripts for the Raft core as text: commands, a line of dashes, and the members' messages and states.
 
-The stories lie in `tests/scripts/raft/*.txt`. After a deliberate change of behaviour run them once with
+The scripts are in `tests/scripts/raft/*.txt`. After a deliberate change of behaviour run them once with
 `REWRITE_SCRIPTS=1` and read the difference in git before committing it.
 
-    members voters=1,2,3 learners=4 catch-up=2     starts the story
+    members voters=1,2,3 learners=4 catch-up=2     starts the script
     campaign 1 · propose 1 a b · read 1 · transfer 1 3 · compact 1 · change 1 add-learner 4
     tick 1 x10      only this member's clock            tick x10     everybody's
     deliver         until silence                       deliver 2    as many messages
@@ -175,7 +175,7 @@ def blocks(text: str) -> Iterator[tuple[str, list[str], list[str]]]:
 
 
 @pytest.mark.parametrize("path", sorted(DIRECTORY.glob("*.txt")), ids=lambda path: path.stem)
-def test_story(path: Path) -> None:
+def test_script(path: Path) -> None:
     story, rendered = Story(), []
     for comment, commands, expected in blocks(path.read_text()):
         story.lines = []

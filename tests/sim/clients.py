@@ -100,7 +100,7 @@ class Writer(Client):
 
 
 class Reader(Client):
-    """Asks one member again and again: if it was the leader and has not noticed its replacement, its answers would be
+    """Polls one member: if it was the leader and has not noticed its replacement, its responses would be
     old.
     """
 

@@ -137,8 +137,8 @@ class Nemesis:
 
     async def _ask(self, host: Host, rpc: str, request: object) -> rpc_pb2.MemberAddResponse:
         self.stack.note(f"m{host.member:x} is asked for {rpc}")
-        found: rpc_pb2.MemberAddResponse = await self._line.call(host, "Cluster", rpc, request)
-        return found
+        reply: rpc_pb2.MemberAddResponse = await self._line.call(host, "Cluster", rpc, request)
+        return reply
 
     def mend(self) -> None:
         """Repairs everything; no further faults follow."""
@@ -153,7 +153,7 @@ class Nemesis:
             stack.boot(host)
 
     def start_everybody(self) -> None:
-        """A request to add a member may have succeeded without an answer; an operator would find the member in the
+        """A request to add a member may have succeeded without a response; an operator would find the member in the
         list.
         """
         leader = self.stack.leader()

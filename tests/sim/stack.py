@@ -2,7 +2,7 @@
 disks.
 
 `world.py` simulates only the replica and is fast. Here everything above it runs, too, for clients that record what they
-see. At the end, the checkers of `tests/history` judge these records.
+see. At the end, the checkers of `tests/history` check these records.
 """
 
 from __future__ import annotations

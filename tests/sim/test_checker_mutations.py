@@ -66,7 +66,7 @@ def commits_without_a_quorum(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(leading, "commit_and_broadcast", commit)
 
 
-def answers_before_it_syncs(patch: pytest.MonkeyPatch) -> None:
+def responds_before_fsync(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SimulatedFile, "sync", lambda self: None)
 
 
@@ -214,7 +214,7 @@ def sends_snapshots_that_the_log_does_not_continue(patch: pytest.MonkeyPatch) ->
 
 MISTAKES: list[tuple[Mistake, Callable[[int], object], range]] = [
     (commits_without_a_quorum, replicas, range(1, 60)),
-    (answers_before_it_syncs, replicas, range(1, 60)),
+    (responds_before_fsync, replicas, range(1, 60)),
     (forgets_to_sync_directories, replicas, range(1, 60)),
     (forgets_term_and_vote_on_restart, replicas, range(1, 60)),
     (appends_without_matching, replicas, range(1, 60)),

@@ -24,9 +24,9 @@ class Thing:
 
 @pytest.fixture
 def loop() -> Iterator[VirtualLoop]:
-    found = VirtualLoop()
-    yield found
-    found.close()
+    virtual_loop = VirtualLoop()
+    yield virtual_loop
+    virtual_loop.close()
 
 
 def test_a_long_sleep_takes_no_time(loop: VirtualLoop) -> None:

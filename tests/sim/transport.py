@@ -1,7 +1,7 @@
 """Simulated connections: those between members lose and reorder messages, those of clients break.
 
 Between members, each message travels alone. Each call of a client is a connection of its own: it is answered once, or
-it breaks when the member dies, or it gets no answer and the client gives up.
+it breaks when the member dies, or it gets no response and the client gives up.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ class AnonymousContext:
 
 
 class Direct(AnonymousContext):
-    """An rpc.DirectCall, which passes the answer on to the waiting client."""
+    """An rpc.DirectCall, which passes the response on to the waiting client."""
 
     def __init__(self, metadata: Mapping[str, str], tell: Callable[[Any], None]) -> None:
         super().__init__(metadata)

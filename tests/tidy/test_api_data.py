@@ -19,9 +19,9 @@ def test_every_field_that_is_on_has_a_number_in_protobuf() -> None:
     facts = json.loads(definitions.read_data_file("field_facts.json"))
     lacking = []
     for name, schema in build.served_schemas().items():
-        known = [one.partition(":")[0] for one in facts.get(name, "@").split()]
-        if not any(one.startswith("@") for one in known):
+        known = [fact.partition(":")[0] for fact in facts.get(name, "@").split()]
+        if not any(fact.startswith("@") for fact in known):
             where = ".".join(name.split(".")[-3:])
             lacking += [f"{where}.{field}" for field in schema.get("properties") or () if field not in known]
-    lacking = [one for one in lacking if not one.endswith((".apiVersion", ".kind"))]
-    assert [one for one in lacking if not DECISIONS.get(one, "").startswith("off")] == []
+    lacking = [field for field in lacking if not field.endswith((".apiVersion", ".kind"))]
+    assert [field for field in lacking if not DECISIONS.get(field, "").startswith("off")] == []

@@ -1,4 +1,4 @@
-"""What is special about a kind stands in its record: general code asks the record and names no kind."""
+"""What is special about a kind is in its record: general code reads the record and names no kind."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ ABOUT_KINDS = {
 
 def names_of_kinds(tree: ast.Module) -> Iterator[str]:
     # Two of them are also other words: parts of a schema, and changes that a watch tells.
-    names = {text for one in RESOURCES for text in (one.kind, one.plural, one.group_resource)} - {"Node", "events"}
+    names = {text for resource in RESOURCES for text in (resource.kind, resource.plural, resource.group_resource)} - {
+        "Node",
+        "events",
+    }
     return (str(n.value) for n in ast.walk(tree) if isinstance(n, ast.Constant) and n.value in names)
 
 
@@ -38,6 +41,6 @@ def test_general_code_names_no_kind() -> None:
         str(path.relative_to(ROOT)): sorted(set(names_of_kinds(parsed(path))))
         for path in [*(ROOT / "kinds").glob("*.py"), *tracked(*(f"{directory}*.py" for directory in GENERAL))]
     }
-    found = {path: kinds for path, kinds in named.items() if kinds}
-    assert found.keys() <= ABOUT_KINDS.keys(), f"put it into the kind's record: {found}"
-    assert ABOUT_KINDS.keys() <= found.keys(), "these files name no kind any more"
+    violations = {path: kinds for path, kinds in named.items() if kinds}
+    assert violations.keys() <= ABOUT_KINDS.keys(), f"put it into the kind's record: {violations}"
+    assert ABOUT_KINDS.keys() <= violations.keys(), "these files name no kind any more"

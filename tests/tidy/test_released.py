@@ -28,13 +28,13 @@ CHANGELOG = (ROOT / "CHANGELOG.md").read_text()
 def flags(command: click.Command, name: str) -> Iterator[str]:
     """`skiff up --node-ip`, for every flag; `skiff up` for the command."""
     yield name
-    yield from (f"{name} {flag}" for one in command.params for flag in one.opts if flag.startswith("--"))
+    yield from (f"{name} {flag}" for param in command.params for flag in param.opts if flag.startswith("--"))
     if isinstance(command, click.Group):
         context = click.Context(command)
         for each in command.list_commands(context):
-            found = command.get_command(context, each)
-            assert found is not None
-            yield from flags(found, f"{name} {each}")
+            subcommand = command.get_command(context, each)
+            assert subcommand is not None
+            yield from flags(subcommand, f"{name} {each}")
 
 
 def of_release(name: str) -> set[str]:
@@ -54,8 +54,8 @@ def test_the_first_section_of_the_changelog_is_the_next_release() -> None:
 def test_the_changelog_names_new_commands_and_flags() -> None:
     section = CHANGELOG.split("\n## ")[1]
     known = of_release(list(RELEASED)[-1])
-    new = {one for one in present() - known if one.rpartition(" ")[0] in known}  # not all flags of a new command
-    missing = sorted(one for one in new if not re.search(rf"{one.rpartition(' ')[2]}\b", section))
+    new = {usage for usage in present() - known if usage.rpartition(" ")[0] in known}  # not all flags of a new command
+    missing = sorted(usage for usage in new if not re.search(rf"{usage.rpartition(' ')[2]}\b", section))
     assert not missing, "tell users about them in the first section of CHANGELOG.md"
 
 
@@ -72,12 +72,12 @@ def begin(following: str) -> None:
     project = (ROOT / "pyproject.toml").read_text()
     version = tomllib.loads(project)["project"]["version"]
     example = json.loads(msgspec.json.encode(ClusterSettings(node_name="node", node_ip="192.0.2.1")))
-    kept = dict(list(RELEASED.items())[-1:])
+    retained = dict(list(RELEASED.items())[-1:])
     by_command: dict[str, str] = {}
-    for one in sorted(present()):
-        command, _, flag = one.partition(" --")
+    for usage in sorted(present()):
+        command, _, flag = usage.partition(" --")
         by_command[command] = f"{by_command.get(command, '')} --{flag}".strip() if flag else ""
-    RECORD.write_text(json.dumps(kept | {version: {"flags": by_command, "settings": example}}, indent=1) + "\n")
+    RECORD.write_text(json.dumps(retained | {version: {"flags": by_command, "settings": example}}, indent=1) + "\n")
     (ROOT / "pyproject.toml").write_text(project.replace(f'version = "{version}"', f'version = "{following}"', 1))
     section = f"## {following}\n\n**When you upgrade**: nothing is to be done.\n\n## {version}\n"
     (ROOT / "CHANGELOG.md").write_text(CHANGELOG.replace(f"## {version}\n", section, 1))

@@ -1,6 +1,6 @@
 """Checks the rules for the source tree: sizes, names, unfinished marks, docstrings, generated files.
 
-Each rule has its reason beside it. `EXCEPTIONS` names the exceptions with their reasons.
+Each rule has its reason next to it. `EXCEPTIONS` names the exceptions with their reasons.
 """
 
 from __future__ import annotations
@@ -81,12 +81,12 @@ def length_without_docstring(function: ast.FunctionDef | ast.AsyncFunctionDef) -
 
 def test_sources_contain_no_control_characters() -> None:
     """An escape such as click's `\\b` becomes one when a tool writes the text of a docstring back."""
-    found = [
+    violations = [
         str(path.relative_to(ROOT))
         for path in tracked("*.py", "*.md", "*.sh")
         if re.search(r"[\x00-\x08\x0b-\x1f\x7f]", path.read_text())
     ]
-    assert not found, f"write the escape instead of the character in {', '.join(found)}"
+    assert not violations, f"write the escape instead of the character in {', '.join(violations)}"
 
 
 def test_functions_stay_within_the_budget() -> None:
@@ -121,11 +121,11 @@ def test_file_names_are_descriptive() -> None:
 
 def test_controllers_cite_upstream_source() -> None:
     """Or that it has none: who compares them finds the same rules there."""
-    found = [
+    violations = [
         path for path in tracked("controller_manager/*.py") if re.search(r"\((Controller|Syncer)\):", text_of(path))
     ]
-    silent = [path.name for path in found if "pstream" not in (ast.get_docstring(parsed(path)) or "")]
-    assert found
+    silent = [path.name for path in violations if "pstream" not in (ast.get_docstring(parsed(path)) or "")]
+    assert violations
     assert not silent, silent
 
 
@@ -136,14 +136,14 @@ def test_fields_of_typed_views_are_named_as_in_the_api() -> None:
 
 @pytest.mark.parametrize("mark", ["TO" + "DO", "FIX" + "ME", "XX" + "X"])
 def test_nothing_is_left_marked_unfinished(mark: str) -> None:
-    found = [
+    violations = [
         f"{path.relative_to(ROOT)}:{number}"
         for path in [*sources(), *tracked("tests/*.py", "tools/bench/*.py", "tools/compare/*.py", "tools/lab/*.py")]
         if mark in text_of(path)
         for number, line in enumerate(text_of(path).splitlines(), 1)
         if re.search(rf"\b{mark}\b", line)
     ]
-    assert not found, found
+    assert not violations, violations
 
 
 def test_every_module_has_docstring() -> None:
@@ -159,14 +159,14 @@ def test_the_fixture_for_other_peoples_tests_needs_nothing_but_pytest() -> None:
     """They have the wheel, where our other packages are out of the way of theirs."""
     for path in (ROOT / "skiff" / "testing").glob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
-            names = [one.name for one in node.names] if isinstance(node, ast.Import) else []
+            names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
             names += [node.module or ""] if isinstance(node, ast.ImportFrom) else []
             foreign = {name.partition(".")[0] for name in names} - sys.stdlib_module_names - {"pytest", "skiff"}
             assert not foreign, path
 
 
 def test_every_module_directory_is_package() -> None:
-    """A wheel leaves out other folders, while a checkout works with them. Lessons are data of `skiff.learn`."""
+    """A wheel leaves out other directorys, while a checkout works with them. Lessons are data of `skiff.learn`."""
     outside = {"tests", "tools"}
     modules = [*sources(), *tracked("skiff_pb/*.py")]
     directories = {path.parent for path in modules if path.relative_to(ROOT).parts[0] not in outside}
@@ -226,7 +226,7 @@ def test_files_mentioned_in_prose_exist() -> None:
 
 def test_no_function_writes_to_its_class() -> None:
     """Each such write makes Python forget where the attributes of the class and its subclasses are."""
-    found = [
+    violations = [
         f"{path.relative_to(ROOT)}:{node.lineno}"
         for path in sources()
         for owner in parsed(path).body
@@ -234,7 +234,7 @@ def test_no_function_writes_to_its_class() -> None:
         for node in ast.walk(owner)
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == owner.name
     ]
-    assert not found, "keep such state in an object that they share"
+    assert not violations, "keep such state in an object that they share"
 
 
 def test_every_finding_is_in_the_index() -> None:

@@ -24,22 +24,22 @@ def strings_below_names(text: str) -> Iterator[int]:
 
 
 def test_names_are_explained_above_them() -> None:
-    found = [
+    violations = [
         f"{path.relative_to(ROOT)}:{line}"
         for path in tracked("*.py")
         if "skiff_pb" not in path.parts
         for line in strings_below_names(path.read_text())
     ]
-    assert not found, "write a `#:` comment above the name instead of a string below it:\n" + "\n".join(found)
+    assert not violations, "write a `#:` comment above the name instead of a string below it:\n" + "\n".join(violations)
 
 
 def test_no_explanation_begins_with_of() -> None:
     """Readers would have to guess what is meant: the name, the size, the time."""
-    found = [
+    violations = [
         f"{path.relative_to(ROOT)}:{number}"
         for path in tracked("*.py")
         if "skiff_pb" not in path.parts
         for number, line in enumerate(path.read_text().splitlines(), 1)
         if re.match(r'\s*("""|#: )Of (?!course)', line)
     ]
-    assert not found, "say what it is of these: " + ", ".join(found)
+    assert not violations, "say what it is of these: " + ", ".join(violations)

@@ -120,15 +120,17 @@ async def cost(post: Post, concurrency: int, count: int) -> float:
 
 
 async def measure(url: str, tls: ssl.SSLContext, rounds: int, count: int) -> None:
-    found: dict[tuple[str, int], list[float]] = {}
+    samples: dict[tuple[str, int], list[float]] = {}
     for _ in range(rounds):
         for name, made in CLIENTS.items():
             async with made(url, tls) as post:
                 for concurrency in (1, 16):
-                    found.setdefault((name, concurrency), []).append(await cost(post, concurrency, count))
+                    samples.setdefault((name, concurrency), []).append(await cost(post, concurrency, count))
     print(f"{'µs of CPU':14}{'one by one':>12}{'16 at once':>12}")
     for name in CLIENTS:
-        print(f"{name:14}" + "".join(f"{statistics.median(found[name, concurrency]):12.0f}" for concurrency in (1, 16)))
+        print(
+            f"{name:14}" + "".join(f"{statistics.median(samples[name, concurrency]):12.0f}" for concurrency in (1, 16))
+        )
 
 
 def main() -> None:

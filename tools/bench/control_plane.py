@@ -154,12 +154,12 @@ class ControlPlane(ExitStack):
 
     def memory(self) -> dict[str, float]:
         """Megabytes (PSS) of each process, with those that it has started."""
-        found = {}
+        results = {}
         for name, running in self.processes.items():
             pid = running.process.pid
             report_text = "".join(Path(f"/proc/{item}/smaps_rollup").read_text() for item in (pid, *child_pids(pid)))
-            found[name] = sum(map(int, re.findall(r"^Pss:\s+(\d+) kB", report_text, re.MULTILINE))) / 1000
-        return found
+            results[name] = sum(map(int, re.findall(r"^Pss:\s+(\d+) kB", report_text, re.MULTILINE))) / 1000
+        return results
 
 
 @contextmanager

@@ -32,16 +32,16 @@ Measurements = tuple[float, float, float]
 async def rolled_out(client: RestClient, since: str, names: set[str]) -> None:
     """Waits until changes after the revision `since` report that all their replicas are of the newest template."""
     async for event in watch_from(client, DEPLOYMENTS, since):
-        found = msgspec.json.decode(event.object)
-        counts = {found["status"].get(name) for name in ("replicas", "updatedReplicas", "availableReplicas")}
-        is_seen = found["status"].get("observedGeneration") == found["metadata"]["generation"]
-        if is_seen and counts == {found["spec"]["replicas"]} and not (names := names - {found["metadata"]["name"]}):
+        decoded = msgspec.json.decode(event.object)
+        counts = {decoded["status"].get(name) for name in ("replicas", "updatedReplicas", "availableReplicas")}
+        is_seen = decoded["status"].get("observedGeneration") == decoded["metadata"]["generation"]
+        if is_seen and counts == {decoded["spec"]["replicas"]} and not (names := names - {decoded["metadata"]["name"]}):
             return
 
 
 async def steps(plane: ControlPlane, nodes: int, pods: int, services: int) -> list[Measurements]:
     names = {f"app{number}" for number in range(services or 1)}
-    found = []
+    collected = []
     async with RestClient(plane.config) as client:
         fake_nodes = FakeNodes(client, ClusterClock(asyncio.get_running_loop()))
         await fake_nodes.start()
@@ -68,8 +68,8 @@ async def steps(plane: ControlPlane, nodes: int, pods: int, services: int) -> li
                 await asyncio.sleep(0.05)
             elapsed, after = time.monotonic() - start_time, plane.cpu()
             spent = {name: after[name] - before[name] for name in after}
-            found.append((elapsed, sum(spent.values()), spent["controller_manager"]))
-    return found
+            collected.append((elapsed, sum(spent.values()), spent["controller_manager"]))
+    return collected
 
 
 def main() -> None:
@@ -90,6 +90,6 @@ def main() -> None:
     print(f"{'':12}{'ours':>10}{'':21}" + f"{'upstream':>10}{'':21}{'ratio':>8}{'CPU':>8}" * (len(sides) - 1))
     print(f"{'':12}" + f"{'seconds':>10}{'CPU s':>8}{'controllers':>13}" * len(sides))
     for number, step in enumerate(STEPS):
-        found = [comparison.medians([round_[number] for round_ in side]) for side in sides]
-        row = "".join(f"{elapsed:10.1f}{cpu:8.1f}{own:13.1f}" for elapsed, cpu, own in found)
-        print(f"{step:12}{row}{comparison.ratios(found, 0, 1)}")
+        side_medians = [comparison.medians([round_[number] for round_ in side]) for side in sides]
+        row = "".join(f"{elapsed:10.1f}{cpu:8.1f}{own:13.1f}" for elapsed, cpu, own in side_medians)
+        print(f"{step:12}{row}{comparison.ratios(side_medians, 0, 1)}")

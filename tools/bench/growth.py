@@ -41,7 +41,7 @@ def main() -> None:
 
 
 async def fill(plane: ControlPlane, first: int, last: int) -> None:
-    """Writes pods directly into the store, as copies of one that the apiserver has created."""
+    """Writes pods directly into the datastore, as copies of one that the apiserver has created."""
     async with EtcdClient([plane.store.url]) as client:
         model = await client.get(f"/registry/pods/bench/{MODEL}".encode())
         assert model is not None, f"no pod {MODEL}"

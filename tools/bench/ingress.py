@@ -198,7 +198,7 @@ def compare(cleanup: ExitStack) -> None:
     nginx = _NGINX.format(directory=directory, threads=threads, application=APPLICATION, echo=ECHO)
     for name, text in (("pem", pem), ("application", _APPLICATION), ("nginx", nginx)):
         (directory / name).write_text(text)
-    found: dict[str, tuple[int, int, str]] = {}
+    results: dict[str, tuple[int, int, str]] = {}
     for command in (
         ["haproxy", "-f", str(directory / "application")],
         [sys.executable, "-c", "import asyncio; from tools.bench.ingress import echo; asyncio.run(echo())"],
@@ -207,17 +207,17 @@ def compare(cleanup: ExitStack) -> None:
         process = node.do(partial(subprocess.Popen, command, stderr=subprocess.DEVNULL))
         cleanup.callback(process.wait)
         cleanup.callback(process.terminate)
-        found["nginx"] = process.pid, 8080, HOST
-        found["nginx as Debian configures it"] = process.pid, 8082, "any.example.com"
+        results["nginx"] = process.pid, 8080, HOST
+        results["nginx as Debian configures it"] = process.pid, 8082, "any.example.com"
     for port, count in ((10280, 1), (10290, 1000)):
         pid = node.do(partial(asyncio.run, start(directory / str(port), routes(count, port, pem))))
         cleanup.callback(os.kill, pid, signal.SIGTERM)
-        found[f"{count} hosts"] = pid, port, HOST
-        found[f"{count} hosts, a changed header"] = pid, port, "changed.example.com"
+        results[f"{count} hosts"] = pid, port, HOST
+        results[f"{count} hosts, a changed header"] = pid, port, "changed.example.com"
     time.sleep(1)
     rows: dict[str, dict[str, list[tuple[float, ...]]]] = {}
     for _ in range(ROUNDS):
-        for name, (pid, port, host) in found.items():
+        for name, (pid, port, host) in results.items():
             loads = {"requests on open connections": partial(wrk, f"http://{NODE}:{port}/", host)}
             if host == HOST:
                 url = f"https://{NODE}:{port + 1}/"

@@ -104,8 +104,8 @@ class Bench:
         for _ in range(FEW):
             some.append(await self._created(few))
             ended.append(await self._measured(self._clear()))
-        found = {"1 pod": singles, f"{few} pods": some, f"{few} deleted": ended}
-        return {name: Step(*comparison.medians(steps)) for name, steps in found.items()}, None
+        results = {"1 pod": singles, f"{few} pods": some, f"{few} deleted": ended}
+        return {name: Step(*comparison.medians(steps)) for name, steps in results.items()}, None
 
     async def _full(self) -> tuple[dict[str, Step], IdleUsage]:
         many, full = self._sizes.many, self._sizes.full
@@ -115,9 +115,9 @@ class Bench:
         before = self._agents.total(context_switches)
         elapsed, kubelet, node = await self._measured(asyncio.sleep(IDLE_SECONDS))
         wakeups, megabytes = self._agents.total(context_switches) - before, self._agents.total(proportional_memory)
-        found = IdleUsage(kubelet / elapsed * 100, node / elapsed * 100, megabytes, wakeups / elapsed)
+        idle_usage = IdleUsage(kubelet / elapsed * 100, node / elapsed * 100, megabytes, wakeups / elapsed)
         steps[f"{full} deleted"] = await self._measured(self._clear())
-        return steps, found
+        return steps, idle_usage
 
     async def _rolled(self) -> tuple[dict[str, Step], None]:
         """A Deployment's pods are replaced, a quarter more or less at a time."""
@@ -129,10 +129,10 @@ class Bench:
         await self._client.create(DEPLOYMENTS, {"metadata": {"name": "rolled"}, "spec": spec})
         await rolled_out(self._client, since, {"rolled"})
         since = await now(self._client, DEPLOYMENTS)
-        found = await self._measured(self._update_template(since))
+        measurement = await self._measured(self._update_template(since))
         await self._client.delete(f"{DEPLOYMENTS}/rolled", {"propagationPolicy": "Background"})
         await self._pods.until(lambda: not self._pods.ready)
-        return {f"{count} updated": found}, None
+        return {f"{count} updated": measurement}, None
 
     async def _update_template(self, since: str) -> None:
         patch = {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}}
@@ -180,13 +180,13 @@ async def measure(
     async with RestClient(plane.config) as client:
         await make_namespace(client, "bench")
         for part in args.only or PARTS:
-            found: dict[str, list[RoundResult]] = {name: [] for name in sides}
+            results: dict[str, list[RoundResult]] = {name: [] for name in sides}
             for name, start in list(sides.items()) * args.rounds:
                 async with ProbeServer().serving() as probes:
                     with start() as agents:
                         bench = Bench(name, environment, client, probes, sizes)
-                        found[name].append(await bench.run_round(agents, part))
-            report(found)
+                        results[name].append(await bench.run_round(agents, part))
+            report(results)
 
 
 def report(found: dict[str, list[RoundResult]]) -> None:

@@ -32,11 +32,11 @@ class Agents:
 
 def context_switches(pid: int) -> float:
     """How often the threads of a process were given a core."""
-    found = 0
+    total = 0
     for status in Path(f"/proc/{pid}/task").glob("*/status"):
         with suppress(OSError):  # the thread may have just ended
-            found += sum(int(each) for each in re.findall(r"ctxt_switches:\s+(\d+)", status.read_text()))
-    return found
+            total += sum(int(each) for each in re.findall(r"ctxt_switches:\s+(\d+)", status.read_text()))
+    return total
 
 
 def shim_flags(environment: NodeEnvironment) -> list[str]:

@@ -234,15 +234,15 @@ async def measure(plane: ControlPlane, nodes: int, args: argparse.Namespace) -> 
             task.cancel()
     elapsed = elapsed / slower
     ms = 1000 / slower
-    found = [
+    results = [
         f"{label:24}{len(t) / elapsed:8.0f}/s"
         + "".join(f"{t[(len(t) * n - 1) // 100] * ms:9.0f} ms" for n in PERCENTILES)
         for label, t in times.items()
     ]
-    found += [
+    results += [
         f"{name:24}{(after[name] - before[name]) / elapsed * 100:8.0f} %{memory[name]:10.0f} MB" for name in after
     ]
-    return found
+    return results
 
 
 def main() -> None:

@@ -53,19 +53,19 @@ def measure(upstream: Path | None) -> list[float]:
     with started(upstream, NO_HEARTBEATS, elects=True) as plane:
         plane.start_scheduler()
         time.sleep(5.0)  # components still load what they need
-        found = [sum(plane.memory().values()), uvloop.run(create(plane))]
+        results = [sum(plane.memory().values()), uvloop.run(create(plane))]
         time.sleep(5.0)  # those who watch catch up
-        found.append(sum(plane.memory().values()))
-        found.append(uvloop.run(listed(plane, [""] * 3, COUNT)))
+        results.append(sum(plane.memory().values()))
+        results.append(uvloop.run(listed(plane, [""] * 3, COUNT)))
         of_nodes = [f"?fieldSelector=spec.nodeName%3Dn{node}" for node in range(NODES)]
-        found.append(uvloop.run(listed(plane, of_nodes, COUNT // NODES)))
+        results.append(uvloop.run(listed(plane, of_nodes, COUNT // NODES)))
         plane.server.stop()
         start_time = time.monotonic()
         plane.enter_context(launch("again", cast(list[str], plane.server.process.args), plane.server.log.parent))
         while time.monotonic() < start_time + START_SECONDS:
             with suppress(OSError, RuntimeError):  # it does not listen yet, or is not ready
                 uvloop.run(listed(plane, [""], COUNT))
-                return [*found, (time.monotonic() - start_time) * 1000]
+                return [*results, (time.monotonic() - start_time) * 1000]
             time.sleep(0.05)
         raise TimeoutError("the apiserver has not come back")
 

@@ -1,6 +1,6 @@
 """Pods of `bench kubelet`: how the API sees them, and when their liveness probes arrive.
 
-All probes ask a server in the benchmark's own process, so that it knows how late each one is.
+All probes call a server in the benchmark's own process, so that it knows how late each one is.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ PERIOD = 10
 
 
 class ProbeServer:
-    """Answers every request, and remembers for each path when the last one came."""
+    """Serves every request, and remembers for each path when the last one came."""
 
     def __init__(self) -> None:
         #: The most seconds by which a probe came later than a period after the one before it.

@@ -1,6 +1,6 @@
 """Pods that a scheduler binds in a second: `python -m tools.bench sched --upstream DIRECTORY`.
 
-For each round ours and upstream's whole control planes start anew, one after the other. Nodes and pending pods are made
+For each round ours and upstream's whole control planes restart, one after the other. Nodes and pending pods are made
 first, then the scheduler is started and its bindings are counted from the first to the last. CPU is what the scheduler
 and the whole control plane spend on each pod, the scheduler's start included. Every kind of pod has ten apps; `spread`
 pods prefer even zones, `affinity` pods also avoid nodes with pods of their app.

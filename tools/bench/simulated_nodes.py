@@ -52,7 +52,7 @@ async def watch_from(client: RestClient, path: str, since: str) -> AsyncIterator
         async for event in client.watch(path, {"resourceVersion": since, "timeoutSeconds": "3600"}):
             if event.type == "ERROR":
                 raise RuntimeError(f"the watch of {path} is broken: {event.object[:200]!r}")
-            found = _revision(event.object)
-            assert found is not None, "an object without a revision"
-            since = found[1].decode()
+            event_revision = _revision(event.object)
+            assert event_revision is not None, "an object without a revision"
+            since = event_revision[1].decode()
             yield event

@@ -52,7 +52,7 @@ async def work(client: RestClient, size: int) -> None:
 
 
 async def each(names: list[str], work: Callable[[str], Awaitable[object]]) -> None:
-    """Tries again if a busy machine could not answer in time; the first try may have done its work after all."""
+    """Tries again if a busy machine could not respond in time; the first try may have done its work after all."""
 
     async def with_retries(name: str) -> None:
         for tries in itertools.count():

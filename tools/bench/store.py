@@ -191,11 +191,11 @@ async def measure_loads(stores: Sequence[Store], seconds: float, members: int) -
     await asyncio.gather(*(put(store.channels[0], number) for store in stores for number in range(500)))
     print(f"{f'{members} member(s)':28}{'etcd':>10}{'ours':>10}{'ratio':>8}{'budget':>8}")
     for name, (load, *budgets) in LOADS.items():
-        found: dict[str, list[float]] = {store.kind: [] for store in stores}
+        samples: dict[str, list[float]] = {store.kind: [] for store in stores}
         for store in [*stores] * ROUNDS:
             await transfer_leadership(store)
-            found[store.kind].append(await load(store, seconds))
-        row(name, statistics.median(found["etcd"]), statistics.median(found["ours"]), budgets[members > 1])
+            samples[store.kind].append(await load(store, seconds))
+        row(name, statistics.median(samples["etcd"]), statistics.median(samples["ours"]), budgets[members > 1])
     row("MB per member after these", *(store.resident_megabytes() for store in stores))
 
 

@@ -64,7 +64,7 @@ def _ours(directory: Path) -> tuple[list[Start], list[float]]:
 
 
 def _envtest(directory: Path, binaries: Path) -> Start:
-    """A start as Go's envtest does it, which asks every 0.1 s whether a program is ready."""
+    """A start as Go's envtest does it, which polls every 0.1 s whether a process is ready."""
     directory.mkdir()
     environment, used, start_time = Environment(binaries, directory), _cpu_of(binaries), time.perf_counter()
     environment.start()

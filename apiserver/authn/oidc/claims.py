@@ -110,7 +110,7 @@ def _as_string_list(value: Any, source: str) -> list[str]:
 
 
 def _string_claim(claims: Claims, name: str) -> str:
-    """The value of a claim; "" if none is asked for."""
+    """The value of a claim; "" if none is requested."""
     if not name:
         return ""
     if name not in claims or not isinstance(value := claims[name], str | None):

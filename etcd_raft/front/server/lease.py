@@ -167,7 +167,7 @@ class Lessor:
                             raise
                 if self._clock.monotonic() - checkpointed >= CHECKPOINT_SECONDS:
                     checkpointed = self._clock.monotonic()
-                    # Ask for them only once: the first leases are due again while the last ones go through the log.
+                    # Request them only once: the first leases are due again while the last ones go through the log.
                     checkpoints = self._leases.checkpoints()
                     for start in range(0, len(checkpoints), _CHECKPOINT_BATCH):
                         batch = checkpoints[start : start + _CHECKPOINT_BATCH]

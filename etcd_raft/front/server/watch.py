@@ -62,7 +62,7 @@ class WatchService:
             stream.notify_idle_watches()
 
     async def _require_leader(self, stream: "_WatchStream") -> None:
-        """Ends a stream when its member has had no leader for a while, if the client has asked for that."""
+        """Ends a stream when its member has had no leader for a while, if the client has requested that."""
         leaderless_seconds = 0.0
         while leaderless_seconds < _NO_LEADER_SECONDS:
             now = self._clock.monotonic()

@@ -1,4 +1,4 @@
-"""Tokens that contain their user: JSON web tokens, as `--auth-token=jwt,…` asks for.
+"""Tokens that contain their user: JSON web tokens, as `--auth-token=jwt,…` requests.
 
 Members need not store them, so they stay valid after restarts and password changes. They end when they expire, or when
 the table of accounts changes: each contains the table's revision at its creation, and clients then log in again.

@@ -13,7 +13,7 @@ def hash_steps(keyspace: Keyspace, revision: int) -> Iterator[int]:
     """A hash of the state at `revision` and of all changes since the compaction; the last yielded item is the result.
 
     The earlier items are pauses, in which the caller can do other work; the history must stay pinned meanwhile. Changes
-    after `revision` make no difference, so members may be asked at different moments.
+    after `revision` make no difference, so members may be queried at different moments.
     """
     compacted = keyspace.compacted
     current_revision = keyspace.revision

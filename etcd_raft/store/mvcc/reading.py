@@ -98,7 +98,7 @@ def select(
         count, past = _range_at_revision(keyspace, start, end, revision, uncommitted or [])
         if request.count_only:
             return RangeResult((), varint_field(b"\x20", count))
-        records = list(islice(past, min(fetch_limit or count, count)))  # `islice` refuses more than 63 bits
+        records = list(islice(past, min(fetch_limit or count, count)))  # `islice` rejects more than 63 bits
     if has_filters:
         records = [record for record in records if _matches_filters(record, request)]
     if needs_sort:

@@ -68,7 +68,7 @@ def _value_start(request: bytes, position: int) -> int:
     if request[position] != FIELD_2:
         return 0
     size = shift = 0
-    for start in range(position + 2, min(position + 6, len(request))):  # protobuf refuses sizes of more than five bytes
+    for start in range(position + 2, min(position + 6, len(request))):  # protobuf rejects sizes of more than five bytes
         byte = request[start - 1]
         size |= (byte & 127) << shift
         if byte < 128:

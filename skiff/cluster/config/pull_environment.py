@@ -51,8 +51,8 @@ def save(layout: Layout, environ: Mapping[str, str]) -> list[str]:
 
 def apply(saved: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, str]:
     """Returns `environ` with the saved variables in place of its own."""
-    kept = {name: value for name, value in environ.items() if name.upper() not in saved}
-    return kept | {name: value for name, value in saved.items() if value}
+    retained = {name: value for name, value in environ.items() if name.upper() not in saved}
+    return retained | {name: value for name, value in saved.items() if value}
 
 
 def is_outdated(layout: Layout, component: str, pid: int) -> bool:

@@ -37,11 +37,11 @@ class HostNetwork:
 
 def host_networks() -> list[HostNetwork]:
     """Returns the host's addresses, subnets, routes of all tables, and gateways, except for skiff's own."""
-    found = []
+    networks = []
     for interface, address in interfaces.addresses():
         if not _is_ours(interface):
             description = f"this host's address {address} on {interface}"
-            found += [HostNetwork(ip_network(address.ip), description), HostNetwork(address.network, description)]
+            networks += [HostNetwork(ip_network(address.ip), description), HostNetwork(address.network, description)]
     for route in interfaces.query("route", "show", "table", "all"):
         is_ours = route.get("protocol") in (str(ROUTE_PROTOCOL), str(service_routes.PROTOCOL))
         if is_ours or _is_ours(route.get("dev", "")) or route.get("type") in ("local", "broadcast", "throw"):
@@ -49,8 +49,8 @@ def host_networks() -> list[HostNetwork]:
         where = f" on {route['dev']}" if "dev" in route else ""
         for field, noun in (("gateway", "gateway"), ("dst", "route to")):
             with suppress(KeyError, ValueError):  # no gateway, or "default"
-                found.append(HostNetwork(ip_network(route[field]), f"this host's {noun} {route[field]}{where}"))
-    return [entry for entry in found if entry.network.prefixlen > CATCH_ALL_PREFIX]
+                networks.append(HostNetwork(ip_network(route[field]), f"this host's {noun} {route[field]}{where}"))
+    return [entry for entry in networks if entry.network.prefixlen > CATCH_ALL_PREFIX]
 
 
 def _is_ours(interface: str) -> bool:

@@ -32,7 +32,7 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
 
     `flag` is the value of --node-ip. `server` is the URL at which the node joins a cluster.
     """
-    given = parse(flag)
+    flag_ips = parse(flag)
     if flag == AUTO:
         node = replace(node, node_ip="", second_ip="", explicit_node_ips=(), node_interface="")
         server = server or (node.server if node.role == "worker" else "")
@@ -43,7 +43,7 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
     explicit = []
     for version in node.ip_versions:
         previous = _of_version(node.node_ips, version)
-        if address := _of_version([*given, *node.explicit_node_ips], version):
+        if address := _of_version([*flag_ips, *node.explicit_node_ips], version):
             explicit.append(address)
         else:
             address = _of_version(sources, version) or _detect(node, previous, version)
@@ -52,7 +52,7 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
         if not can_be_held and (address != previous or address in explicit) and not is_local_ip(address):
             raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` lists its addresses")
         chosen.append(address)
-    if unused := [address for address in given if address not in chosen]:
+    if unused := [address for address in flag_ips if address not in chosen]:
         raise SettingsError(f"--node-ip: {unused[0]} does not match the IP families of --pod-cidr {node.pod_cidr}")
     return replace(node, node_ip=chosen[0], second_ip="".join(chosen[1:]), explicit_node_ips=tuple(explicit))
 

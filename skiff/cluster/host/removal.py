@@ -68,16 +68,16 @@ def remove(layout: Layout) -> list[Path]:
     protected = set(mount_points)
     with contextlib.suppress(SettingsError):  # a node with a damaged record can be deleted, too
         protected |= _preexisting(layout)
-    kept: list[Path] = []
+    retained: list[Path] = []
     for directory, patterns in _own_entries(layout).items():
         for pattern in patterns:
             for entry in list(directory.glob(pattern)):
                 # Other names are the owner's, or local-path-provisioner's on a disk that k3s has used.
                 if pattern != "pvc-*" or VOLUME_NAME.fullmatch(entry.name):
-                    kept += _remove(entry, protected)
+                    retained += _remove(entry, protected)
     for owned_path in (*layout.owned_paths, layout.node_state):
-        kept += _remove(owned_path, protected)
-    return sorted(set(kept) & mount_points)
+        retained += _remove(owned_path, protected)
+    return sorted(set(retained) & mount_points)
 
 
 def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:

@@ -51,8 +51,8 @@ async def publish_cas(client: RestClient, settings: ClusterSettings, layout: Lay
         for key in data.keys() & {"client-ca-file", "requestheader-client-ca-file"}:
             blocks = pem_blocks(data[key].encode())
             if retired.intersection(map(spki_hash, blocks)):
-                kept = dict.fromkeys(block for block in blocks if spki_hash(block) not in retired)
-                data[key] = b"".join(kept).decode()
+                retained = dict.fromkeys(block for block in blocks if spki_hash(block) not in retired)
+                data[key] = b"".join(retained).decode()
         return data
 
     # As in upstream, apiservers only ever add to this ConfigMap.

@@ -83,8 +83,8 @@ async def issue(
         await unbind(client, entry)
 
     def record(data: dict[str, str]) -> dict[str, str]:
-        kept = {key: value for key, value in data.items() if key not in expired}
-        return kept | {identifier: msgspec.json.encode(issued).decode()}
+        retained = {key: value for key, value in data.items() if key not in expired}
+        return retained | {identifier: msgspec.json.encode(issued).decode()}
 
     await config_maps.update(client, RECORDS, record)
     binding = {

@@ -68,7 +68,7 @@ def name_of(obj: dict[str, Any]) -> str:
 
 
 def print_result(obj: dict[str, Any], operation: str, output: str = "", dry_run: str = "none") -> None:
-    """Reports what happened to an object, or prints the object if `-o` asks for that."""
+    """Reports what happened to an object, or prints the object if `-o` requests that."""
     if output == "name":
         click.echo(name_of(obj))
     elif (render := get_printer(output)) is not None:

@@ -117,8 +117,8 @@ class ApiWriter:
     def stored(self, host: Host) -> set[int]:
         """Returns the numbers of the Secrets that this host serves with the right content."""
         listed = eventually(f"a list from {host.name}", lambda: self.request(host, f"{SECRETS}?labelSelector=chaos"))
-        found = {int(secret["metadata"]["name"]): secret.get("data") for secret in listed["items"]}
-        return {number for number, data in found.items() if data == _secret_data(number)}
+        stored_data = {int(secret["metadata"]["name"]): secret.get("data") for secret in listed["items"]}
+        return {number for number, data in stored_data.items() if data == _secret_data(number)}
 
     def verify(self, host: Host) -> None:
         eventually(f"a write through {host.name}", lambda: self.write(host))

@@ -47,9 +47,9 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     """After Ctrl-C, pytest-xdist kills its workers, and their clusters are left."""
     for worker in range(config.getoption("numprocesses", None) or 0):
         network = f"skiff-e2egw{worker}"
-        found = subprocess.run(["ip", "netns", "pids", network], capture_output=True, text=True, check=False)
+        result = subprocess.run(["ip", "netns", "pids", network], capture_output=True, text=True, check=False)
         for noted in Path("/var/lib").glob("skiff-*/s/run/supervisor.pid"):
-            if noted.read_text().strip() in found.stdout.split():
+            if noted.read_text().strip() in result.stdout.split():
                 Cluster(noted.parents[1], network).remove()
 
 

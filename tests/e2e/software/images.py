@@ -58,7 +58,7 @@ def load(cluster: Cluster, name: str, root: Path, *, base: str = "scratch", line
     if not _made:
         toolbox = toolbox_image(machine := {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()])
         _made["scratch"] = [], {"architecture": machine, "os": "linux", "config": {"Env": []}}
-        (layer,) = (one["digest"] for one in json.loads(toolbox.manifest)["layers"])
+        (layer,) = (descriptor["digest"] for descriptor in json.loads(toolbox.manifest)["layers"])
         (DIRECTORY / layer).write_bytes(toolbox.blobs[layer])
         _made[toolbox.name] = [layer], json.loads(toolbox.blobs[json.loads(toolbox.manifest)["config"]["digest"]])
     layers, about = _made[base]
@@ -80,17 +80,20 @@ def load(cluster: Cluster, name: str, root: Path, *, base: str = "scratch", line
 
 def configured(base: Mapping[str, Any], lines: Sequence[str]) -> dict[str, Any]:
     """What an image's containers begin with, after further lines of a Dockerfile."""
-    found = dict(base)
+    image_config = dict(base)
     for word, _, value in (line.partition(" ") for line in lines):
         if word == "ENV":
             variable = value.partition("=")[0] + "="
-            found["Env"] = [*(one for one in found.get("Env", ()) if not one.startswith(variable)), value]
+            image_config["Env"] = [
+                *(env_var for env_var in image_config.get("Env", ()) if not env_var.startswith(variable)),
+                value,
+            ]
         else:
             if word == "ENTRYPOINT":
-                found.pop("Cmd", None)
+                image_config.pop("Cmd", None)
             key = "WorkingDir" if word == "WORKDIR" else word.capitalize()
-            found[key] = json.loads(value) if value.startswith("[") else value
-    return found
+            image_config[key] = json.loads(value) if value.startswith("[") else value
+    return image_config
 
 
 def forget() -> None:

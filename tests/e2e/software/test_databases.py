@@ -153,8 +153,8 @@ def test_wordpress(trial: Trial) -> None:
 
 def test_minio(trial: Trial) -> None:
     """Its chart with four servers. Objects stay readable with one server down, and after `helm upgrade`."""
-    found = trial.kubectl.cluster.run(trial.sources / "minio/bin/minio", "--version").stdout.split()
-    trial.program = f"MinIO {found[2].removeprefix('RELEASE.').partition('T')[0]}"
+    version_output = trial.kubectl.cluster.run(trial.sources / "minio/bin/minio", "--version").stdout.split()
+    trial.program = f"MinIO {version_output[2].removeprefix('RELEASE.').partition('T')[0]}"
     chart = trial.sources / "minio/helm/minio"
     values = yaml.safe_load((chart / "values.yaml").read_text())
     server, client = (f"{values[key]['repository']}:{values[key]['tag']}" for key in ("image", "mcImage"))

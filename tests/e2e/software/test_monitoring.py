@@ -1,4 +1,4 @@
-"""What watches a cluster: discovery, metrics, and the rights for them."""
+"""What watches a cluster: discovery, metrics, and the permissions for them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ spec:
 
 def test_prometheus(trial: Trial) -> None:
     """Discovers and scrapes the apiserver, node and pods with its example configuration, also after a restart."""
-    root = conda(trial.directory, "prometheus")  # Debian's cannot ask a cluster
+    root = conda(trial.directory, "prometheus")  # Debian's cannot query a cluster
     trial.program = f"Prometheus {version('prometheus', root)}"
     trial.image("docker.io/library/prometheus:latest", root, lines=[CONDA])
     examples = trial.sources / "prometheus/documentation/examples"
@@ -58,7 +58,7 @@ def test_prometheus(trial: Trial) -> None:
     )
 
     def ask(query: str) -> list[dict[str, str]]:
-        """The labels of each series in the answer."""
+        """The labels of each series in the response."""
         address = trial.field("pods -l app=prometheus", ".items[0].status.podIP")
         url = f"http://{address}:9090/api/v1/query?{urlencode({'query': query})}"
         response = json.loads(trial.kubectl.cluster.run("curl", "-s", url).stdout)
@@ -68,7 +68,9 @@ def test_prometheus(trial: Trial) -> None:
     memory = f'container_memory_working_set_bytes{{namespace="{trial.namespace}",container="prometheus"}} > 1e6'
     for _ in range(2):
         trial.rollout("deployment/prometheus")
-        eventually(lambda: expected <= {one["job"] for one in ask("up == 1")}, "apiserver, nodes and pods are scraped")
+        eventually(
+            lambda: expected <= {series["job"] for series in ask("up == 1")}, "apiserver, nodes and pods are scraped"
+        )
         eventually(lambda: ask(memory), "it knows its own memory")
         trial.kubectl("delete", "pod", *place, "-l", "app=prometheus")
 
@@ -118,11 +120,11 @@ def test_prometheus_operator(trial: Trial) -> None:
     for path in GUIDES.split():
         text = (source / f"example/{path}.yaml").read_text()
         objects += documents(text.replace("namespace: default", f"namespace: {trial.namespace}"))
-    for one in objects:
-        if one["kind"] in versions:
-            one["spec"] |= {
-                "version": versions[one["kind"]],
-                "image": one["kind"].lower(),
+    for manifest in objects:
+        if manifest["kind"] in versions:
+            manifest["spec"] |= {
+                "version": versions[manifest["kind"]],
+                "image": manifest["kind"].lower(),
                 "imagePullPolicy": "IfNotPresent",
             }
     trial.apply(*objects)
@@ -139,7 +141,7 @@ def test_prometheus_operator(trial: Trial) -> None:
     def works() -> None:
         reported = [f"alertmanager-example-{number}" for number in range(3)]
         path = "v2/alerts?filter=alertname=ExampleAlert"
-        eventually(lambda: all(get(one, 9093, path) for one in reported), "all know the alert")
+        eventually(lambda: all(get(peer, 9093, path) for peer in reported), "all know the alert")
         path = "v1/query?query=sum(up{job='example-app'})"
         query = partial(get, "prometheus-example-1", 9090, path)
         eventually(lambda: query()["data"]["result"][0]["value"][1] == "3", "three are watched")
@@ -167,8 +169,8 @@ def test_kube_state_metrics(trial: Trial) -> None:
     trial.program = "kube-state-metrics 2.18, a fork with its libraries"
     source = trial.sources / "kube-state-metrics"
     files = sorted((source / "examples/autosharding").glob("*.yaml"))
-    objects = [one for file in files for one in documents(file) if one["kind"] != "Kustomization"]
-    workload = next(one for one in objects if one["kind"] == "StatefulSet")
+    objects = [manifest for file in files for manifest in documents(file) if manifest["kind"] != "Kustomization"]
+    workload = next(manifest for manifest in objects if manifest["kind"] == "StatefulSet")
     container = workload["spec"]["template"]["spec"]["containers"][0]
     # Its shards filter bookmarks, too, with which newer clients end a list.
     container["env"].append({"name": "KUBE_FEATURE_WatchListClient", "value": "false"})
@@ -182,7 +184,7 @@ def test_kube_state_metrics(trial: Trial) -> None:
         """How many pods each shard tells of."""
         address = trial.kubectl("get", "pods", *place, "-l", "app.kubernetes.io/name=kube-state-metrics",
             "-o=jsonpath={.items[*].status.podIP}").stdout.split()  # fmt: skip
-        texts = [trial.kubectl.cluster.run("curl", "-s", f"http://{one}:8080/metrics").stdout for one in address]
+        texts = [trial.kubectl.cluster.run("curl", "-s", f"http://{ip}:8080/metrics").stdout for ip in address]
         return [text.count("\nkube_pod_info{") for text in texts]
 
     def complete(shards: int) -> bool:

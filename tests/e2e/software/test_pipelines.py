@@ -70,7 +70,7 @@ def test_tekton(trial: Trial) -> None:
     text = "\n---\n".join(file.read_text() for file in files)
     text = re.sub(r"ko://github.com/tektoncd/pipeline/cmd/([a-z]+)", r"ko.local/\1:1", text)
     text = re.sub(r"cgr.dev/chainguard/busybox@\w+:\w+", "skiff.local/toolbox:latest", text)
-    objects = [one for one in documents(text) if one["kind"] != "HorizontalPodAutoscaler"]
+    objects = [manifest for manifest in documents(text) if manifest["kind"] != "HorizontalPodAutoscaler"]
     trial.apply(*objects)
     for place in ("tekton-pipelines", "tekton-pipelines-resolvers"):
         trial.kubectl(
@@ -90,8 +90,10 @@ def test_tekton(trial: Trial) -> None:
     wrong = {"apiVersion": "tekton.dev/v1", "kind": "Task", "metadata": {"name": "wrong"}, "spec": {"steps": []}}
 
     def refused() -> bool:
-        given = trial.kubectl("create", "-n", trial.namespace, "-f", "-", input=yaml.safe_dump(wrong), check=False)
-        return 'admission webhook "validation.webhook.pipeline.tekton.dev" denied the request' in given.stderr
+        create_result = trial.kubectl(
+            "create", "-n", trial.namespace, "-f", "-", input=yaml.safe_dump(wrong), check=False
+        )
+        return 'admission webhook "validation.webhook.pipeline.tekton.dev" denied the request' in create_result.stderr
 
     assert refused()
     trial.kubectl("delete", "pod", "-n", "tekton-pipelines", "-l", "app=tekton-pipelines-webhook")
@@ -128,8 +130,8 @@ def test_kueue(trial: Trial) -> None:
 
     def waiting() -> list[str]:
         place = "/apis/visibility.kueue.x-k8s.io/v1beta2/clusterqueues/cluster-queue/pendingworkloads"
-        found = json.loads(trial.kubectl("get", "--raw", place).stdout)["items"]
-        return [one["metadata"]["ownerReferences"][0]["name"] for one in found]
+        items = json.loads(trial.kubectl("get", "--raw", place).stdout)["items"]
+        return [item["metadata"]["ownerReferences"][0]["name"] for item in items]
 
     submit("sample-job", "30")
     for name in ("a", "b"):

@@ -158,8 +158,8 @@ def test_jupyterhub(trial: Trial) -> None:
     values = yaml.safe_load((chart / "values.yaml").read_text())
 
     def image(*path: str) -> str:
-        found = functools.reduce(dict.__getitem__, path, values)["image"]
-        return f"{found['name']}:{found['tag']}"
+        image_values = functools.reduce(dict.__getitem__, path, values)["image"]
+        return f"{image_values['name']}:{image_values['tag']}"
 
     packages = ("jupyterhub", "jupyterhub-kubespawner", "jupyterhub-idle-culler", "jupyterlab")
     root = python(trial.directory / "hub", *packages, more=("python3-pycurl", "libstdc++6", "tini"))
@@ -281,6 +281,6 @@ def test_ansible(trial: Trial) -> None:
             book,
         )
         trial.kubectl.cluster.run("env", *variables, sys.executable, *play, timeout=200)
-        found = trial.kubectl("get", "deployments", "-o=name", *here).stdout.strip()
-        assert found == ("deployment.apps/web" if state == "present" else "")
+        deployment_names = trial.kubectl("get", "deployments", "-o=name", *here).stdout.strip()
+        assert deployment_names == ("deployment.apps/web" if state == "present" else "")
         trial.kubectl("delete", "deployments", "--all", *here)

@@ -1,4 +1,4 @@
-"""Serving: applications that sleep until somebody asks for them."""
+"""Serving: applications that sleep until somebody requests them."""
 
 from __future__ import annotations
 
@@ -61,13 +61,13 @@ def install(trial: Trial) -> None:
         for program in sorted(set(re.findall(rf"ko://knative.dev/{project}/cmd/([a-z]+)", text))):
             trial.built(f"ko.local/{project}/{program}:1", f"{project}/bin/{program}", "USER 65532", place="ko-app")
         objects += documents(re.sub(r"ko://knative.dev/([a-z-]+)/cmd/([a-z]+)", r"ko.local/\1/\2:1", text))
-    for one in objects:
-        if one["kind"] == "ConfigMap":
-            one["data"] |= SETTINGS.get(one["metadata"]["name"], {})
-    definitions = [one for one in objects if one["kind"] == "CustomResourceDefinition"]
+    for manifest in objects:
+        if manifest["kind"] == "ConfigMap":
+            manifest["data"] |= SETTINGS.get(manifest["metadata"]["name"], {})
+    definitions = [manifest for manifest in objects if manifest["kind"] == "CustomResourceDefinition"]
     trial.apply(*definitions)
     trial.wait("condition=Established", "customresourcedefinition", "--all")
-    trial.apply(*(one for one in objects if one not in definitions))
+    trial.apply(*(manifest for manifest in objects if manifest not in definitions))
     trial.apply(*(GATEWAY.replace("PLACE", place) for place in ("external", "local")))
     place = ("-n", "knative-serving")
     trial.kubectl("wait", *place, "--for=condition=Available", "deployment", "--all", "--timeout=180s", timeout=200)
@@ -110,6 +110,6 @@ def test_knative(trial: Trial) -> None:
             eventually(lambda: len(responses.read_text().splitlines()) > 600, "there are many answers")
         finally:
             asking.terminate()
-    found = Counter(responses.read_text().splitlines())
-    assert set(found) == {"Hello World! 200", "Hello Knative! 200"}, found
+    counts = Counter(responses.read_text().splitlines())
+    assert set(counts) == {"Hello World! 200", "Hello Knative! 200"}, counts
     trial.kubectl("delete", "-n", trial.namespace, "ksvc/hello", "--cascade=foreground", "--timeout=60s")

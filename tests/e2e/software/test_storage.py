@@ -1,4 +1,4 @@
-"""Storage of others beside skiff's own."""
+"""Third-party storage next to skiff's own."""
 
 from __future__ import annotations
 

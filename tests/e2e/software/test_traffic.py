@@ -43,8 +43,8 @@ def test_traefik(trial: Trial) -> None:
     """Its chart serves an Ingress, IngressRoute and HTTPRoute next to skiff's controller, through a restart, upgrade
     and uninstall.
     """
-    found = trial.kubectl.cluster.run(trial.sources / "traefik/bin/traefik", "version").stdout.split()
-    number = found[found.index("Version:") + 1]
+    version_output = trial.kubectl.cluster.run(trial.sources / "traefik/bin/traefik", "version").stdout.split()
+    number = version_output[version_output.index("Version:") + 1]
     trial.program = f"Traefik {number}"
     trial.changed.append("the image's version: the one that was at hand")
     trial.built(f"docker.io/traefik:v{number}", "traefik/bin/traefik")
@@ -130,8 +130,8 @@ def test_metallb(trial: Trial) -> None:
     address = partial(trial.field, "service/hello", ".status.loadBalancer.ingress[*].ip")
     assert address() == "10.89.78.100"
     wrong = POOL.replace("10.89.78.110", "10.89.78.1")
-    refused = trial.kubectl("apply", "-f", "-", input=wrong, check=False).stderr
-    assert 'admission webhook "ipaddresspoolvalidationwebhook.metallb.io" denied the request' in refused
+    rejection = trial.kubectl("apply", "-f", "-", input=wrong, check=False).stderr
+    assert 'admission webhook "ipaddresspoolvalidationwebhook.metallb.io" denied the request' in rejection
     trial.kubectl("delete", "-f", str(manifest), "--ignore-not-found", "--timeout=180s", timeout=200)
     cluster.skiff("addons", "enable", "load-balancer")
     eventually(lambda: address() == NODE_IP, "skiff gives it an address")
@@ -179,9 +179,9 @@ def test_vault(trial: Trial) -> None:
         return vault("write", "-field=token", "auth/kubernetes/login", "role=web", f"jwt={tokens[account]}")
 
     assert vault("kv", "get", "-field=password", "secret/web", token=login("web")) == "known"
-    refused = trial.kubectl("exec", "-n", trial.namespace, "vault-0", "--", "vault", "write", "auth/kubernetes/login",
+    rejection = trial.kubectl("exec", "-n", trial.namespace, "vault-0", "--", "vault", "write", "auth/kubernetes/login",
         "role=web", f"jwt={tokens['other']}", check=False)  # fmt: skip
-    assert "not authorized" in refused.stderr
+    assert "not authorized" in rejection.stderr
     trial.kubectl("delete", "pod", "-n", trial.namespace, "vault-0")
     eventually(lambda: vault("operator", "unseal", keys["unseal_keys_b64"][0]), "it is unsealed again")
     eventually(lambda: vault("kv", "get", "-field=password", "secret/web", **root) == "known", "the secret is there")

@@ -62,10 +62,10 @@ class Trial:
         """Files, texts with YAML and objects, in this test's namespace if they name none. They are deleted after the
         test; `remove=False` for those that go with its namespace.
         """
-        objects = [one for each in what for one in documents(each)]
-        log.info("apply %s", ", ".join(dict.fromkeys(one["kind"] for one in objects)))
+        objects = [manifest for each in what for manifest in documents(each)]
+        log.info("apply %s", ", ".join(dict.fromkeys(manifest["kind"] for manifest in objects)))
         text = yaml.safe_dump_all(objects)
-        # `--namespace` would refuse objects that name another one; a context's namespace is a mere default.
+        # `--namespace` would reject objects that name another one; a context's namespace is a mere default.
         admin = yaml.safe_load(self.kubectl.cluster.kubeconfig.read_text())
         admin["contexts"][0]["context"]["namespace"] = self.namespace
         Path(own := f"{self.directory}.kubeconfig").write_text(yaml.safe_dump(admin))
@@ -84,10 +84,10 @@ class Trial:
         return self.kubectl("create", "token", name, *place).stdout.strip()
 
     def rollout(self, *workloads: str, namespace: str = "", seconds: int = 120) -> None:
-        for one in workloads:
-            log.info("until %s is there", one)
+        for workload in workloads:
+            log.info("until %s is there", workload)
             place = ("-n", namespace or self.namespace)
-            self.kubectl("rollout", "status", *place, one, f"--timeout={seconds}s", timeout=seconds + 30)
+            self.kubectl("rollout", "status", *place, workload, f"--timeout={seconds}s", timeout=seconds + 30)
 
     def wait(self, condition: str, *what: str, seconds: int = 120) -> None:
         log.info("until %s of %s", condition, " ".join(what))
@@ -122,4 +122,6 @@ def documents(what: str | Path | Object) -> Iterator[Object]:
         yield what
     else:
         text = what.read_text() if isinstance(what, Path) else what
-        yield from (one for part in split(text) if (one := parse(part.encode())[0]))  # PyYAML refuses a plain `=`
+        yield from (
+            document for part in split(text) if (document := parse(part.encode())[0])
+        )  # PyYAML rejects a plain `=`

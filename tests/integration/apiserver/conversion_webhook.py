@@ -26,7 +26,7 @@ def convert(obj: Obj, api_version: str) -> Obj:
 
 
 class ConversionWebhook:
-    """If `refusal` is set, the server answers with it instead; `seen` has the reviews it received."""
+    """If `refusal` is set, the server responds with it instead; `seen` has the reviews it received."""
 
     def __init__(self, directory: Path) -> None:
         self.refusal = ""
@@ -77,9 +77,9 @@ class ConversionWebhook:
             response["result"] = {"status": "Failure", "message": self.refusal}
         else:
             response["result"] = {"status": "Success"}
-            response["convertedObjects"] = [convert(one, request["desiredAPIVersion"]) for one in request["objects"]]
-            for one in response["convertedObjects"]:
-                one["metadata"] |= self.metadata
+            response["convertedObjects"] = [convert(item, request["desiredAPIVersion"]) for item in request["objects"]]
+            for item in response["convertedObjects"]:
+                item["metadata"] |= self.metadata
         return {"kind": review["kind"], "apiVersion": review["apiVersion"], "response": response}
 
     def __enter__(self) -> Self:

@@ -88,8 +88,8 @@ def crontab(group: str, name: str, version: str = "v1", **spec: Any) -> Obj:
 
 
 def condition(obj: Obj, kind: str) -> str:
-    found = [one["status"] for one in obj.get("status", {}).get("conditions") or () if one["type"] == kind]
-    return found[0] if found else ""
+    statuses = [entry["status"] for entry in obj.get("status", {}).get("conditions") or () if entry["type"] == kind]
+    return statuses[0] if statuses else ""
 
 
 def establish(api: httpx.Client, made: Obj) -> str:
@@ -104,11 +104,11 @@ def establish(api: httpx.Client, made: Obj) -> str:
 def wait_for(api: httpx.Client, name: str, kind: str, state: str = "True") -> Obj:
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while time.monotonic() < deadline:
-        found: Obj = api.get(f"{DEFINITIONS}/{name}").json()
-        if condition(found, kind) == state:
-            return found
+        crd: Obj = api.get(f"{DEFINITIONS}/{name}").json()
+        if condition(crd, kind) == state:
+            return crd
         time.sleep(0.02)
-    raise AssertionError(f"{name} did not become {kind}: {found.get('status')}")
+    raise AssertionError(f"{name} did not become {kind}: {crd.get('status')}")
 
 
 def wait_until_gone(api: httpx.Client, path: str) -> None:

@@ -9,7 +9,7 @@
     $-1.30 get x                             only up to this one
     $ EDITOR=true edit configmap c           with something in the environment
 
-Each runs in a namespace of its own, $NS here and in its files, and in a folder of its own, a copy of `kubectl/files`.
+Each runs in a namespace of its own, $NS here and in its files, and in a dir of its own, a copy of `kubectl/files`.
 """
 
 from __future__ import annotations
@@ -60,24 +60,24 @@ def sessions() -> list[Path]:
 
 
 def steps(path: Path) -> list[Step]:
-    found: list[Step] = []
+    parsed_steps: list[Step] = []
     for line in path.read_text().splitlines():
         if not line.strip() or line.startswith("#"):
             continue
         if match := COMMAND.fullmatch(line):
             minor = int(match["minor"] or 0)
             oldest, newest = (0, minor) if match["until"] else (minor, 999)
-            found.append(Step(line, shlex.split(match["words"]), match["sign"] == "$", oldest, newest))
+            parsed_steps.append(Step(line, shlex.split(match["words"]), match["sign"] == "$", oldest, newest))
         elif line.startswith("not: "):
-            found[-1].unseen.append(line.removeprefix("not: "))
+            parsed_steps[-1].unseen.append(line.removeprefix("not: "))
         else:
-            found[-1].seen.append(line)
-    return found
+            parsed_steps[-1].seen.append(line)
+    return parsed_steps
 
 
 @dataclass(frozen=True)
 class Terminal:
-    """The kubectl, the namespace and the folder of a session; the folder is also its HOME."""
+    """The kubectl, the namespace and the directory of a session; the directory is also its HOME."""
 
     program: Path
     minor: int

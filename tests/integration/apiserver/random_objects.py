@@ -150,7 +150,7 @@ def value(rng: random.Random, node: SchemaNode, depth: int = 0) -> Any:
         return junk(rng)
     if isinstance(node, ObjectNode):
         chosen = [f for f in node.fields.values() if f.required or rng.random() < 0.25 / (depth + 1)]
-        return {one.name: value(rng, one.node, depth + 1) for one in chosen} if depth < 9 else {}
+        return {field.name: value(rng, field.node, depth + 1) for field in chosen} if depth < 9 else {}
     if isinstance(node, ListNode):
         return [value(rng, node.element, depth + 1) for _ in range(rng.randint(0, 2))] if depth < 9 else []
     if isinstance(node, MapNode):

@@ -1,7 +1,7 @@
 """Random requests to an apiserver, valid and broken: every kind, verb, content type and option.
 
-The same seed makes the same requests, except for parts that come from answers (objects to update). Requests that would
-change the answers to all later ones are avoided: the configuration of webhooks, aggregated servers and flow control is
+The same seed makes the same requests, except for parts from responses (objects to update). Requests that would
+change the responses to later ones are avoided: the configuration of webhooks, aggregated servers and flow control is
 sent as a dry run, and the namespaces in use are not deleted.
 """
 
@@ -132,7 +132,7 @@ class Request:
 
 @dataclass
 class Requests:
-    """An endless supply of requests. Call `saw` with the objects in answers, so that later requests can update them."""
+    """An endless supply of requests. Call `saw` with the objects in responses, so later requests can update them."""
 
     rng: random.Random
     seen: dict[str, deque[dict[str, Any]]] = field(default_factory=dict)
@@ -154,8 +154,8 @@ class Requests:
 
     def saw(self, obj: Any) -> None:
         if isinstance(obj, dict) and isinstance(obj.get("metadata"), dict) and obj["metadata"].get("name"):
-            kept = self.seen.setdefault(f"{obj.get('apiVersion')}/{obj.get('kind')}", deque(maxlen=20))
-            kept.append(obj)
+            recent = self.seen.setdefault(f"{obj.get('apiVersion')}/{obj.get('kind')}", deque(maxlen=20))
+            recent.append(obj)
 
     # -- Requests
 
@@ -233,7 +233,7 @@ class Requests:
             if data:
                 place = rng.randrange(len(data))
                 data[place : place + rng.randint(0, 3)] = rng.randbytes(rng.randint(0, 3))
-        headers = tuple(one for one in request.headers if one[0] != "Content-Type" or rng.random() < 0.7)
+        headers = tuple(header for header in request.headers if header[0] != "Content-Type" or rng.random() < 0.7)
         return Request(request.method, request.path, headers, bytes(data))
 
     # -- Their parts
@@ -245,7 +245,7 @@ class Requests:
         chosen = (name or rng.choice(NAMES)) if single else ""
         subresource = ""
         if chosen and info.subresources and rng.random() < 0.35:
-            # The answer would come from the proxied server, not from the apiserver.
+            # The response would come from the proxied server, not from the apiserver.
             subresource = rng.choice([s.name for s in info.subresources if s.name != "proxy"] or [""])
         return quote(info.path(namespace, chosen, subresource))
 

@@ -72,24 +72,24 @@ def test_unknown_client_certificate_does_not_abort_handshake(
     eve.write(directory / "eve.crt", directory / "eve.key")
     KeyPair(jane.certificate + team.certificate_pem, jane.key).write(directory / "team.crt", directory / "team.key")
     path, token = "/apis/authentication.k8s.io/v1/selfsubjectreviews", token_of(api, namespace)
-    found = []
+    collected = []
     for name, headers in (("eve", {}), ("eve", bearer(token)), ("eve", bearer("wrong")), ("team", {})):
         context = ssl.create_default_context(cafile=str(directory / "ca.crt"))
         context.load_cert_chain(directory / f"{name}.crt", directory / f"{name}.key")
         with httpx.Client(base_url=server.url, verify=context) as client:
             response = client.post(path, json={}, headers=headers)
-        found.append((response.status_code, response.json()["status"]))
-    assert [code for code, _ in found] == [401, 201, 401, 201]
-    assert found[1][1]["userInfo"]["username"] == f"system:serviceaccount:{namespace}:default"
-    assert found[3][1]["userInfo"]["groups"] == ["dev", "system:authenticated"]
+        collected.append((response.status_code, response.json()["status"]))
+    assert [code for code, _ in collected] == [401, 201, 401, 201]
+    assert collected[1][1]["userInfo"]["username"] == f"system:serviceaccount:{namespace}:default"
+    assert collected[3][1]["userInfo"]["groups"] == ["dev", "system:authenticated"]
 
 
 def test_rbac_limits_user_access(server: ApiServer, api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}"
     with server.http("jane", ("dev",)) as jane:
-        refused = jane.get(f"{path}/pods")
-        assert refused.status_code == 403
-        assert refused.json()["message"] == (
+        rejected = jane.get(f"{path}/pods")
+        assert rejected.status_code == 403
+        assert rejected.json()["message"] == (
             f'pods is forbidden: User "jane" cannot list resource "pods" in API group "" in the namespace "{namespace}"'
         )
         bind(api, namespace, "view", "jane")
@@ -104,9 +104,9 @@ def test_privilege_escalation_is_denied(server: ApiServer, api: httpx.Client, na
         own = {"metadata": {"name": "own"}, "rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}
         assert joe.post(f"{RBAC}/namespaces/{namespace}/roles", json=own).status_code == 201
         more = {"metadata": {"name": "more"}, "rules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}]}
-        refused = joe.post(f"{RBAC}/namespaces/{namespace}/roles", json=more)
-        assert refused.status_code == 403
-        assert "is attempting to grant RBAC permissions not currently held" in refused.json()["message"]
+        rejected = joe.post(f"{RBAC}/namespaces/{namespace}/roles", json=more)
+        assert rejected.status_code == 403
+        assert "is attempting to grant RBAC permissions not currently held" in rejected.json()["message"]
 
 
 def test_accounts_have_tokens(server: ApiServer, api: httpx.Client, namespace: str) -> None:
@@ -135,8 +135,8 @@ def test_impersonation(server: ApiServer, api: httpx.Client, namespace: str) -> 
     me = api.post("/apis/authentication.k8s.io/v1/selfsubjectreviews", json={}, headers=headers).json()
     assert me["status"]["userInfo"] == {"username": "jane", "groups": ["dev", "system:authenticated"]}
     with server.http("jane", ("dev",)) as jane:
-        refused = jane.get(f"/api/v1/namespaces/{namespace}/pods", headers={"impersonate-user": "admin"})
-        assert refused.json()["message"] == (
+        rejected = jane.get(f"/api/v1/namespaces/{namespace}/pods", headers={"impersonate-user": "admin"})
+        assert rejected.json()["message"] == (
             'pods is forbidden: User "jane" cannot impersonate-on:user-info:list resource "pods" in API group "" '
             f'in the namespace "{namespace}"'
         )
@@ -186,7 +186,7 @@ def test_admission_fills_in_pod_defaults(api: httpx.Client, namespace: str) -> N
     assert created["spec"]["serviceAccountName"] == created["spec"]["serviceAccount"] == "default"
     assert created["spec"]["volumes"][0]["name"].startswith("kube-api-access-")
     assert created["spec"]["priority"] == 0
-    assert {one["key"] for one in created["spec"]["tolerations"]} == {
+    assert {toleration["key"] for toleration in created["spec"]["tolerations"]} == {
         "node.kubernetes.io/not-ready",
         "node.kubernetes.io/unreachable",
     }
@@ -206,25 +206,25 @@ def test_namespace_lifecycle_admission(api: httpx.Client, namespace: str) -> Non
         'pod_security_evaluations_total{decision="deny",policy_level="baseline",policy_version="latest",mode="enforce"'
     )
     assert counted in api.get("/metrics").text
-    refused = api.delete("/api/v1/namespaces/default")
-    assert refused.json()["message"] == 'namespaces "default" is forbidden: this namespace may not be deleted'
+    rejected = api.delete("/api/v1/namespaces/default")
+    assert rejected.json()["message"] == 'namespaces "default" is forbidden: this namespace may not be deleted'
 
 
 def test_bootstrap_objects_exist(api: httpx.Client) -> None:
-    names = {one["metadata"]["name"] for one in api.get("/api/v1/namespaces").json()["items"]}
+    names = {item["metadata"]["name"] for item in api.get("/api/v1/namespaces").json()["items"]}
     assert names >= {"default", "kube-system", "kube-public", "kube-node-lease"}
     roles = api.get(f"{RBAC}/clusterroles").json()["items"]
     assert len(roles) >= 70
     admin = next(role for role in roles if role["metadata"]["name"] == "admin")
     assert len(admin["rules"]) > 20
     classes = api.get("/apis/scheduling.k8s.io/v1/priorityclasses").json()["items"]
-    assert {one["metadata"]["name"] for one in classes} >= {"system-cluster-critical", "system-node-critical"}
+    assert {item["metadata"]["name"] for item in classes} >= {"system-cluster-critical", "system-node-critical"}
     trust = api.get("/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication").json()
     assert trust["data"]["client-ca-file"].startswith("-----BEGIN CERTIFICATE-----")
 
 
 class Kubelet:
-    """A fake kubelet: answers logs, echoes upgraded connections, and accepts only the apiserver's certificate."""
+    """A fake kubelet: serves logs, echoes upgraded connections, and accepts only the apiserver's certificate."""
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         assert scope["extensions"]["skiff.tls"]["client_certificate"]

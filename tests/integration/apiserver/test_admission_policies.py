@@ -41,9 +41,9 @@ def test_match_conditions_of_webhooks(api: httpx.Client, namespace: str, maps: s
         created = api.post(maps, json=config_map("asked", a="1"))
         assert created.status_code == 201, created.text
         assert [review.object["request"]["name"] for review in server.requests] == ["asked"]
-        refused = api.post(maps, json=config_map("broken"))
-        assert refused.status_code == 403
-        assert refused.json()["message"] == (
+        rejected = api.post(maps, json=config_map("broken"))
+        assert rejected.status_code == 403
+        assert rejected.json()["message"] == (
             "configmaps \"broken\" is forbidden: expression 'object.data.a == '1'' resulted in error: no such key: data"
         )
 
@@ -87,12 +87,12 @@ def test_a_policy_denies(api: httpx.Client, namespace: str, maps: str) -> None:
     spec = {"validations": [validation("object.metadata.name.startsWith('good')", message="names are good")]}
     with policy(api, "names", namespace, spec):
         assert api.post(maps, json=config_map("good-one")).status_code == 201
-        refused = api.post(maps, json=config_map("bad"))
+        rejected = api.post(maps, json=config_map("bad"))
         message = "ValidatingAdmissionPolicy 'names' with binding 'names-0' denied request: names are good"
-        assert refused.status_code == 422
-        assert refused.json()["reason"] == "Invalid"
-        assert refused.json()["message"] == f'configmaps "bad" is forbidden: {message}'
-        assert refused.json()["details"]["causes"] == [{"message": message}]
+        assert rejected.status_code == 422
+        assert rejected.json()["reason"] == "Invalid"
+        assert rejected.json()["message"] == f'configmaps "bad" is forbidden: {message}'
+        assert rejected.json()["details"]["causes"] == [{"message": message}]
         assert api.post(f"{maps}?dryRun=All", json=config_map("bad")).status_code == 422
     assert api.post(maps, json=config_map("bad")).status_code == 201
 
@@ -118,9 +118,9 @@ def test_messages_and_reasons(api: httpx.Client, namespace: str, maps: str) -> N
         ],
     }
     with policy(api, "texts", namespace, spec):
-        refused = api.post(maps, json=config_map("x", a="1"))
-        assert (refused.status_code, refused.json()["reason"]) == (403, "Forbidden")
-        assert refused.json()["message"].endswith("denied request: has 1")
+        rejected = api.post(maps, json=config_map("x", a="1"))
+        assert (rejected.status_code, rejected.json()["reason"]) == (403, "Forbidden")
+        assert rejected.json()["message"].endswith("denied request: has 1")
         assert (
             api.post(maps, json=config_map("x"))
             .json()["message"]
@@ -143,9 +143,9 @@ def test_errors_follow_the_failure_policy(api: httpx.Client, namespace: str, map
     with policy(api, "broken", namespace, {**spec, "failurePolicy": "Ignore"}):
         assert api.post(maps, json=config_map("ignored")).status_code == 201
     with policy(api, "broken", namespace, spec):
-        refused = api.post(maps, json=config_map("refused"))
+        rejected = api.post(maps, json=config_map("refused"))
         assert (
-            "expression 'object.data.absent == 'x'' resulted in error: no such key: data" in refused.json()["message"]
+            "expression 'object.data.absent == 'x'' resulted in error: no such key: data" in rejected.json()["message"]
         )
 
 
@@ -159,8 +159,8 @@ def test_parameters(api: httpx.Client, namespace: str, maps: str) -> None:
     chosen = {"matchLabels": {"limit": "yes"}}
     by_label = {"paramRef": {"selector": chosen, "parameterNotFoundAction": "Allow"}}
     with policy(api, "limited", namespace, spec, by_name):
-        refused = api.post(maps, json=config_map("m"))
-        assert refused.json()["message"].endswith(
+        rejected = api.post(maps, json=config_map("m"))
+        assert rejected.json()["message"].endswith(
             "denied request: failed to configure binding: no params found for policy binding with `Deny` "
             "parameterNotFoundAction"
         )
@@ -218,14 +218,14 @@ def test_rules_select_requests(api: httpx.Client, namespace: str, maps: str) -> 
 
 
 def test_policies_apply_to_connect(api: httpx.Client, namespace: str) -> None:
-    """Connections to containers are refused in a namespace where a policy forbids them."""
+    """Connections to containers are rejected in a namespace where a policy forbids them."""
     rules = [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CONNECT"], "resources": ["pods/exec"]}]
     rule = validation("object.command[0] != 'sh' && request.operation == 'CONNECT'", message="no shells")
     pods = f"/api/v1/namespaces/{namespace}/pods"
     assert api.post(pods, json=pod("p")).status_code == 201
     with policy(api, "enter", namespace, {"matchConstraints": {"resourceRules": rules}, "validations": [rule]}):
-        refused = api.post(f"{pods}/p/exec?command=sh&container=c")
-        assert (refused.status_code, refused.json()["message"].endswith("denied request: no shells")) == (422, True)
+        rejected = api.post(f"{pods}/p/exec?command=sh&container=c")
+        assert (rejected.status_code, rejected.json()["message"].endswith("denied request: no shells")) == (422, True)
         assert "no shells" not in api.post(f"{pods}/p/exec?command=ls&container=c").text
 
 
@@ -335,19 +335,21 @@ def test_configurations_merge_lists_by_their_keys(api: httpx.Client, namespace: 
         created = api.post(f"/apis/apps/v1/namespaces/{namespace}/deployments", json=body)
         assert created.status_code == 201, created.text
         containers = created.json()["spec"]["template"]["spec"]["containers"]
-        assert [one["name"] for one in containers] == ["sidecar", "main"] or [one["name"] for one in containers] == [
+        assert [container["name"] for container in containers] == ["sidecar", "main"] or [
+            container["name"] for container in containers
+        ] == [
             "main",
             "sidecar",
         ]
-        assert all(one["imagePullPolicy"] for one in containers)
+        assert all(container["imagePullPolicy"] for container in containers)
 
 
 def test_mutations_that_fail(api: httpx.Client, namespace: str, maps: str) -> None:
     broken = configuration("Object{metadata: Object.wrong{labels: {'a': 'b'}}}")
     with mutating(api, "broken", namespace, broken):
-        refused = api.post(maps, json=config_map("m"))
-        assert refused.status_code == 403
-        assert refused.json()["message"] == (
+        rejected = api.post(maps, json=config_map("m"))
+        assert rejected.status_code == 403
+        assert rejected.json()["message"] == (
             "policy 'broken' with binding 'broken' denied request: type mismatch: unexpected type name "
             '"Object.wrong", expected "Object.metadata", which matches field name path from root Object type'
         )
@@ -400,9 +402,9 @@ def test_crd_validation_rules_and_policies(api: httpx.Client, namespace: str) ->
     def body(low: int, high: int) -> Obj:
         return crontab(group, "a", low=low, high=high)
 
-    refused = api.post(path, json=body(2, 1))
-    assert refused.status_code == 422
-    assert "spec.low: Invalid value: low is above high" in refused.json()["message"]
+    rejected = api.post(path, json=body(2, 1))
+    assert rejected.status_code == 422
+    assert "spec.low: Invalid value: low is above high" in rejected.json()["message"]
     assert api.post(path, json=body(1, 5)).status_code == 201
     lowered = api.patch(f"{path}/a", json={"spec": {"high": 4}}, headers=MERGE)
     assert lowered.status_code == 422

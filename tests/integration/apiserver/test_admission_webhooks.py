@@ -130,13 +130,13 @@ def test_denials_and_warnings(api: httpx.Client, namespace: str, maps: str) -> N
         webhook(lambda asked: next(responses)) as server,
         registered(api, "validating", "refusing", namespace, hook(server)),
     ):
-        refused = api.post(maps, json=config_map("a"))
-        assert refused.status_code == 402
-        assert refused.json()["message"] == 'admission webhook "one.example.org" denied the request: not today'
-        assert refused.json()["reason"] == "Nope"
-        refused = api.post(maps, json=config_map("a"))
-        assert refused.status_code == 400
-        assert refused.json()["message"] == (
+        rejected = api.post(maps, json=config_map("a"))
+        assert rejected.status_code == 402
+        assert rejected.json()["message"] == 'admission webhook "one.example.org" denied the request: not today'
+        assert rejected.json()["reason"] == "Nope"
+        rejected = api.post(maps, json=config_map("a"))
+        assert rejected.status_code == 400
+        assert rejected.json()["message"] == (
             'admission webhook "one.example.org" denied the request without explanation'
         )
         created = api.post(maps, json=config_map("a"))
@@ -184,9 +184,9 @@ def test_mutated_object_is_defaulted_and_validated(api: httpx.Client, namespace:
         with registered(api, "mutating", "pods", namespace, config):
             created = api.post(pods, json=pod("good")).json()
             assert created["spec"]["containers"][1]["terminationMessagePath"] == "/dev/termination-log"
-            refused = api.post(pods, json=pod("bad"))
-            assert refused.status_code == 422
-            assert "spec.containers[1].name: Required value" in refused.json()["message"]
+            rejected = api.post(pods, json=pod("bad"))
+            assert rejected.status_code == 422
+            assert "spec.containers[1].name: Required value" in rejected.json()["message"]
 
 
 def test_failure_policy_for_unreachable_webhook(api: httpx.Client, namespace: str, maps: str) -> None:
@@ -196,9 +196,9 @@ def test_failure_policy_for_unreachable_webhook(api: httpx.Client, namespace: st
     with registered(api, "validating", "absent", namespace, ignored):
         assert api.post(maps, json=config_map("a")).status_code == 201
     with registered(api, "validating", "absent", namespace, {**ignored, "failurePolicy": "Fail"}):
-        refused = api.post(maps, json=config_map("b"))
-        assert refused.status_code == 500
-        assert refused.json()["message"] == (
+        rejected = api.post(maps, json=config_map("b"))
+        assert rejected.status_code == 500
+        assert rejected.json()["message"] == (
             'Internal error occurred: failed calling webhook "off.example.org": failed to call webhook: '
             f'Post "https://127.0.0.1:{port}/x?timeout=10s": dial tcp 127.0.0.1:{port}: connect: connection refused'
         )
@@ -322,8 +322,8 @@ def test_subresources_and_connections(api: httpx.Client, namespace: str) -> None
             assert api.patch(f"{deployments}/d/scale", json={"spec": {"replicas": 5}}, headers=MERGE).status_code == 400
             pods = f"/api/v1/namespaces/{namespace}/pods"
             api.post(pods, json=pod("p"))
-            refused = api.post(f"{pods}/p/attach?stdin=true&container=c")
-            assert "attaching is not allowed" in refused.json()["message"]
+            rejected = api.post(f"{pods}/p/attach?stdin=true&container=c")
+            assert "attaching is not allowed" in rejected.json()["message"]
             requested = server.requests[-1].object["request"]
             assert requested["object"] == {
                 "kind": "PodAttachOptions",

@@ -72,14 +72,14 @@ def extension(request: Request) -> StubResponse:
 
 
 def last(other: HttpsServer, path: str) -> Request:
-    """Meanwhile the apiserver also asks for availability, discovery and OpenAPI."""
-    return next(one for one in reversed(other.requests) if one.path == path)
+    """Meanwhile the apiserver also requests availability, discovery and OpenAPI."""
+    return next(request for request in reversed(other.requests) if request.path == path)
 
 
 def available(api: httpx.Client) -> Obj:
     conditions = (api.get(f"{APISERVICES}/{NAME}").json().get("status") or {}).get("conditions") or [{}]
-    found: Obj = conditions[0]
-    return found
+    first_condition: Obj = conditions[0]
+    return first_condition
 
 
 @pytest.fixture
@@ -112,9 +112,9 @@ def api_service(namespace: str, server: HttpsServer) -> Obj:
 
 
 def test_requests_are_proxied_to_extension_server(server: ApiServer, api: httpx.Client, other: HttpsServer) -> None:
-    found = api.get(f"{ROOT}/namespaces/a/flunders/f?x=%2F&y", headers={"authorization": "Bearer secret"})
-    assert found.json() == {"method": "GET", "path": f"{ROOT}/namespaces/a/flunders/f?x=%2F&y"}
-    assert found.headers["x-kubernetes-pf-flowschema-uid"]
+    fetched = api.get(f"{ROOT}/namespaces/a/flunders/f?x=%2F&y", headers={"authorization": "Bearer secret"})
+    assert fetched.json() == {"method": "GET", "path": f"{ROOT}/namespaces/a/flunders/f?x=%2F&y"}
+    assert fetched.headers["x-kubernetes-pf-flowschema-uid"]
     sent = last(other, f"{ROOT}/namespaces/a/flunders/f?x=%2F&y")
     assert sent.headers["x-remote-user"] == "admin"
     assert sent.headers["x-remote-group"] == "system:authenticated"  # of several headers with this name, the last one
@@ -123,10 +123,10 @@ def test_requests_are_proxied_to_extension_server(server: ApiServer, api: httpx.
     assert (posted.status_code, last(other, f"{ROOT}/namespaces/a/flunders").object) == (200, {"a": 1})
     assert api.delete(f"{ROOT}/namespaces/a/flunders/f").status_code == 418
     with server.http("nobody", ()) as somebody:
-        refused = somebody.get(f"{ROOT}/namespaces/b/flunders")
-        assert refused.status_code == 403
-        assert 'flunders.wardle.example.com is forbidden: User "nobody" cannot list' in refused.json()["message"]
-    assert not [one for one in other.requests if one.path == f"{ROOT}/namespaces/b/flunders"]
+        rejected = somebody.get(f"{ROOT}/namespaces/b/flunders")
+        assert rejected.status_code == 403
+        assert 'flunders.wardle.example.com is forbidden: User "nobody" cannot list' in rejected.json()["message"]
+    assert not [request for request in other.requests if request.path == f"{ROOT}/namespaces/b/flunders"]
 
 
 def test_streams_come_piece_by_piece(api: httpx.Client, other: HttpsServer) -> None:
@@ -183,7 +183,7 @@ def test_a_declined_upgrade_does_not_leave_the_front_proxys_connection_to_the_cl
 
 def test_discovery_and_openapi_name_it(api: httpx.Client, other: HttpsServer) -> None:
     del other
-    groups = [one["name"] for one in api.get("/apis").json()["groups"]]
+    groups = [api_group["name"] for api_group in api.get("/apis").json()["groups"]]
     assert groups.index("apps") < groups.index(GROUP)
     assert api.get(f"/apis/{GROUP}").json()["preferredVersion"]["version"] == VERSION
     assert api.get(ROOT).json()["resources"] == [FLUNDERS]
@@ -191,7 +191,7 @@ def test_discovery_and_openapi_name_it(api: httpx.Client, other: HttpsServer) ->
 
     def entry() -> Obj | None:
         items = api.get("/apis", headers={"accept": V2}).json()["items"]
-        version = next(one["versions"][0] for one in items if one["metadata"]["name"] == GROUP)
+        version = next(api_group["versions"][0] for api_group in items if api_group["metadata"]["name"] == GROUP)
         return version if version["freshness"] == "Current" else None
 
     resource = eventually(entry)["resources"][0]
@@ -213,12 +213,12 @@ def test_a_server_that_cannot_be_reached(api: httpx.Client, namespace: str, othe
         "ServiceNotFound",
         f'service/api in "{namespace}" is not present',
     )
-    refused = eventually(lambda: found if (found := api.get(f"{ROOT}/x")).status_code != 200 else None)
-    assert (refused.status_code, refused.text) == (503, "service unavailable\n")
-    assert GROUP in [one["name"] for one in api.get("/apis").json()["groups"]]
+    rejected = eventually(lambda: fetched if (fetched := api.get(f"{ROOT}/x")).status_code != 200 else None)
+    assert (rejected.status_code, rejected.text) == (503, "service unavailable\n")
+    assert GROUP in [api_group["name"] for api_group in api.get("/apis").json()["groups"]]
     api.delete(f"{APISERVICES}/{NAME}")
     eventually(lambda: api.get(f"{ROOT}/x").status_code == 404)
-    assert GROUP not in [one["name"] for one in api.get("/apis").json()["groups"]]
+    assert GROUP not in [api_group["name"] for api_group in api.get("/apis").json()["groups"]]
 
 
 def test_an_apiservice_that_loses_its_service_is_local(api: httpx.Client, other: HttpsServer) -> None:
@@ -232,18 +232,18 @@ def test_an_apiservice_that_loses_its_service_is_local(api: httpx.Client, other:
 
 def test_local_apiservices_are_registered(api: httpx.Client) -> None:
     def all_there() -> Obj | None:
-        found = {one["metadata"]["name"]: one for one in api.get(APISERVICES).json()["items"]}
-        return found if {"v1.", "v1.apps", "v2.autoscaling"} <= found.keys() else None
+        api_services = {item["metadata"]["name"]: item for item in api.get(APISERVICES).json()["items"]}
+        return api_services if {"v1.", "v1.apps", "v2.autoscaling"} <= api_services.keys() else None
 
-    found = eventually(all_there)
-    assert found["v1.apps"]["metadata"]["labels"] == {"kube-aggregator.kubernetes.io/automanaged": "onstart"}
-    assert found["v1.apps"]["spec"] == {
+    api_services = eventually(all_there)
+    assert api_services["v1.apps"]["metadata"]["labels"] == {"kube-aggregator.kubernetes.io/automanaged": "onstart"}
+    assert api_services["v1.apps"]["spec"] == {
         "group": "apps",
         "version": "v1",
         "groupPriorityMinimum": 17800,
         "versionPriority": 15,
     }
-    assert found["v1."]["status"]["conditions"][0]["reason"] == "Local"
+    assert api_services["v1."]["status"]["conditions"][0]["reason"] == "Local"
     table = "application/json;as=Table;g=meta.k8s.io;v=v1"
     row = api.get(f"{APISERVICES}/v1.apps", headers={"accept": table}).json()["rows"][0]["cells"]
     assert row[:3] == ["v1.apps", "Local", "True"]

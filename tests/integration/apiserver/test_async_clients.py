@@ -45,8 +45,8 @@ async def test_kubernetes_asyncio(server: ApiServer, namespace: str) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(look())
             await core.patch_namespaced_config_map("c", namespace, {"data": {"a": "2"}})
-            found = await core.list_namespaced_config_map(namespace, label_selector="a=b")
-            assert [one.data for one in found.items] == [{"a": "2"}]
+            listing = await core.list_namespaced_config_map(namespace, label_selector="a=b")
+            assert [item.data for item in listing.items] == [{"a": "2"}]
             assert (await core.read_namespaced_config_map("c", namespace)).data == {"a": "2"}
             await core.delete_namespaced_config_map("c", namespace)
         assert seen == [("MODIFIED", "c"), ("DELETED", "c")]
@@ -80,14 +80,14 @@ def test_lightkube(server: ApiServer, namespace: str) -> None:
     patched = kube.patch(
         Deployment, "web", {"spec": {"template": {"spec": {"containers": [{"name": "d", "image": "x"}]}}}}
     )
-    assert sorted(one.name for one in patched.spec.template.spec.containers) == ["c", "d"]
+    assert sorted(item.name for item in patched.spec.template.spec.containers) == ["c", "d"]
     change = {"metadata": {"annotations": {"a": "b"}}}
     assert kube.patch(Deployment, "web", change, patch_type=PatchType.MERGE).metadata.annotations == {"a": "b"}
     for number in range(5):
         kube.create(ConfigMap(metadata=ObjectMeta(name=f"c{number}", labels={"x": str(number % 2)}), data={"a": "b"}))
-    assert [one.metadata.name for one in kube.list(ConfigMap, labels={"x": "1"}, chunk_size=1)] == ["c1", "c3"]
+    assert [item.metadata.name for item in kube.list(ConfigMap, labels={"x": "1"}, chunk_size=1)] == ["c1", "c3"]
     assert len(list(kube.list(ConfigMap, fields={"metadata.name": "c2"}))) == 1
-    assert namespace in {one.metadata.name for one in kube.list(Namespace)}
+    assert namespace in {item.metadata.name for item in kube.list(Namespace)}
     applied = kube.apply(ConfigMap(metadata=ObjectMeta(name="applied", namespace=namespace), data={"a": "1"}))
     assert applied.metadata.managedFields[0].operation == "Apply"
     with pytest.raises(ApiError) as conflict:

@@ -40,7 +40,7 @@ class Log:
         return [json.loads(line) for line in whole.splitlines()]
 
     def of(self, audit_id: str, count: int = 1) -> list[Obj]:
-        """The events of a request. They are written after its answer."""
+        """The events of a request. They are written after its response."""
         deadline = time.monotonic() + 30
         while True:
             found = [event for event in self.events() if event["auditID"] == audit_id]

@@ -38,9 +38,9 @@ async def test_kr8s_makes_finds_changes_and_deletes(server: ApiServer, namespace
     await pod.refresh()
     assert pod.labels == {"a": "b", "x": "y", "z": "1"}
     assert pod.annotations["note"] == "n"
-    found: list[Any] = [one async for one in api.get("pods", label_selector={"x": "y"}, namespace=namespace)]
-    assert [one.name for one in found] == ["p"]
-    assert [one async for one in api.get("pods", field_selector="metadata.name=q", namespace=namespace)] == []
+    listing: list[Any] = [item async for item in api.get("pods", label_selector={"x": "y"}, namespace=namespace)]
+    assert [item.name for item in listing] == ["p"]
+    assert [item async for item in api.get("pods", field_selector="metadata.name=q", namespace=namespace)] == []
     deployment = await Deployment(yaml.safe_load(MANIFEST.partition("---")[0]), api=api)
     await deployment.create()
     await deployment.patch({"spec": {"replicas": 3}})
@@ -71,7 +71,7 @@ async def test_kr8s_watches(server: ApiServer, namespace: str) -> None:
 
 @pytest.fixture
 def kubectl(server: ApiServer, namespace: str, tmp_path: Path) -> Run:
-    """The newest kr8s; the test judges the answers."""
+    """The newest kr8s; the test checks the responses."""
     if not BINARIES:
         pytest.skip("kubectl is not installed")
 
@@ -132,12 +132,12 @@ def test_two_managers_of_one_object(kubectl: Run) -> None:
 
     assert "serverside-applied" in applied("ann", {"a": "1", "b": "1"}).stdout
     assert "serverside-applied" in applied("bob", {"c": "1"}).stdout
-    refused = applied("bob", {"a": "2", "c": "1"})
-    assert refused.returncode != 0
-    assert 'Apply failed with 1 conflict: conflict with "ann": .data.a' in refused.stderr
+    rejected = applied("bob", {"a": "2", "c": "1"})
+    assert rejected.returncode != 0
+    assert 'Apply failed with 1 conflict: conflict with "ann": .data.a' in rejected.stderr
     assert "serverside-applied" in applied("bob", {"a": "2", "c": "1"}, "--force-conflicts").stdout
     assert "serverside-applied" in applied("ann", {"b": "1"}).stdout  # ann gives up the field that bob has taken over
-    found = json.loads(kubectl("get", "configmap", "shared", "-o", "json", "--show-managed-fields").stdout)
-    assert found["data"] == {"a": "2", "b": "1", "c": "1"}
-    owned = {entry["manager"]: set(entry["fieldsV1"]["f:data"]) for entry in found["metadata"]["managedFields"]}
+    fetched = json.loads(kubectl("get", "configmap", "shared", "-o", "json", "--show-managed-fields").stdout)
+    assert fetched["data"] == {"a": "2", "b": "1", "c": "1"}
+    owned = {entry["manager"]: set(entry["fieldsV1"]["f:data"]) for entry in fetched["metadata"]["managedFields"]}
     assert owned == {"ann": {"f:b"}, "bob": {"f:a", "f:c"}}

@@ -52,10 +52,10 @@ def test_objects_are_read_and_written_in_both_versions(
     old, new = collection(group, namespace), collection(group, namespace, "v2")
     assert api.post(old, json=crontab(group, "a", cron="1 * * * *")).status_code == 201
     assert hook.seen == []
-    found = api.get(f"{new}/a").json()
-    assert (found["apiVersion"], found["spec"]) == (f"{group}/v2", {"schedule": "1 * * * *"})
-    assert found["metadata"]["labels"] == {"converted": "yes"}
-    assert "finalizers" not in found["metadata"]  # a webhook may only change labels and annotations of the metadata
+    fetched = api.get(f"{new}/a").json()
+    assert (fetched["apiVersion"], fetched["spec"]) == (f"{group}/v2", {"schedule": "1 * * * *"})
+    assert fetched["metadata"]["labels"] == {"converted": "yes"}
+    assert "finalizers" not in fetched["metadata"]  # a webhook may only change labels and annotations of the metadata
     request = hook.seen[0]["request"]
     assert (request["desiredAPIVersion"], len(request["objects"])) == (f"{group}/v2", 1)
     written = crontab(group, "b", "v2", schedule="2 * * * *")
@@ -64,7 +64,7 @@ def test_objects_are_read_and_written_in_both_versions(
     assert (created["spec"], created["metadata"]["labels"]) == ({"schedule": "2 * * * *"}, {"converted": "yes"})
     assert api.get(f"{old}/b").json()["spec"] == {"cron": "2 * * * *"}
     listed = api.get(f"{new}?fieldSelector=spec.schedule%3D2+*+*+*+*").json()
-    assert [one["metadata"]["name"] for one in listed["items"]] == ["b"]
+    assert [item["metadata"]["name"] for item in listed["items"]] == ["b"]
     assert api.get(f"{new}?fieldSelector=spec.cron%3Dx").status_code == 400
     changed = api.patch(f"{new}/a", json={"spec": {"schedule": "3 * * * *"}}, headers=MERGE)
     assert changed.json()["spec"] == {"schedule": "3 * * * *"}
@@ -89,13 +89,17 @@ def test_a_watch_in_another_version_sees_all_in_order(
         events = [json.loads(next(lines)) for _ in range(5)]
         api.delete(f"{old}/a")
         events.append(json.loads(next(lines)))
-    assert [one["type"] for one in events] == ["MODIFIED"] * 5 + ["DELETED"]
-    assert [one["object"]["spec"]["schedule"] for one in events] == ["1", "2", "3", "4", "5", "5"]
+    assert [event["type"] for event in events] == ["MODIFIED"] * 5 + ["DELETED"]
+    assert [event["object"]["spec"]["schedule"] for event in events] == ["1", "2", "3", "4", "5", "5"]
 
 
 def store_as_v2(api: httpx.Client, made: Obj, *names: str) -> None:
     """Changes the definition: it keeps the versions of these names."""
-    versions = [{**one, "storage": one["name"] == "v2"} for one in made["spec"]["versions"] if one["name"] in names]
+    versions = [
+        {**version, "storage": version["name"] == "v2"}
+        for version in made["spec"]["versions"]
+        if version["name"] in names
+    ]
     change = {"spec": {"versions": versions}}
     changed = api.patch(f"{DEFINITIONS}/{made['metadata']['name']}", json=change, headers=MERGE)
     assert changed.status_code == 200, changed.text
@@ -113,7 +117,10 @@ def test_objects_stored_in_different_versions_are_listed_alike(
     api.post(old, json=crontab(group, "b", cron="2"))
     for path, field in ((old, "cron"), (new, "schedule")):
         items = api.get(path).json()["items"]
-        assert [(one["metadata"]["name"], one["spec"]) for one in items] == [("a", {field: "1"}), ("b", {field: "2"})]
+        assert [(item["metadata"]["name"], item["spec"]) for item in items] == [
+            ("a", {field: "1"}),
+            ("b", {field: "2"}),
+        ]
 
 
 @pytest.mark.parametrize("through", ["v1", "v2"])
@@ -133,8 +140,8 @@ def test_a_write_that_changes_nothing_moves_an_object_to_the_storage_version(
     status = f"{DEFINITIONS}/{created['metadata']['name']}/status"
     assert api.patch(status, json={"status": {"storedVersions": ["v2"]}}, headers=MERGE).status_code == 200
     store_as_v2(api, created, "v2")
-    found = api.get(f"{collection(group, namespace, 'v2')}/a")
-    assert found.json().get("spec") == {"schedule": "1"}, found.text
+    fetched = api.get(f"{collection(group, namespace, 'v2')}/a")
+    assert fetched.json().get("spec") == {"schedule": "1"}, fetched.text
 
 
 def test_storage_version_defaults_apply_across_versions(
@@ -158,12 +165,12 @@ def test_field_ownership_survives_conversion(api: httpx.Client, namespace: str, 
         return api.patch(path, content=json.dumps(body), headers=APPLY)
 
     assert apply("v1", "old", cron="1", color="red").status_code == 201
-    refused = apply("v2", "new", schedule="2")
-    assert [one["field"] for one in refused.json()["details"]["causes"]] == [".spec.cron"]
+    rejected = apply("v2", "new", schedule="2")
+    assert [cause["field"] for cause in rejected.json()["details"]["causes"]] == [".spec.cron"]
     assert apply("v2", "new", schedule="1").status_code == 200
     assert apply("v1", "old", color="red").json()["spec"] == {"cron": "1", "color": "red"}
     changed = api.patch(f"{collection(group, namespace)}/a", json={"spec": {"cron": "3"}}, headers=MERGE).json()
-    assert ["f:schedule" in str(one["fieldsV1"]) for one in changed["metadata"]["managedFields"]] == [False, False]
+    assert ["f:schedule" in str(entry["fieldsV1"]) for entry in changed["metadata"]["managedFields"]] == [False, False]
     assert apply("v2", "new", schedule="3").status_code == 200
     hook.refusal = "no way"
     assert apply("v1", "old", color="red").status_code == 500
@@ -176,10 +183,10 @@ def test_webhook_error_is_quoted(api: httpx.Client, namespace: str, hook: Conver
     old, new = collection(group, namespace), collection(group, namespace, "v2")
     hook.refusal = "no way"
     api.post(old, json=crontab(group, "a", cron="1"))
-    refused = api.get(f"{new}/a")
-    assert refused.status_code == 500
+    rejected = api.get(f"{new}/a")
+    assert rejected.status_code == 500
     expected = f"conversion webhook for {group}/v1, Kind=CronTab failed: no way"
-    assert expected in refused.json()["message"]
+    assert expected in rejected.json()["message"]
     assert api.get(new).status_code == 500
     body = {**crontab(group, "b", "v2"), "spec": {}}
     assert api.post(new, json=body).status_code == 500
@@ -251,8 +258,8 @@ def test_applied_label_can_be_removed_in_another_version(
     applied = api.patch(f"{new}?fieldManager=m", json=body, headers=APPLY)
     assert applied.status_code == 200, applied.text
     assert (applied.json()["spec"], applied.json()["metadata"].get("annotations")) == ({"schedule": "2"}, None)
-    sent = [one for review in hook.seen for one in review["request"]["objects"]]
-    assert all(one.keys() & {"spec", "status"} for one in sent), "a webhook would make up values for an empty object"
+    sent = [item for review in hook.seen for item in review["request"]["objects"]]
+    assert all(item.keys() & {"spec", "status"} for item in sent), "a webhook would make up values for an empty object"
 
 
 def test_annotations_that_a_webhook_has_emptied_are_no_change(
@@ -282,7 +289,7 @@ def test_scale_takes_replicas_ownership_across_versions(
     scaled = api.patch(f"{new}/scale?fieldManager=scaler", json={"spec": {"replicas": 5}}, headers=MERGE)
     assert scaled.status_code == 200, scaled.text
     entries = api.get(old).json()["metadata"]["managedFields"]
-    owned = {one["manager"]: list(one["fieldsV1"]["f:spec"]) for one in entries}
+    owned = {entry["manager"]: list(entry["fieldsV1"]["f:spec"]) for entry in entries}
     assert owned == {"m": ["f:cron"], "scaler": ["f:size"]}
     assert api.patch(f"{old}?fieldManager=m", json=body, headers=APPLY).status_code == 409
 
@@ -306,7 +313,9 @@ def test_an_object_that_cannot_be_converted_hinders_no_list_of_another_namespace
     assert first.status_code == 200, first.text
     deleted = api.delete(new)
     rest = api.get(new, params={"continue": first.json()["metadata"]["continue"]})
-    pages = [[one["metadata"]["name"] for one in page.json()["items"]] for page in (first, rest, deleted, api.get(new))]
+    pages = [
+        [item["metadata"]["name"] for item in page.json()["items"]] for page in (first, rest, deleted, api.get(new))
+    ]
     assert pages == [["a"], ["b"], ["a", "b"], []]
 
 
@@ -321,7 +330,7 @@ def test_status_update_prunes_fields_unknown_to_its_version(
     if not has_webhook:
         del created["spec"]["conversion"]
     group = establish(api, created)
-    old, new = (collection(group, namespace, one) for one in SPECS)
+    old, new = (collection(group, namespace, version) for version in SPECS)
     assert api.post(old, json=crontab(group, "a", cron="1", color="red", size="s")).json()["spec"]["size"] == "s"
     assert api.patch(f"{new}/a/status", json={"status": {"replicas": 1}}, headers=MERGE).status_code == 200
     assert api.get(f"{old}/a").json()["spec"] == {"color": "red"} | ({"cron": "1"} if has_webhook else {})

@@ -66,7 +66,7 @@ def test_every_verb_works_as_for_built_in_kinds(api: httpx.Client, namespace: st
     path = collection(group, namespace)
     for name, color in (("a", "red"), ("b", "blue"), ("c", "red")):
         assert api.post(path, json=crontab(group, name, color=color)).status_code == 201
-    assert [one["metadata"]["name"] for one in api.get(f"{path}?fieldSelector=spec.color%3Dred").json()["items"]] == [
+    assert [item["metadata"]["name"] for item in api.get(f"{path}?fieldSelector=spec.color%3Dred").json()["items"]] == [
         "a",
         "c",
     ]
@@ -74,9 +74,9 @@ def test_every_verb_works_as_for_built_in_kinds(api: httpx.Client, namespace: st
     page = api.get(f"{path}?limit=2").json()
     rest = api.get(f"{path}?limit=2&continue={page['metadata']['continue']}").json()
     assert page["kind"] == "CronTabList"
-    assert [one["metadata"]["name"] for one in rest["items"]] == ["c"]
+    assert [item["metadata"]["name"] for item in rest["items"]] == ["c"]
     table = api.get(path, headers=TABLE).json()
-    assert [one["name"] for one in table["columnDefinitions"]] == ["Name", "Cron", "Replicas", "Age"]
+    assert [column["name"] for column in table["columnDefinitions"]] == ["Name", "Cron", "Replicas", "Age"]
     assert table["rows"][0]["cells"][:3] == ["a", "* * * * *", 1]
     dry = api.patch(f"{path}/a?dryRun=All", json={"spec": {"replicas": 3}}, headers=MERGE)
     assert dry.json()["spec"]["replicas"] == 3
@@ -92,7 +92,7 @@ def test_every_verb_works_as_for_built_in_kinds(api: httpx.Client, namespace: st
         assert api.delete(f"{path}?labelSelector=x%21%3Dy").status_code == 200
         lines = stream.iter_lines()
         events = [json.loads(next(lines)) for _ in range(3)]
-    assert {(one["type"], one["object"]["metadata"]["name"]) for one in events} == {
+    assert {(event["type"], event["object"]["metadata"]["name"]) for event in events} == {
         ("DELETED", "a"),
         ("DELETED", "b"),
         ("DELETED", "c"),
@@ -122,7 +122,7 @@ def test_status_and_scale(api: httpx.Client, namespace: str) -> None:
     stored = api.get(path).json()
     assert stored["spec"]["replicas"] == 4
     assert stored["metadata"]["generation"] == 2
-    owned = {one.get("subresource", ""): one["fieldsV1"] for one in stored["metadata"]["managedFields"]}
+    owned = {entry.get("subresource", ""): entry["fieldsV1"] for entry in stored["metadata"]["managedFields"]}
     assert owned["scale"] == {"f:spec": {"f:replicas": {}}}
     assert (set(owned[""]), set(owned["status"])) == ({"f:spec"}, {"f:status"})
     assert api.put(f"{path}/scale", json={**scale, "spec": {"replicas": 5}}).status_code == 409
@@ -142,9 +142,9 @@ def test_apply_merges_by_crd_schema(api: httpx.Client, namespace: str) -> None:
     assert both.status_code == 200
     assert both.json()["spec"]["ports"] == [{"name": "x", "port": 1}, {"name": "y", "port": 2}]
     assert both.json()["spec"]["tags"] == ["a", "b"]
-    refused = apply("two", ports=[{"name": "x", "port": 3}])
-    assert refused.status_code == 409
-    assert refused.json()["details"]["causes"][0]["field"] == '.spec.ports[name="x"].port'
+    rejected = apply("two", ports=[{"name": "x", "port": 3}])
+    assert rejected.status_code == 409
+    assert rejected.json()["details"]["causes"][0]["field"] == '.spec.ports[name="x"].port'
     assert apply("two", force=True, ports=[{"name": "x", "port": 3}]).json()["spec"]["ports"] == [
         {"name": "x", "port": 3}
     ]
@@ -171,11 +171,11 @@ def test_a_forgotten_migration_shows(api: httpx.Client, namespace: str) -> None:
     assert api.patch(path, json={"spec": {"versions": [version("v1")]}}, headers=MERGE).status_code == 200
     caught_up(api)
     assert f"invalid group/version: {group}/v1beta1" in api.get(f"{crontabs}/old").text
-    assert [api.get(one).status_code for one in (f"{crontabs}/old", f"{crontabs}/new", crontabs)] == [500, 200, 429]
+    assert [api.get(url).status_code for url in (f"{crontabs}/old", f"{crontabs}/new", crontabs)] == [500, 200, 429]
     assert api.get("/readyz").status_code == 200
     assert api.patch(path, json=both, headers=MERGE).status_code == 200
     caught_up(api)
-    assert [one["metadata"]["name"] for one in api.get(crontabs).json()["items"]] == ["new", "old"]
+    assert [item["metadata"]["name"] for item in api.get(crontabs).json()["items"]] == ["new", "old"]
 
 
 def test_several_versions_share_their_objects(api: httpx.Client, namespace: str) -> None:
@@ -186,7 +186,7 @@ def test_several_versions_share_their_objects(api: httpx.Client, namespace: str)
     warned = api.post(old, json=crontab(group, "a", "v1beta1"))
     assert f"{group}/v1beta1 CronTab is deprecated; use {group}/v1 CronTab" in warned.headers["warning"]
     assert api.get(f"{new}/a").json()["apiVersion"] == f"{group}/v1"
-    assert [one["apiVersion"] for one in api.get(new).json()["items"]] == [f"{group}/v1"]
+    assert [item["apiVersion"] for item in api.get(new).json()["items"]] == [f"{group}/v1"]
     discovery = api.get(f"/apis/{group}").json()
     assert discovery["preferredVersion"]["version"] == "v1"
     name = created["metadata"]["name"]
@@ -242,9 +242,9 @@ def test_stored_objects_are_defaulted_and_pruned_on_read(api: httpx.Client, name
     changed = {"spec": {"versions": [version(spec={**SPEC, "properties": fields})]}}
     api.patch(f"{DEFINITIONS}/{created['metadata']['name']}", json=changed, headers=MERGE)
     caught_up(api)
-    found = api.get(f"{path}/a").json()["spec"]
-    assert found == {"cron": "* * * * *", "replicas": 1, "color": "green"}
-    assert api.get(f"{path}?fieldSelector=spec.color%3Dgreen").json()["items"][0]["spec"] == found
+    stored_spec = api.get(f"{path}/a").json()["spec"]
+    assert stored_spec == {"cron": "* * * * *", "replicas": 1, "color": "green"}
+    assert api.get(f"{path}?fieldSelector=spec.color%3Dgreen").json()["items"][0]["spec"] == stored_spec
 
 
 def test_unchanged_parts_need_not_satisfy_stricter_rules(api: httpx.Client, namespace: str) -> None:
@@ -289,13 +289,13 @@ def test_apiserver_owns_crd_status(api: httpx.Client) -> None:
     created = definition()
     establish(api, created)
     entries = api.get(f"{DEFINITIONS}/{created['metadata']['name']}").json()["metadata"]["managedFields"]
-    server = next(one for one in entries if one["manager"] == "kube-apiserver")
+    server = next(entry for entry in entries if entry["manager"] == "kube-apiserver")
     assert (server["operation"], server["subresource"]) == ("Update", "status")
     assert set(server["fieldsV1"]["f:status"]) == {"f:acceptedNames", "f:conditions"}
 
 
 def test_reapplying_crd_is_noop(api: httpx.Client) -> None:
-    """Empty parts of its schema are judged and not stored."""
+    """Empty parts of its schema are validated and not stored."""
     created = json.loads(json.dumps(definition()))
     created["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["oneOf"] = []
     establish(api, created)
@@ -312,9 +312,9 @@ def test_names_are_granted_once(api: httpx.Client) -> None:
     second["metadata"]["name"] = f"others.{group}"
     second["spec"]["names"] = {"plural": "others", "kind": "Other", "shortNames": ["ct"]}
     assert api.post(DEFINITIONS, json=second).status_code == 201
-    refused = wait_for(api, f"others.{group}", "NamesAccepted", "False")
-    assert condition(refused, "Established") == "False"
-    reason = next(one for one in refused["status"]["conditions"] if one["type"] == "NamesAccepted")
+    rejected = wait_for(api, f"others.{group}", "NamesAccepted", "False")
+    assert condition(rejected, "Established") == "False"
+    reason = next(cond for cond in rejected["status"]["conditions"] if cond["type"] == "NamesAccepted")
     assert (reason["reason"], reason["message"]) == ("ShortNamesConflict", '"ct" is already in use')
     assert api.get(f"/apis/{group}/v1/others").status_code == 404
     api.delete(f"{DEFINITIONS}/{first['metadata']['name']}")
@@ -335,11 +335,11 @@ def test_deleting_crd_deletes_its_resources(api: httpx.Client, namespace: str) -
     assert response["metadata"]["finalizers"] == ["customresourcecleanup.apiextensions.k8s.io"]
     assert condition(response, "Terminating") == "True"
     caught_up(api)
-    refused = api.post(path, json=crontab(group, "late"))
-    assert refused.status_code == 403
-    assert "create not allowed while custom resource definition is terminating" in refused.text
+    rejected = api.post(path, json=crontab(group, "late"))
+    assert rejected.status_code == 403
+    assert "create not allowed while custom resource definition is terminating" in rejected.text
     wait_until_gone(api, f"{path}/a0")
-    assert [one["metadata"]["name"] for one in api.get(path).json()["items"]] == ["held"]
+    assert [item["metadata"]["name"] for item in api.get(path).json()["items"]] == ["held"]
     api.patch(f"{path}/held", json={"metadata": {"finalizers": None}}, headers=MERGE)
     wait_until_gone(api, f"{DEFINITIONS}/{name}")
     assert api.get(path).status_code == 404
@@ -364,10 +364,10 @@ def test_discovery_and_openapi_include_crds(api: httpx.Client) -> None:
     group = establish(api, definition())
     after = api.get("/apis", headers=AGGREGATED)
     assert after.headers["etag"] != before
-    found = next(one for one in after.json()["items"] if one["metadata"]["name"] == group)
+    found = next(api_group for api_group in after.json()["items"] if api_group["metadata"]["name"] == group)
     (listed,) = found["versions"][0]["resources"]
     assert (listed["resource"], listed["shortNames"], listed["singularResource"]) == ("crontabs", ["ct"], "crontab")
-    assert [one["subresource"] for one in listed["subresources"]] == ["status", "scale"]
+    assert [subresource["subresource"] for subresource in listed["subresources"]] == ["status", "scale"]
     index = api.get("/openapi/v3").json()["paths"]
     assert index["apis/apps/v1"] == index_before["apis/apps/v1"]
     document = api.get(index[f"apis/{group}/v1"]["serverRelativeURL"]).json()
@@ -399,9 +399,12 @@ def test_crd_cannot_shadow_built_in_resources(api: httpx.Client) -> None:
     beside = definition(version("v1"), version("v9", storage=False), group="apiextensions.k8s.io")
     beside["metadata"]["annotations"] = approved
     establish(api, beside)
-    served = {one: api.get(f"/apis/apiextensions.k8s.io/{one}").json()["resources"] for one in ("v1", "v9")}
-    assert "customresourcedefinitions" in {one["name"] for one in served["v1"]}
-    assert [("crontabs" in {one["name"] for one in found}) for found in served.values()] == [False, True]
+    served = {version: api.get(f"/apis/apiextensions.k8s.io/{version}").json()["resources"] for version in ("v1", "v9")}
+    assert "customresourcedefinitions" in {resource["name"] for resource in served["v1"]}
+    assert [("crontabs" in {resource["name"] for resource in resources}) for resources in served.values()] == [
+        False,
+        True,
+    ]
 
     created = definition(group="apiextensions.k8s.io", scope="Cluster")
     names = {"plural": "customresourcedefinitions", "singular": "x", "kind": "X", "listKind": "XList"}

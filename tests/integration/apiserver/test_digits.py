@@ -1,4 +1,4 @@
-"""Texts that `str.isdigit` accepts and `int` refuses. The codes are upstream's."""
+"""Texts that `str.isdigit` accepts and `int` rejects. The codes are upstream's."""
 
 import httpx
 import pytest
@@ -30,7 +30,7 @@ def test_unicode_digits_in_objects(api: httpx.Client, namespace: str, digits: st
 
 
 def test_unicode_digits_in_queries(api: httpx.Client, namespace: str, digits: str) -> None:
-    someone = {"impersonate-user": "system:kube-scheduler"}  # flow control estimates the lists of all but masters
+    someone = {"impersonate-user": "system:kube-scheduler"}  # APF estimates lists except for system:masters
     assert [
         api.get("/api/v1/namespaces", params={"limit": digits}, headers=someone).status_code,
         api.post(f"/api/v1/namespaces/{namespace}/pods/a/portforward", params={"ports": digits}).status_code,

@@ -1,4 +1,4 @@
-"""The server of these tests encrypts Secrets and PodTemplates in the store."""
+"""The server of these tests encrypts Secrets and PodTemplates in the datastore."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def stored(store: Store, key: str) -> KeyValue:
         finally:
             await client.close()
 
-    found = asyncio.run(get())
-    assert found is not None
-    return found
+    result = asyncio.run(get())
+    assert result is not None
+    return result
 
 
 def put(store: Store, key: str, value: bytes | None) -> None:
@@ -43,9 +43,9 @@ def test_secrets_are_encrypted_at_rest(api: httpx.Client, namespace: str, shared
     body = {"metadata": {"name": "a"}, "stringData": {"word": "open sesame"}}
     created = api.post(secrets, json=body).json()
     assert api.get(f"{secrets}/a").json() == created
-    found = stored(shared_store, key)
-    assert found.value.startswith(SEALED)
-    assert b"metadata" not in found.value
+    stored_value = stored(shared_store, key)
+    assert stored_value.value.startswith(SEALED)
+    assert b"metadata" not in stored_value.value
     counted = 'operations_total{resource="secrets",status="OK",transformation_type="to_storage",transformer_prefix='
     assert f'{counted}"k8s:enc:aesgcm:v1:"}}' in api.get("/metrics").text
 
@@ -53,14 +53,14 @@ def test_secrets_are_encrypted_at_rest(api: httpx.Client, namespace: str, shared
     old = api.get(f"{secrets}/a").json()
     assert old["data"] == created["data"]
     assert api.put(f"{secrets}/a", json=old).status_code == 200  # an update that only changes the stored form
-    found = stored(shared_store, key)
-    assert found.value.startswith(SEALED)
+    stored_value = stored(shared_store, key)
+    assert stored_value.value.startswith(SEALED)
     assert api.put(f"{secrets}/a", json=api.get(f"{secrets}/a").json()).status_code == 200
-    assert stored(shared_store, key) == found, "what has the newest key is not written again"
+    assert stored(shared_store, key) == stored_value, "what has the newest key is not written again"
 
 
 def test_undecryptable_object_is_not_treated_as_deleted(api: httpx.Client, namespace: str, shared_store: Store) -> None:
-    """The answers are those of kube-apiserver 1.36.2."""
+    """The responses are those of kube-apiserver 1.36.2."""
     templates, key = f"/api/v1/namespaces/{namespace}/podtemplates", f"/registry/podtemplates/{namespace}/lost"
     pod = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
     good, lost = ({"metadata": {"name": name}, "template": pod} for name in ("good", "lost"))
@@ -91,4 +91,4 @@ def test_undecryptable_object_is_not_treated_as_deleted(api: httpx.Client, names
     assert api.delete(f"{templates}/lost", params=dict.fromkeys(unread, "true")).status_code == 200
     caught_up(api)
     assert api.get(f"{templates}/lost").status_code == 404
-    assert [one["metadata"]["name"] for one in api.get(templates).json()["items"]] == ["good"]
+    assert [item["metadata"]["name"] for item in api.get(templates).json()["items"]] == ["good"]

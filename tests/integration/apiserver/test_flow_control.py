@@ -1,4 +1,4 @@
-"""Priority and fairness over HTTP: classification, headers, refusal, and the objects' conditions."""
+"""Priority and fairness over HTTP: classification, headers, rejection, and the objects' conditions."""
 
 from __future__ import annotations
 
@@ -107,11 +107,11 @@ def test_excess_requests_are_rejected(
         try:
             busy = pool.submit(client.post, path, json=config_map("a"))
             assert requested.wait(20)
-            refused = client.get(path)
-            assert refused.status_code == 429
-            assert refused.text == "Too many requests, please try again later.\n"
-            assert refused.headers["retry-after"] == "1"
-            assert refused.headers["x-kubernetes-pf-flowschema-uid"] == level[0]
+            rejected = client.get(path)
+            assert rejected.status_code == 429
+            assert rejected.text == "Too many requests, please try again later.\n"
+            assert rejected.headers["retry-after"] == "1"
+            assert rejected.headers["x-kubernetes-pf-flowschema-uid"] == level[0]
             assert api.get(path).status_code == 200  # other users' requests continue
             assert dumped(api, "priority_levels", "narrow")[2:6] == ["false", "false", "0", "1"]
             assert dumped(api, "requests?includeRequestDetails=1", "narrow")[1:5] == ["crowd", "-1", "-1", ""]

@@ -1,4 +1,4 @@
-"""Clients that stall, send garbage or never read: other clients still get answers, and memory stays bounded.
+"""Clients that stall, send garbage or never read: other clients still get responses, and memory stays bounded.
 
 `make hostile N=…` opens more connections (default 1000) and prints how long other clients waited.
 """

@@ -1,6 +1,6 @@
 """Every command of kubectl that talks to a server: the sessions in `kubectl/`, with the kubectls of this machine.
 
-By default each session runs with either the oldest or the newest kubectl. KUBECTLS=all plays each session with each
+By default each session runs with either the oldest or the newest kubectl. KUBECTLS=all runs each session with each
 kubectl, and with those that KUBECTL_PROGRAMS names (paths, with colons between them): `make test-kubectls`. What needs
 containers (logs, exec, attach, port-forward, cp) is in tests/e2e.
 """
@@ -34,11 +34,11 @@ TIMEOUT = 60.0
 def programs() -> list[Path]:
     if os.environ.get("KUBECTLS") != "all":
         return kubectls()
-    found = [path for directory in KUBECTL_DIRECTORIES for path in sorted(Path(directory).glob("kubectl.1.*"))]
-    return [*found, *(Path(name) for name in os.environ.get("KUBECTL_PROGRAMS", "").split(":") if name)]
+    binaries = [path for directory in KUBECTL_DIRECTORIES for path in sorted(Path(directory).glob("kubectl.1.*"))]
+    return [*binaries, *(Path(name) for name in os.environ.get("KUBECTL_PROGRAMS", "").split(":") if name)]
 
 
-def plays() -> list[tuple[Path, Path]]:
+def session_cases() -> list[tuple[Path, Path]]:
     """Pairs each session with the kubectl that runs it."""
     every = list(itertools.product(sessions(), programs()))
     if os.environ.get("KUBECTLS") == "all" or len(every) == len(sessions()):
@@ -50,7 +50,7 @@ def name(play: tuple[Path, Path]) -> str:
     return f"{play[0].stem}-{play[1].name}"
 
 
-PLAYS = plays()
+PLAYS = session_cases()
 
 
 @dataclass
@@ -112,7 +112,7 @@ def played(stage: Stage, request: pytest.FixtureRequest) -> Iterator[dict[tuple[
     names = {item.name for item in request.session.items}
     chosen = [play for play in PLAYS if f"test_a_session[{name(play)}]" in names]
     with stage.pool:
-        begun = {play: stage.begin(*play) for play in sorted(chosen, key=lambda one: one[1].name)}
+        begun = {play: stage.begin(*play) for play in sorted(chosen, key=lambda pair: pair[1].name)}
         yield begun
         for future in begun.values():
             future.cancel()

@@ -1,4 +1,4 @@
-"""An apiserver that reads webhooks and policies from folders."""
+"""An apiserver that reads webhooks and policies from directorys."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def manifest(kind: str, **rest: object) -> Obj:
 
 
 def policies(word: str) -> str:
-    """They refuse what has this name, also among the policies themselves."""
+    """They reject what has this name, also among the policies themselves."""
     rules = [rule(), rule("validatingadmissionpolicies", GROUP)]
     validations = [{"expression": f"request.name != '{word}'"}]
     spec = {"matchConstraints": {"resourceRules": rules}, "validations": validations}
@@ -56,8 +56,8 @@ def test_admission_manifests_load_at_startup_and_reload(tmp_path: Path, shared_s
             assert called.requests[-1].headers["authorization"] == "Bearer open sesame"
             place = f"{REGISTRATION}/validatingadmissionpolicies"
             spec = {"validations": [{"expression": "true"}], "matchConstraints": {"resourceRules": [rule()]}}
-            refused = api.post(place, json={"metadata": {"name": "bad"}, "spec": spec})
-            assert "ValidatingAdmissionPolicy 'guard.static.k8s.io' with binding" in refused.json()["message"]
+            rejected = api.post(place, json={"metadata": {"name": "bad"}, "spec": spec})
+            assert "ValidatingAdmissionPolicy 'guard.static.k8s.io' with binding" in rejected.json()["message"]
             reserved = api.post(place, json={"metadata": {"name": "guard.static.k8s.io"}, "spec": spec})
             assert "are reserved for static manifest-based configurations" in reserved.json()["message"]
             assert api.get(f"{place}/guard.static.k8s.io").status_code == 404
@@ -68,7 +68,8 @@ def test_admission_manifests_load_at_startup_and_reload(tmp_path: Path, shared_s
                 line = f'{METRICS}automatic_reloads_total{{status="{status}",plugin="ValidatingAdmissionPolicy"'
                 deadline = time.monotonic() + 30
                 while not any(
-                    one.startswith(line) and one.endswith(f" {count}") for one in api.get("/metrics").text.splitlines()
+                    sample.startswith(line) and sample.endswith(f" {count}")
+                    for sample in api.get("/metrics").text.splitlines()
                 ):
                     assert time.monotonic() < deadline
                     time.sleep(0.02)

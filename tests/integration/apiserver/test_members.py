@@ -102,8 +102,8 @@ def test_a_leader_is_killed_and_nothing_is_lost(tmp_path: Path, members: list[Me
         lost.kill()
         for name in names[BEFORE:]:
             write(client, name)
-        found = {item["metadata"]["name"] for item in client.get(PATH).json()["items"]}
-        assert set(names) <= found
+        listed_names = {item["metadata"]["name"] for item in client.get(PATH).json()["items"]}
+        assert set(names) <= listed_names
         end = time.monotonic() + TIMEOUT
         while time.monotonic() < end and not set(names) <= set(watching.seen):
             time.sleep(0.05)

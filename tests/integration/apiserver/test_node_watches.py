@@ -24,13 +24,13 @@ CHANGES = [
 
 def test_node_status_updates_are_omitted_on_request(api: httpx.Client, namespace: str) -> None:
     def told(stream: httpx.Response) -> list[str]:
-        found = []
+        collected = []
         for event in map(orjson.loads, stream.iter_lines()):
             if event["object"]["metadata"]["name"] == namespace:
                 if event["type"] == "DELETED":
                     break
-                found.append(event["object"]["metadata"]["resourceVersion"])
-        return found
+                collected.append(event["object"]["metadata"]["resourceVersion"])
+        return collected
 
     since = api.post(NODES, json={"metadata": {"name": namespace}}).json()["metadata"]["resourceVersion"]
     query, merge = {"watch": "true", "resourceVersion": since}, {"content-type": "application/merge-patch+json"}
@@ -38,7 +38,7 @@ def test_node_status_updates_are_omitted_on_request(api: httpx.Client, namespace
         usual = stack.enter_context(api.stream("GET", NODES, params=query))
         quiet = stack.enter_context(api.stream("GET", NODES, params=query | NO_HEARTBEATS))
         responses = [api.patch(f"{NODES}/{namespace}{part}", json=body, headers=merge) for part, body in CHANGES]
-        versions = [one.json()["metadata"]["resourceVersion"] for one in responses]
+        versions = [response.json()["metadata"]["resourceVersion"] for response in responses]
         api.delete(f"{NODES}/{namespace}")
         assert told(usual) == versions
         late = stack.enter_context(api.stream("GET", NODES, params=query | NO_HEARTBEATS))
@@ -53,9 +53,12 @@ def test_node_watch_has_view_fields_and_no_images(api: httpx.Client, namespace: 
     whole = api.patch(f"{NODES}/{namespace}", json={"spec": spec}, headers=merge).json()
     query = {"fieldSelector": f"metadata.name={namespace}"} | NO_HEARTBEATS
     with api.stream("GET", NODES, params=query | {"watch": "true"}) as stream:
-        found = [orjson.loads(next(stream.iter_lines()))["object"], api.get(NODES, params=query).json()["items"][0]]
+        node_objects = [
+            orjson.loads(next(stream.iter_lines()))["object"],
+            api.get(NODES, params=query).json()["items"][0],
+        ]
     api.delete(f"{NODES}/{namespace}")
-    for node in found:
+    for node in node_objects:
         assert list(node["status"]) == ["addresses"]
         assert node["metadata"]["resourceVersion"] == whole["metadata"]["resourceVersion"]
         for view in (ProxyNode, DnsNode):

@@ -83,13 +83,13 @@ def test_sign_in(tmp_path: Path) -> None:
             assert api.get("/version").status_code == 401
             api.headers["authorization"] = f"Bearer {sign_in(url, str(ca))}"
             review = {"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"}
-            found = api.post("/apis/authentication.k8s.io/v1/selfsubjectreviews", json=review).json()
-            user = found["status"]["userInfo"]
+            review_result = api.post("/apis/authentication.k8s.io/v1/selfsubjectreviews", json=review).json()
+            user = review_result["status"]["userInfo"]
             assert user["username"] == "oidc:jane@example.com"
             assert user["groups"] == ["oidc:devs", "oidc:admins", "system:authenticated"]
-            refused = api.get("/api/v1/namespaces/default/secrets")
-            assert refused.status_code == 403
-            assert 'User "oidc:jane@example.com" cannot list resource "secrets"' in refused.json()["message"]
+            rejected = api.get("/api/v1/namespaces/default/secrets")
+            assert rejected.status_code == 403
+            assert 'User "oidc:jane@example.com" cannot list resource "secrets"' in rejected.json()["message"]
             binding = {
                 "metadata": {"name": "oidc-devs", "namespace": "default"},
                 "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"},

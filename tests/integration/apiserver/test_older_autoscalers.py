@@ -23,7 +23,9 @@ METRICS = [cpu_metric(60), cpu_metric(70), MEMORY]
 def test_metrics_outlive_a_status_and_an_apply_that_changes_nothing(
     api: httpx.Client, namespace: str, part: str, media: str, change: Obj, metrics: list[Obj]
 ) -> None:
-    old, new = (f"/apis/autoscaling/{one}/namespaces/{namespace}/horizontalpodautoscalers" for one in ("v1", "v2"))
+    old, new = (
+        f"/apis/autoscaling/{version}/namespaces/{namespace}/horizontalpodautoscalers" for version in ("v1", "v2")
+    )
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     spec = {"scaleTargetRef": target, "maxReplicas": 3, "metrics": METRICS}
     assert api.post(new, json={"metadata": {"name": "h"}, "spec": spec}).status_code == 201
@@ -35,7 +37,7 @@ def test_metrics_outlive_a_status_and_an_apply_that_changes_nothing(
 
 
 def test_an_event_which_has_no_spec_is_applied_unchanged_in_its_other_group(api: httpx.Client, namespace: str) -> None:
-    core, other = (f"/{one}/v1/namespaces/{namespace}/events" for one in ("api", "apis/events.k8s.io"))
+    core, other = (f"/{prefix}/v1/namespaces/{namespace}/events" for prefix in ("api", "apis/events.k8s.io"))
     event = {"metadata": {"name": "e"}, "involvedObject": {"namespace": namespace}, "message": "m"}
     created = api.post(core, json=event).json()
     body = {"apiVersion": "events.k8s.io/v1", "kind": "Event", "note": "m"}

@@ -44,18 +44,18 @@ def kinds(server: ApiServer) -> Iterator[None]:
     """The kind of the examples, and the kind that operators use to notice each other."""
     created = [definition(GROUP, "boats", "Boat"), definition("kopf.dev", "kopfpeerings", "KopfPeering")]
     with server.http() as api:
-        for one in created:
-            assert api.post(DEFINITIONS, json=one).status_code == 201
-        for one in created:
-            spec = one["spec"]
+        for item in created:
+            assert api.post(DEFINITIONS, json=item).status_code == 201
+        for item in created:
+            spec = item["spec"]
             path = f"/apis/{spec['group']}/v1/{spec['names']['plural']}"
             end = time.monotonic() + TIMEOUT
             while api.get(path).status_code != 200:
                 assert time.monotonic() < end, path
                 time.sleep(0.02)
         yield
-        for one in created:
-            api.delete(f"{DEFINITIONS}/{one['metadata']['name']}")
+        for item in created:
+            api.delete(f"{DEFINITIONS}/{item['metadata']['name']}")
 
 
 class OperatorHarness:
@@ -118,13 +118,13 @@ class OperatorHarness:
         assert response.status_code == 200, response.text
 
     async def until(self, path: str, true: Callable[[Obj], Any]) -> Obj:
-        """Repeats a GET until the condition is true for the answer, and returns this answer."""
+        """Repeats a GET until the condition is true for the response, and returns this response."""
         end = time.monotonic() + TIMEOUT
         while True:
-            found: Obj = (await self.http.get(path)).json()
-            if true(found):
-                return found
-            assert time.monotonic() < end, found
+            fetched: Obj = (await self.http.get(path)).json()
+            if true(fetched):
+                return fetched
+            assert time.monotonic() < end, fetched
             await asyncio.sleep(0.05)
 
 
@@ -167,7 +167,7 @@ async def test_changes_and_deletions_are_handled_and_children_adopted(sea: Opera
 
     @kopf.on.update(GROUP, "v1", "boats", registry=registry)
     def updated(diff: kopf.Diff, **_: Any) -> None:
-        reported.append([tuple(one) for one in diff])
+        reported.append([tuple(change) for change in diff])
 
     @kopf.on.field(GROUP, "v1", "boats", field="spec.sails", registry=registry)
     def sails(old: Any, new: Any, **_: Any) -> None:
@@ -216,7 +216,7 @@ async def test_the_operator_of_lower_priority_pauses(sea: OperatorHarness) -> No
         await until(lambda: reported == [("low", "first")])
         async with operator(high, 100):
             both = await sea.until(f"{path}/harbour", lambda found: len(found["status"]) == 2)
-            assert sorted(one["priority"] for one in both["status"].values()) == [1, 100]
+            assert sorted(peer["priority"] for peer in both["status"].values()) == [1, 100]
             await asyncio.sleep(0.1)
             await sea.launch("second")
             await until(lambda: ("high", "second") in reported)
@@ -299,8 +299,8 @@ async def test_an_admission_webhook_of_an_operator(sea: OperatorHarness, server:
             tries += 1
             await asyncio.sleep(0.1)
         assert created.json()["spec"] == {"sails": 1, "flag": "blue"}
-        refused = await sea.try_to_launch("bad", {"sails": -1})
-        assert refused.status_code == 418
-        assert "sails cannot be negative" in refused.json()["message"]
+        rejected = await sea.try_to_launch("bad", {"sails": -1})
+        assert rejected.status_code == 418
+        assert "sails cannot be negative" in rejected.json()["message"]
     for kind in ("validating", "mutating"):
         await sea.http.delete(f"/apis/admissionregistration.k8s.io/v1/{kind}webhookconfigurations/{name}")

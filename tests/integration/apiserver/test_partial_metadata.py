@@ -23,8 +23,8 @@ def metadata_of(message: bytes) -> Obj:
     assert isinstance(node, ObjectNode)
     [(number, _, start, end)] = list(wire.fields(message, 0, len(message)))
     assert number == 1
-    found: Obj = decode(node, message[start:end])
-    return found
+    decoded: Obj = decode(node, message[start:end])
+    return decoded
 
 
 def names_of(body: bytes) -> list[str]:

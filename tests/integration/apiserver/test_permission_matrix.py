@@ -217,7 +217,7 @@ def request_of(line: str) -> tuple[str, str, Obj | None, Mapping[str, str]]:
     method = METHODS[verb]
     if what.startswith("/"):
         return method, what, None, {}
-    info = next(one for one in resources.RESOURCES if one.plural == what.partition("/")[0])
+    info = next(resource for resource in resources.RESOURCES if resource.plural == what.partition("/")[0])
     place = f"/namespaces/{namespace}" if namespace != "-" else ""
     path = f"/{'apis' if info.group else 'api'}/{info.api_version}{place}/{what}"
     if method in ("GET", "DELETE"):
@@ -276,12 +276,12 @@ def cluster(server: Any) -> Any:
 
 def table(api: httpx.Client, expected: str, people: Mapping[str, tuple[str, tuple[str, ...]]]) -> str:
     """The same lines with the users that the apiserver really allows, to compare with `expected`."""
-    found = []
+    collected = []
     for line in expected.split("\n"):
         requested, colon, _ = line.partition(" : ")
         who = [name for name, (user, groups) in people.items() if may(api, requested, user, groups)] if colon else []
-        found.append(requested + colon + ("*" if len(who) == len(people) else " ".join(who) or "-" * bool(colon)))
-    return "\n".join(found)
+        collected.append(requested + colon + ("*" if len(who) == len(people) else " ".join(who) or "-" * bool(colon)))
+    return "\n".join(collected)
 
 
 def test_permission_matrix(cluster: httpx.Client) -> None:

@@ -1,4 +1,4 @@
-"""A certificate's whole way: the kubelet of the pod's node asks, somebody's signer answers, the files are there."""
+"""A certificate's whole way: the kubelet of the pod's node asks, somebody's signer responds, the files are there."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ async def received(config: KubeConfig, pod: Pod, sign: Callable[[], None]) -> di
             await news.wait()
             news.clear()
             with suppress(VolumePendingError):
-                found = await grants.files_for_volume(pod, pod.spec.volumes[0])
+                volume_files = await grants.files_for_volume(pod, pod.spec.volumes[0])
                 await client.close()
-                return {path: content for files in found.values() for path, content in files.items()}
+                return {path: content for files in volume_files.values() for path, content in files.items()}
 
 
 def test_pod_gets_certificate_and_signer_ca(server: ApiServer, api: httpx.Client, namespace: str) -> None:
@@ -81,8 +81,8 @@ def test_pod_gets_certificate_and_signer_ca(server: ApiServer, api: httpx.Client
         assert request["spec"]["unverifiedUserAnnotations"] == {"example.com/a": "b"}
         response = {"status": signer.status(request, time.time())}
         path = f"{API}/namespaces/{namespace}/podcertificaterequests/{request['metadata']['name']}/status"
-        refused = api.patch(path, json=response, headers=anybody | MERGE)
-        assert (refused.status_code, refused.json()["details"]["causes"][0]["field"]) == (422, "spec.signerName")
+        rejected = api.patch(path, json=response, headers=anybody | MERGE)
+        assert (rejected.status_code, rejected.json()["details"]["causes"][0]["field"]) == (422, "spec.signerName")
         assert api.patch(path, json=response, headers=owner | MERGE).status_code == 200
 
     config = KubeConfig.load(server.kubeconfig(f"system:node:{NODE}", ("system:nodes",)))

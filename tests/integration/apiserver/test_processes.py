@@ -1,4 +1,4 @@
-"""Stores and apiservers that die, restart, and work beside each other."""
+"""Datastores and apiservers that die, restart, and work next to each other."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_interrupted_bootstrap_completes_on_restart(tmp_path: Path, store: Store
     created = {"name": "10.96.0.1", "uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z", "labels": labels}
     left = {"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": created, "spec": spec}
     pair = (b"/registry/ipaddresses/10.96.0.1", orjson.dumps(left))
-    key, value = (b64encode(one).decode() for one in pair)
+    key, value = (b64encode(part).decode() for part in pair)
     httpx.post(f"{store.url}/v3/kv/put", json={"key": key, "value": value}).raise_for_status()
     with start_apiserver(tmp_path / "a", store.url) as server, server.http() as client:
         eventually(lambda: client.get("/readyz").status_code == 200)
@@ -50,7 +50,7 @@ def test_apiserver_addresses_are_published(tmp_path: Path, store: Store) -> None
     with start_apiserver(tmp_path / "a", store.url, flags) as server, server.http() as client:
         port = int(server.url.rpartition(":")[2])
         subset = client.get("/api/v1/namespaces/default/endpoints/kubernetes").json()["subsets"][0]
-        assert [one["ip"] for one in subset["addresses"]] == ["192.0.2.9"]
+        assert [address["ip"] for address in subset["addresses"]] == ["192.0.2.9"]
         assert subset["ports"][0]["port"] == port
         path = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
         assert client.get(path).json()["endpoints"][0]["addresses"] == ["192.0.2.9"]
@@ -85,13 +85,13 @@ def test_addresses_are_given_out_once(tmp_path: Path, store: Store) -> None:
     with ExitStack() as stack:
         one = stack.enter_context(start_apiserver(tmp_path / "a", store.url, *small))
         two = stack.enter_context(start_apiserver(tmp_path / "b", store.url, *small, certificates=one.certificates))
-        found: list[str] = []
-        threads = [threading.Thread(target=create, args=(s, p, found)) for s, p in ((one, "a"), (two, "b"))]
+        collected: list[str] = []
+        threads = [threading.Thread(target=create, args=(s, p, collected)) for s, p in ((one, "a"), (two, "b"))]
         for thread in threads:
             thread.start()
         for thread in threads:
             thread.join()
-        assert len(found) == len(set(found)) == 40
+        assert len(collected) == len(set(collected)) == 40
 
 
 def test_reconnects_after_etcd_restart(tmp_path: Path, store: Store) -> None:
@@ -119,7 +119,7 @@ def test_an_apiserver_returns_with_everything(tmp_path: Path, store: Store) -> N
         certificates = first.certificates
     with start_apiserver(tmp_path / "a", store.url, certificates=certificates) as again, again.http() as client:
         assert client.get(f"{PATH}/kept").json()["metadata"]["resourceVersion"] == revision
-        # Clients look for this Status among the events; after an HTTP answer of 410, some would exit.
+        # Clients look for this Status among the events; after an HTTP response of 410, some would exit.
         old = client.get(PATH, params={"watch": "1", "resourceVersion": "1"})
         assert old.status_code == 200
         event = old.json()
@@ -151,7 +151,7 @@ def test_watches_resume_after_restart_unless_events_were_missed(tmp_path: Path, 
 
 @pytest.mark.parametrize("program", ["ours", ""])
 def test_relists_after_etcd_rollback(tmp_path: Path, program: str) -> None:
-    """Somebody puts yesterday's folder back, and the apiserver runs on."""
+    """Somebody puts yesterday's directory back, and the apiserver runs on."""
     port, data, copy = free_port(), tmp_path / "etcd", tmp_path / "copy"
     with ExitStack() as stack:
         store = stack.enter_context(start_store(tmp_path, port, program))
@@ -166,7 +166,7 @@ def test_relists_after_etcd_rollback(tmp_path: Path, program: str) -> None:
         shutil.rmtree(data)
         copy.rename(data)
         stack.enter_context(start_store(tmp_path, port, program))
-        eventually(lambda: [one["metadata"]["name"] for one in client.get(PATH).json().get("items", ())] == ["kept"])
+        eventually(lambda: [item["metadata"]["name"] for item in client.get(PATH).json().get("items", ())] == ["kept"])
         since = client.get(PATH).json()["metadata"]["resourceVersion"]
         client.post(PATH, json=config_map("new")).raise_for_status()
         with client.stream("GET", PATH, params={"watch": "1", "resourceVersion": since}) as response:
@@ -227,9 +227,9 @@ def test_pages_that_were_compacted_can_be_continued(tmp_path: Path, store: Store
             return client.get(PATH, params=exact).status_code == 410
 
         eventually(compacted)
-        refused = client.get(PATH, params=old)
-        assert refused.status_code == 410
-        assert refused.json()["reason"] == "Expired"
-        onward = refused.json()["metadata"]["continue"]
+        rejected = client.get(PATH, params=old)
+        assert rejected.status_code == 410
+        assert rejected.json()["reason"] == "Expired"
+        onward = rejected.json()["metadata"]["continue"]
         rest = client.get(PATH, params={"continue": onward}).json()
         assert [item["metadata"]["name"] for item in rest["items"]] == ["c", "d"]

@@ -1,4 +1,4 @@
-"""Every request, in any form, gets a well-formed answer in time, and no answer is a server error.
+"""Every request, in any form, gets a well-formed response in time, and no response is a server error.
 
 `make fuzz SEED=… N=…` sends more requests; a failure prints the seed and the request.
 """
@@ -27,7 +27,7 @@ HANG_SECONDS = 30.0
 
 
 class Client:
-    """One connection that is kept, and opened anew after an answer that may not end."""
+    """One connection that is kept, and opened again after a response that may not end."""
 
     def __init__(self, server: ApiServer) -> None:
         self._server = server
@@ -61,8 +61,8 @@ class Client:
 
 
 def check_response(request: Request, status: int, headers: dict[str, str], data: bytes) -> str:
-    """What is wrong with an answer; "" if nothing is."""
-    if status >= 500 and not any(one in data for one in RIGHTLY):
+    """What is wrong with a response; "" if nothing is."""
+    if status >= 500 and not any(fragment in data for fragment in RIGHTLY):
         return f"answered {status}"
     if "/api" not in request.path[:5] or request.method == "HEAD" or not data:
         return ""
@@ -85,7 +85,7 @@ def test_no_request_makes_the_server_fail(tmp_path: Path) -> None:
     requests = Requests(random.Random(SEED))
     wrong: list[str] = []
     codes: dict[int, int] = {}
-    everything = "--authorization-mode=AlwaysAllow"  # some request deletes the role that gives its sender all rights
+    everything = "--authorization-mode=AlwaysAllow"  # some request deletes the role that gives its sender full access
     with start_store(tmp_path) as store, start_apiserver(tmp_path, store.url, everything) as server:
         client = Client(server)
         for namespace in NAMESPACES:

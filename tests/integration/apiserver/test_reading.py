@@ -21,7 +21,7 @@ def fill(api: httpx.Client, namespace: str, count: int) -> str:
     for number in range(count):
         body = config_map(f"c-{number:02}") | {"metadata": {"name": f"c-{number:02}", "labels": {"n": str(number % 2)}}}
         assert api.post(path, json=body).status_code == 201
-    caught_up(api)  # Reads of any revision may be answered from a cache that lags a little.
+    caught_up(api)  # Reads of any revision may be served from a cache that lags a little.
     return path
 
 
@@ -37,8 +37,8 @@ def test_pages_are_of_one_revision(api: httpx.Client, namespace: str) -> None:
     api.post(path, json=config_map("c-04a"))
     second = api.get(path, params={"limit": 3, "continue": first["metadata"]["continue"]}).json()
     third = api.get(path, params={"limit": 3, "continue": second["metadata"]["continue"]}).json()
-    found = [item["metadata"]["name"] for page in (first, second, third) for item in page["items"]]
-    assert found == [f"c-{number:02}" for number in range(7)]
+    listed_names = [item["metadata"]["name"] for page in (first, second, third) for item in page["items"]]
+    assert listed_names == [f"c-{number:02}" for number in range(7)]
     revisions = {page["metadata"]["resourceVersion"] for page in (first, second, third)}
     assert len(revisions) == 1
     assert "continue" not in third["metadata"]
@@ -98,10 +98,10 @@ def test_a_watch_from_a_revision(api: httpx.Client, namespace: str) -> None:
     api.put(f"{path}/x", json=config_map("x", a="2"))
     api.delete(f"{path}/x")
     seen = events(api, path, resourceVersion=start)
-    found = [next(seen) for _ in range(3)]
-    assert [one["type"] for one in found] == ["ADDED", "MODIFIED", "DELETED"]
-    assert found[2]["object"]["data"] == {"a": "2"}
-    revisions = [int(one["object"]["metadata"]["resourceVersion"]) for one in found]
+    received = [next(seen) for _ in range(3)]
+    assert [event["type"] for event in received] == ["ADDED", "MODIFIED", "DELETED"]
+    assert received[2]["object"]["data"] == {"a": "2"}
+    revisions = [int(event["object"]["metadata"]["resourceVersion"]) for event in received]
     assert revisions == sorted(revisions)
     assert len(set(revisions)) == 3
 
@@ -115,8 +115,8 @@ def test_watch_distinguishes_deletion_from_selector_mismatch(api: httpx.Client, 
     patch = {"Content-Type": "application/merge-patch+json"}
     api.patch(f"{path}/adopted", json={"metadata": {"labels": {"worker": "2"}}}, headers=patch)
     seen = events(api, path, labelSelector="worker=1", resourceVersion=created["metadata"]["resourceVersion"])
-    found = [next(seen) for _ in range(3)]
-    assert [(one["type"], "deletionTimestamp" in one["object"]["metadata"]) for one in found] == [
+    received = [next(seen) for _ in range(3)]
+    assert [(event["type"], "deletionTimestamp" in event["object"]["metadata"]) for event in received] == [
         ("MODIFIED", True),
         ("DELETED", True),
         ("DELETED", False),
@@ -129,7 +129,7 @@ def test_watch_distinguishes_deletion_from_selector_mismatch(api: httpx.Client, 
 def test_force_deletion_is_visible_to_kubelet(
     api: httpx.Client, namespace: str, phase: str, told: list[tuple[str, int]]
 ) -> None:
-    """Or the containers would run on beside those of the next pod. For a pod that has ended, the write is saved."""
+    """Or the containers would run on next to those of the next pod. For a pod that has ended, the write is saved."""
     path = f"/api/v1/namespaces/{namespace}/pods"
     api.post(path, json=pod("p", nodeName="n1"))
     api.delete(f"{path}/p")
@@ -157,10 +157,12 @@ def test_a_watch_from_a_revision_to_come_is_open_and_silent_until_then(api: http
     with api.stream("GET", path, params=query) as response:
         assert response.status_code == 200
         created = [api.post(path, json=config_map(f"x{number}")).json()["metadata"] for number in range(5)]
-        expected = [one["name"] for one in created if int(one["resourceVersion"]) > after]
+        expected = [metadata["name"] for metadata in created if int(metadata["resourceVersion"]) > after]
         lines = response.iter_lines()
-        found = [orjson.loads(next(lines)) for _ in expected]
-    assert [(one["type"], one["object"]["metadata"]["name"]) for one in found] == [("ADDED", one) for one in expected]
+        received = [orjson.loads(next(lines)) for _ in expected]
+    assert [(event["type"], event["object"]["metadata"]["name"]) for event in received] == [
+        ("ADDED", event) for event in expected
+    ]
     assert 0 < len(expected) < 5
 
 
@@ -172,21 +174,21 @@ def test_selections_are_entered_and_left(api: httpx.Client, namespace: str) -> N
     api.patch(f"{path}/c-00", json={"data": {"a": "1"}}, headers=headers)
     last = api.patch(f"{path}/c-00", json={"metadata": {"labels": {"pick": None}}}, headers=headers).json()
     seen = events(api, path, resourceVersion=start, labelSelector="pick=me")
-    found = [next(seen) for _ in range(3)]
-    assert [one["type"] for one in found] == ["ADDED", "MODIFIED", "DELETED"]
-    assert found[2]["object"]["metadata"]["labels"]["pick"] == "me"
-    assert found[2]["object"]["metadata"]["resourceVersion"] == last["metadata"]["resourceVersion"]
+    received = [next(seen) for _ in range(3)]
+    assert [event["type"] for event in received] == ["ADDED", "MODIFIED", "DELETED"]
+    assert received[2]["object"]["metadata"]["labels"]["pick"] == "me"
+    assert received[2]["object"]["metadata"]["resourceVersion"] == last["metadata"]["resourceVersion"]
 
 
 def test_a_streamed_list_ends_in_its_bookmark(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 3)
     query = {"sendInitialEvents": "true", "resourceVersionMatch": "NotOlderThan", "allowWatchBookmarks": "true"}
     seen = events(api, path, **query)
-    found = [next(seen) for _ in range(4)]
-    assert [one["type"] for one in found] == ["ADDED"] * 3 + ["BOOKMARK"]
-    assert found[3]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
-    refused = api.get(path, params={"watch": "1", "sendInitialEvents": "true"})
-    assert refused.status_code == 422
+    received = [next(seen) for _ in range(4)]
+    assert [event["type"] for event in received] == ["ADDED"] * 3 + ["BOOKMARK"]
+    assert received[3]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
+    rejected = api.get(path, params={"watch": "1", "sendInitialEvents": "true"})
+    assert rejected.status_code == 422
 
 
 def test_a_bookmark_is_an_empty_object_of_its_kind_and_may_be_the_first_event(
@@ -212,19 +214,19 @@ def test_only_streamed_lists_are_compressed_and_can_be_read_while_they_grow(api:
     ):
         with api.stream("GET", path, params=requested, headers={"accept-encoding": encodings}) as response:
             assert response.headers.get("content-encoding") == encoding
-            found = response.iter_lines()
-            assert [orjson.loads(next(found))["type"] for _ in range(2)] == ["ADDED"] * 2
+            event_lines = response.iter_lines()
+            assert [orjson.loads(next(event_lines))["type"] for _ in range(2)] == ["ADDED"] * 2
             name = f"later-{encodings[:4]}-{len(requested)}"
             assert api.post(path, json={"metadata": {"name": name}}).status_code == 201
-            assert any(f'"{name}"' in line for line in found), "it comes on its own, not with the end"
+            assert any(f'"{name}"' in line for line in event_lines), "it comes on its own, not with the end"
             assert api.delete(f"{path}/{name}").status_code == 200
 
 
 def test_watch_times_out_with_bookmark(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 1)
-    found = list(events(api, path, resourceVersion="0", allowWatchBookmarks="true", timeoutSeconds="3"))
-    assert [one["type"] for one in found] == ["ADDED", "BOOKMARK", "BOOKMARK"]
-    first, last = (one["object"]["metadata"] for one in found[1:])
+    received = list(events(api, path, resourceVersion="0", allowWatchBookmarks="true", timeoutSeconds="3"))
+    assert [event["type"] for event in received] == ["ADDED", "BOOKMARK", "BOOKMARK"]
+    first, last = (event["object"]["metadata"] for event in received[1:])
     assert first["annotations"] == {"k8s.io/initial-events-end": "true"}  # the watch began with the present state
     assert "annotations" not in last
     short = events(api, path, resourceVersion=last["resourceVersion"], allowWatchBookmarks="true", timeoutSeconds="1")
@@ -235,21 +237,21 @@ def test_table_watch_sends_columns_once(api: httpx.Client, namespace: str) -> No
     path = fill(api, namespace, 2)
     accept = {"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
     with api.stream("GET", path, params={"watch": "1", "timeoutSeconds": "1"}, headers=accept) as response:
-        found = [orjson.loads(line)["object"] for line in response.iter_lines()]
-    assert found[0]["columnDefinitions"]
-    assert found[1]["columnDefinitions"] is None
+        received = [orjson.loads(line)["object"] for line in response.iter_lines()]
+    assert received[0]["columnDefinitions"]
+    assert received[1]["columnDefinitions"] is None
 
 
 def test_a_table_with_what_there_is_not(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     table = {"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
-    refused = api.get(path, params={"includeObject": "Some"}, headers=table)
-    assert (refused.status_code, refused.json()["message"]) == (
+    rejected = api.get(path, params={"includeObject": "Some"}, headers=table)
+    assert (rejected.status_code, rejected.json()["message"]) == (
         400,
         'Unable to convert to Table as requested: includeObject: Invalid value: "Some": '
         "must be 'Metadata', 'Object', 'None', or empty",
     )
-    assert api.get(path, params={"includeObject": "Some"}).status_code == 200  # the request did not ask for a table
+    assert api.get(path, params={"includeObject": "Some"}).status_code == 200  # the request did not request a table
     fill(api, namespace, 1)
     assert api.get(path, params={"includeObject": "None"}, headers=table).json()["rows"][0]["object"] is None
 

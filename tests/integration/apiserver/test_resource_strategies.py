@@ -111,19 +111,19 @@ def test_services_without_addresses(api: httpx.Client, namespace: str) -> None:
         ({"ipFamilies": ["IPv4", "IPv4"]}, 'spec.ipFamilies[1]: Duplicate value: "IPv4"'),
         ({"ipFamilies": ["x"]}, 'spec.ipFamilies[0]: Unsupported value: "x": supported values: "IPv4", "IPv6"'),
     ):
-        refused = api.post(path, json=service("f", **given))
-        assert refused.status_code == 422
-        assert complaint in refused.json()["message"]
+        rejected = api.post(path, json=service("f", **given))
+        assert rejected.status_code == 422
+        assert complaint in rejected.json()["message"]
     failed = api.post(path, json=service("Bad_Name"))
     assert failed.status_code == 422
     nameless = api.post(path, json=service("", type="LoadBalancer", externalTrafficPolicy="Local"))
-    assert [one["field"] for one in nameless.json()["details"]["causes"]] == ["metadata.name"]
+    assert [cause["field"] for cause in nameless.json()["details"]["causes"]] == ["metadata.name"]
     addresses = "/apis/networking.k8s.io/v1/ipaddresses"
     parent = {"parentRef": {"resource": "services", "namespace": "other", "name": "x"}}
     taken = api.post(f"{addresses}?dryRun=All", json={"metadata": {"generateName": "198.18.0.7"}, "spec": parent})
     assert taken.json()["metadata"]["name"] == "198.18.0.7"
     left = api.get(addresses).json()["items"]
-    assert not [one for one in left if one["spec"]["parentRef"]["namespace"] == namespace]
+    assert not [item for item in left if item["spec"]["parentRef"]["namespace"] == namespace]
 
 
 def test_external_name_has_no_traffic_policy(api: httpx.Client, namespace: str) -> None:
@@ -148,9 +148,9 @@ def test_a_traffic_policy_outlives_the_time_without_endpoints(api: httpx.Client,
 
 
 def test_the_kubernetes_service_is_there(api: httpx.Client) -> None:
-    found = api.get("/api/v1/namespaces/default/services/kubernetes").json()
-    assert found["spec"]["clusterIP"] == "10.96.0.1"
-    assert found["spec"]["ports"][0]["name"] == "https"
+    fetched = api.get("/api/v1/namespaces/default/services/kubernetes").json()
+    assert fetched["spec"]["clusterIP"] == "10.96.0.1"
+    assert fetched["spec"]["ports"][0]["name"] == "https"
     ranges = api.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes").json()
     assert ranges["spec"]["cidrs"] == ["10.96.0.0/16"]
     assert ranges["status"]["conditions"][0]["type"] == "Ready"
@@ -243,7 +243,7 @@ def test_a_collection_is_deleted_by_selector(api: httpx.Client, namespace: str) 
         api.post(path, json={"metadata": {"name": name, "labels": {"l": label}}})
     response = api.delete(path, params={"labelSelector": "l=x"})
     assert response.json()["kind"] == "ConfigMapList"
-    assert [one["metadata"]["name"] for one in api.get(path).json()["items"]] == ["c"]
+    assert [item["metadata"]["name"] for item in api.get(path).json()["items"]] == ["c"]
 
 
 def test_finalized_namespace_is_removed(api: httpx.Client, namespace: str) -> None:
@@ -251,9 +251,9 @@ def test_finalized_namespace_is_removed(api: httpx.Client, namespace: str) -> No
     ending = api.delete(path).json()
     assert ending["status"]["phase"] == "Terminating"
     caught_up(api)
-    refused = api.post(f"{path}/configmaps", json=config_map("late"))
-    assert refused.status_code == 403
-    assert "because it is being terminated" in refused.json()["message"]
+    rejected = api.post(f"{path}/configmaps", json=config_map("late"))
+    assert rejected.status_code == 403
+    assert "because it is being terminated" in rejected.json()["message"]
     ending["spec"]["finalizers"] = []
     done = api.put(f"{path}/finalize", json=ending)
     assert done.status_code == 200, done.text
@@ -304,9 +304,9 @@ def test_evictions_check_pdb(api: httpx.Client, namespace: str) -> None:
     health = {"observedGeneration": 1, "currentHealthy": 1, "desiredHealthy": 1, "disruptionsAllowed": 0}
     api.patch(f"{budgets}/b/status", json={"status": health}, headers=MERGE)
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p"}}
-    refused = api.post(f"{path}/p/eviction", json=eviction)
-    assert refused.status_code == 429, refused.text
-    assert refused.json()["details"]["causes"][0]["reason"] == "DisruptionBudget"
+    rejected = api.post(f"{path}/p/eviction", json=eviction)
+    assert rejected.status_code == 429, rejected.text
+    assert rejected.json()["details"]["causes"][0]["reason"] == "DisruptionBudget"
     api.patch(f"{budgets}/b/status", json={"status": {"disruptionsAllowed": 1}}, headers=MERGE)
     allowed = api.post(f"{path}/p/eviction", json=eviction)
     assert allowed.status_code == 201, allowed.text
@@ -315,7 +315,7 @@ def test_evictions_check_pdb(api: httpx.Client, namespace: str) -> None:
     assert list(left["disruptedPods"]) == ["p"]
     going = api.get(f"{path}/p").json()
     assert going["metadata"]["deletionTimestamp"]
-    assert "DisruptionTarget" in {one["type"] for one in going["status"]["conditions"]}
+    assert "DisruptionTarget" in {cond["type"] for cond in going["status"]["conditions"]}
 
 
 def test_clients_from_before_policy_v1_evict(api: httpx.Client, namespace: str) -> None:

@@ -66,7 +66,9 @@ def test_only_compact_json_has_trailing_newline(api: httpx.Client, namespace: st
         api.delete(f"{maps}/a"),
         api.get("/api/v1/nothings"),
     ]
-    assert [(one.request.url.path, one.content[-2:]) for one in responses if one.content[-2:] != b"}\n"] == []
+    assert [
+        (response.request.url.path, response.content[-2:]) for response in responses if response.content[-2:] != b"}\n"
+    ] == []
     for path in (maps, "/api/v1/namespaces/default", f"{maps}/b"):
         assert api.get(path, params={"pretty": "true"}).content.endswith(b"\n}"), path
 
@@ -93,16 +95,16 @@ def test_delete_collection_returns_previous_state(api: httpx.Client, namespace: 
         body = {"metadata": {"name": name, "labels": {"go": "yes"}, "finalizers": ["example.com/keep"]}}
         assert api.post(path, json=body).status_code == 201
     gone = api.delete(path, params={"labelSelector": "go=yes", "limit": 2}).json()
-    assert [one["metadata"]["name"] for one in gone["items"]] == ["a", "b"]
+    assert [item["metadata"]["name"] for item in gone["items"]] == ["a", "b"]
     assert "deletionTimestamp" not in gone["items"][0]["metadata"]
     assert gone["metadata"]["continue"]
 
 
 def test_system_priority_classes_stay(api: httpx.Client) -> None:
     for which in ("/system-node-critical", "?fieldSelector=metadata.name=system-node-critical"):
-        refused = api.delete(f"/apis/scheduling.k8s.io/v1/priorityclasses{which}")
-        assert refused.status_code == 403
-        assert "this is a system priority class and cannot be deleted" in refused.json()["message"]
+        rejected = api.delete(f"/apis/scheduling.k8s.io/v1/priorityclasses{which}")
+        assert rejected.status_code == 403
+        assert "this is a system priority class and cannot be deleted" in rejected.json()["message"]
 
 
 def test_tables_mark_completed_pods_and_order_flow_schemas(api: httpx.Client, namespace: str) -> None:
@@ -124,9 +126,9 @@ def test_the_scale_of_a_workload_is_a_table_too(api: httpx.Client, namespace: st
     template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
     spec = {"replicas": 3, "selector": {"matchLabels": labels}, "template": template}
     assert api.post(path, json={"metadata": {"name": "d"}, "spec": spec}).status_code == 201
-    found = api.get(f"{path}/d/scale", headers=TABLE).json()
-    assert [one["name"] for one in found["columnDefinitions"]] == ["Name", "Desired", "Available", "Age"]
-    assert found["rows"][0]["cells"][:3] == ["d", 3, 0]
+    scale_table = api.get(f"{path}/d/scale", headers=TABLE).json()
+    assert [column["name"] for column in scale_table["columnDefinitions"]] == ["Name", "Desired", "Available", "Age"]
+    assert scale_table["rows"][0]["cells"][:3] == ["d", 3, 0]
 
 
 def test_subresource_without_table_falls_back_to_object(api: httpx.Client, namespace: str) -> None:
@@ -145,9 +147,9 @@ def test_apiserver_owns_objects_it_creates(api: httpx.Client) -> None:
 
 def test_health_checks_are_counted(api: httpx.Client) -> None:
     assert api.get("/readyz").text == "ok"
-    found = api.get("/metrics/slis").text
-    assert 'kubernetes_healthcheck{name="etcd",type="readyz"} 1' in found
-    assert 'kubernetes_healthchecks_total{name="etcd",status="success",type="readyz"}' in found
+    metrics_text = api.get("/metrics/slis").text
+    assert 'kubernetes_healthcheck{name="etcd",type="readyz"} 1' in metrics_text
+    assert 'kubernetes_healthchecks_total{name="etcd",status="success",type="readyz"}' in metrics_text
 
 
 @pytest.mark.parametrize("kind", ["healthz", "livez", "readyz"])
@@ -180,12 +182,14 @@ def test_health_has_the_checks_that_upstreams_suite_looks_for(api: httpx.Client,
 def test_metrics_count_objects_and_watchers_as_dashboards_expect(api: httpx.Client) -> None:
     api.get("/api/v1/nodes")
     with api.stream("GET", "/api/v1/nodes", params={"watch": "true"}):
-        found = api.get("/metrics").text
-    assert 'apiserver_resource_objects{group="",resource="namespaces"}' in found
-    assert 'apiserver_storage_objects{resource="deployments.apps"} ' in found
-    watching = next(line for line in found.splitlines() if line.startswith("apiserver_longrunning_requests{"))
+        metrics_text = api.get("/metrics").text
+    assert 'apiserver_resource_objects{group="",resource="namespaces"}' in metrics_text
+    assert 'apiserver_storage_objects{resource="deployments.apps"} ' in metrics_text
+    watching = next(line for line in metrics_text.splitlines() if line.startswith("apiserver_longrunning_requests{"))
     assert 'verb="WATCH"' in watching
-    answered = next(line for line in found.splitlines() if line.startswith("apiserver_request_t") and "nodes" in line)
+    answered = next(
+        line for line in metrics_text.splitlines() if line.startswith("apiserver_request_t") and "nodes" in line
+    )
     assert 'component="apiserver"' in answered
 
 
@@ -194,10 +198,13 @@ def test_metrics_cover_kubernetes_mixin_queries(api: httpx.Client) -> None:
     path = "/api/v1/namespaces/default/configmaps"
     assert api.post(path, json={"metadata": {"name": "counted"}}).status_code == 201
     assert api.get(path).status_code == 200
-    found = api.get("/metrics").text.splitlines()
+    metric_lines = api.get("/metrics").text.splitlines()
 
     def told(name: str, *labels: str) -> bool:
-        return any(line.startswith((f"{name}{{", f"{name} ")) and all(one in line for one in labels) for line in found)
+        return any(
+            line.startswith((f"{name}{{", f"{name} ")) and all(label in line for label in labels)
+            for line in metric_lines
+        )
 
     requested = ('resource="configmaps"', 'component="apiserver"')
     read = (*requested, 'verb="LIST"', 'scope="namespace"')
@@ -215,7 +222,9 @@ def test_metrics_cover_kubernetes_mixin_queries(api: httpx.Client) -> None:
 
 
 def test_the_group_of_apiservices_has_none(api: httpx.Client) -> None:
-    names = [one["metadata"]["name"] for one in api.get("/apis/apiregistration.k8s.io/v1/apiservices").json()["items"]]
+    names = [
+        item["metadata"]["name"] for item in api.get("/apis/apiregistration.k8s.io/v1/apiservices").json()["items"]
+    ]
     assert "v1.apps" in names
     assert "v1.apiregistration.k8s.io" not in names
 

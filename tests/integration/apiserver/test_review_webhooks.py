@@ -203,7 +203,7 @@ def test_files_that_cannot_be_used(tmp_path: Path) -> None:
 
 
 def review(request: Request) -> StubResponse:
-    images = [one["image"] for one in request.object["spec"]["containers"]]
+    images = [container["image"] for container in request.object["spec"]["containers"]]
     if "lost" in images:
         return StubResponse(400)
     allowed = not any(image.startswith("bad") for image in images)

@@ -19,9 +19,9 @@ def test_scale_is_applied_and_owned(api: httpx.Client, namespace: str) -> None:
         headers = {"content-type": "application/apply-patch+yaml"}
         return api.patch(f"{path}/d/scale", json=body, headers=headers, params={"fieldManager": manager, **more})
 
-    refused = apply("scaler", {"replicas": 3})
-    assert refused.status_code == 409, refused.text
-    assert refused.json()["message"] == (
+    rejected = apply("scaler", {"replicas": 3})
+    assert rejected.status_code == 409, rejected.text
+    assert rejected.json()["message"] == (
         'Apply failed with 1 conflict: conflict with "maker" using autoscaling/v1: .spec.replicas'
     )
     taken = apply("scaler", {"replicas": 3}, force="true")

@@ -52,8 +52,8 @@ def test_update_permission_does_not_allow_create(
     body = {"apiVersion": version, "metadata": {"name": "new"}, **body}
     media = APPLY if method == "PATCH" else {}
     for query in ("?fieldManager=me", "?fieldManager=me&dryRun=All"):
-        refused = api.request(method, path + query, json=body, headers=headers | media)
-        assert (refused.status_code, refused.json()["message"]) == (
+        rejected = api.request(method, path + query, json=body, headers=headers | media)
+        assert (rejected.status_code, rejected.json()["message"]) == (
             403,
             f'{plural}{"." if group else ""}{group} "new" is forbidden: User "{namespace}" cannot create resource '
             f'"{plural}" in API group "{group}" in the namespace "{namespace}"',
@@ -71,7 +71,7 @@ def test_update_permission_does_not_allow_create(
 
 
 def test_namespace_admin_cannot_escape_namespace(api: httpx.Client, namespace: str) -> None:
-    """A user who may do everything in one namespace requests things below its path that need other rights."""
+    """A user who may do everything in one namespace requests things below its path that need other permissions."""
     user = grant(api, namespace, ("*", "*", "*"), namespace=namespace)
     own = f"/api/v1/namespaces/{namespace}"
     assert api.get(own, headers=user).status_code == 200
@@ -97,7 +97,7 @@ def test_concurrent_applies_create_object_once(api: httpx.Client, namespace: str
     with ThreadPoolExecutor(8) as several:
         codes = sorted(several.map(one, range(64)))
     assert codes == [200] * 56 + [201] * 8
-    assert {len(one["data"]) for one in api.get(path).json()["items"] if one["metadata"]["name"][0] == "c"} == {8}
+    assert {len(item["data"]) for item in api.get(path).json()["items"] if item["metadata"]["name"][0] == "c"} == {8}
 
 
 REGISTRATION = "/apis/admissionregistration.k8s.io/v1"
@@ -118,8 +118,8 @@ def test_policies_read_no_more_than_their_authors(api: httpx.Client, namespace: 
         "metadata": {"name": namespace},
         "spec": {"matchConstraints": {"resourceRules": RULES}, "paramKind": secrets, **spec},
     }
-    refused = api.post(policies, json=policy, headers=user)
-    assert (refused.status_code, refused.json()["message"]) == (
+    rejected = api.post(policies, json=policy, headers=user)
+    assert (rejected.status_code, rejected.json()["message"]) == (
         422,
         f'{kind}AdmissionPolicy.admissionregistration.k8s.io "{namespace}" is invalid: spec.paramKind: Forbidden: user '
         f'{who} must have "get" permission on all objects of the referenced paramKind (kind=Secret, apiVersion=v1)',
@@ -130,15 +130,15 @@ def test_policies_read_no_more_than_their_authors(api: httpx.Client, namespace: 
     reference = {"name": "s", "namespace": namespace, "parameterNotFoundAction": "Allow"}
     actions = {"validationActions": ["Deny"]} if kind == "Validating" else {}
     binding = {"metadata": {"name": namespace}, "spec": {"policyName": namespace, "paramRef": reference, **actions}}
-    refused = api.post(bindings, json=binding, headers=user)
-    assert refused.status_code == 422
-    assert 'does not have "get" permission on the object referenced by paramRef' in refused.json()["message"]
+    rejected = api.post(bindings, json=binding, headers=user)
+    assert rejected.status_code == 422
+    assert 'does not have "get" permission on the object referenced by paramRef' in rejected.json()["message"]
     grant(api, f"{namespace}-reader", ("get", "", "secrets"), namespace=namespace)
     subjects = [{"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": namespace}]
-    given = api.patch(
+    patched = api.patch(
         f"{RBAC}/namespaces/{namespace}/rolebindings/{namespace}-reader", json={"subjects": subjects}, headers=MERGE
     )
-    assert given.status_code == 200
+    assert patched.status_code == 200
     caught_up(api)
     assert api.post(bindings, json=binding, headers=user).status_code == 201
 
@@ -154,8 +154,8 @@ def test_resource_claim_status_has_granular_permissions(api: httpx.Client, names
     selector = {"nodeSelectorTerms": [term]}
     allocation = {"devices": {"results": [{**device, "request": "gpu"}]}, "nodeSelector": selector}
     patch = {"status": {"allocation": allocation}}
-    refused = api.patch(f"{claims}/c/status", json=patch, headers=user | MERGE)
-    assert (refused.status_code, refused.json()["message"]) == (
+    rejected = api.patch(f"{claims}/c/status", json=patch, headers=user | MERGE)
+    assert (rejected.status_code, rejected.json()["message"]) == (
         422,
         'ResourceClaim.resource.k8s.io "c" is invalid: status.allocation: Forbidden: changing status.allocation or '
         'status.reservedFor requires resource="resourceclaims/binding", verb="patch" permission: '
@@ -164,9 +164,9 @@ def test_resource_claim_status_has_granular_permissions(api: httpx.Client, names
     )
     assert api.patch(f"{claims}/c/status", json=patch, headers=MERGE).status_code == 200
     state = {"status": {"devices": [{**device, "data": {"ip": "10.0.0.1"}}]}}
-    refused = api.patch(f"{claims}/c/status", json=state, headers=user | MERGE)
-    assert refused.status_code == 422
-    assert 'verb="[arbitrary-node:patch]" permission' in refused.json()["message"]
+    rejected = api.patch(f"{claims}/c/status", json=state, headers=user | MERGE)
+    assert rejected.status_code == 422
+    assert 'verb="[arbitrary-node:patch]" permission' in rejected.json()["message"]
     driver = f"{namespace}-driver"
     grant(api, driver, ("get patch", "resource.k8s.io", "resourceclaims/status"))
     account = f"system:serviceaccount:{namespace}:driver"

@@ -21,11 +21,11 @@ async def test_connections_for_twenty_watches_and_a_write(tmp_path: Path, flag: 
     with start_store(tmp_path) as store, start_apiserver(tmp_path, store.url, flag) as server:
         async with RestClient(KubeConfig.load(server.kubeconfig())) as client, asyncio.TaskGroup() as group:
             informers = [Informer(client, MAPS, dict, SystemClock()) for _ in range(20)]
-            tasks = [group.create_task(one.run()) for one in informers]
+            tasks = [group.create_task(informer.run()) for informer in informers]
             await wait_synced(informers)
             await client.create(MAPS, {"metadata": {"name": "a"}})
-            for one in informers:
-                await one.wait_for(lambda one=one: one.get("default/a") is not None)  # type: ignore[misc]
+            for informer in informers:
+                await informer.wait_for(lambda informer=informer: informer.get("default/a") is not None)  # type: ignore[misc]
             port = int(server.url.rpartition(":")[2])
             sockets = await asyncio.to_thread(Path("/proc/net/tcp").read_text)
             for task in tasks:

@@ -35,7 +35,7 @@ def test_the_official_client_works(server: ApiServer, namespace: str) -> None:
     core: Any = client.CoreV1Api(created)
     body = client.V1ConfigMap(metadata=client.V1ObjectMeta(name="c"), data={"a": "b"})
     core.create_namespaced_config_map(namespace, body)
-    assert [one.metadata.name for one in core.list_namespaced_config_map(namespace).items] == ["c"]
+    assert [item.metadata.name for item in core.list_namespaced_config_map(namespace).items] == ["c"]
     core.patch_namespaced_config_map("c", namespace, {"data": {"x": "y"}})
     watcher: Any = watch
     seen = watcher.Watch().stream(core.list_namespaced_config_map, namespace, timeout_seconds=1)
@@ -65,8 +65,8 @@ def test_plain_paths(server: ApiServer) -> None:
         assert {http.get(f"/logs/{name}").status_code for name in ("%2e%2e/etc/passwd", "a%00b")} == {404}
         assert stranger.get("/readyz").status_code == 200
         assert stranger.get("/version").status_code == 200
-        refused = stranger.get("/")
-        assert refused.status_code == 403
-        assert refused.json()["message"] == 'forbidden: User "system:anonymous" cannot get path "/"'
+        rejected = stranger.get("/")
+        assert rejected.status_code == 403
+        assert rejected.json()["message"] == 'forbidden: User "system:anonymous" cannot get path "/"'
         wrong = stranger.get("/", headers={"authorization": "Bearer wrong"})
         assert (wrong.status_code, wrong.json()["message"]) == (401, "Unauthorized")

@@ -185,19 +185,19 @@ def test_lease_rejects_unconditional_update(api: httpx.Client) -> None:
     lease = {"metadata": {"name": "words"}, "spec": {"holderIdentity": "me"}}
     assert api.put(path, json=lease).status_code == 201
     problem = "metadata.resourceVersion: Invalid value: 0: must be specified for an update"
-    refused = f'leases.coordination.k8s.io "words" is invalid: {problem}'
-    assert api.put(path, json=lease).json()["message"] == refused
+    expected_message = f'leases.coordination.k8s.io "words" is invalid: {problem}'
+    assert api.put(path, json=lease).json()["message"] == expected_message
     none = {"metadata": {"name": "words", "resourceVersion": "0"}}
-    assert api.put(path, json=none).json()["message"] == refused
+    assert api.put(path, json=none).json()["message"] == expected_message
     media = {"content-type": "application/json-patch+json"}
     for metadata in ({"name": "words"}, {"name": "words", "uid": "other"}):
         patch = [{"op": "replace", "path": "/metadata", "value": metadata}]
-        assert api.patch(path, json=patch, headers=media).json()["message"] == refused
+        assert api.patch(path, json=patch, headers=media).json()["message"] == expected_message
     whole = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}
     for revision in ("", None, "0", "00"):
         applied = {**whole, "metadata": {"name": "words", "resourceVersion": revision}}
         response = api.patch(f"{path}?fieldManager=me", json=applied, headers={"content-type": APPLY})
-        assert response.json()["message"] == refused
+        assert response.json()["message"] == expected_message
     applied = {**whole, "metadata": {"name": "words"}}
     assert api.patch(f"{path}?fieldManager=me", json=applied, headers={"content-type": APPLY}).status_code == 200
 
@@ -209,14 +209,14 @@ def test_duplicate_yaml_keys_report_line_numbers(api: httpx.Client) -> None:
     lines = ['line 1: key "a" already set in map', 'line 2: key "a" already set in map']
     output = "\n  ".join(["yaml: unmarshal errors:", *lines])
     applied = {"content-type": APPLY}
-    refused = api.patch(f"{MAPS}/words?fieldManager=me&fieldValidation=Strict", content=body, headers=applied).json()
-    assert refused["message"] == f"error strict decoding YAML: error converting YAML to JSON: {output}"
+    rejected = api.patch(f"{MAPS}/words?fieldManager=me&fieldValidation=Strict", content=body, headers=applied).json()
+    assert rejected["message"] == f"error strict decoding YAML: error converting YAML to JSON: {output}"
     created = api.post(
         f"{MAPS}?fieldValidation=Strict", content=body, headers={"content-type": "application/yaml"}
     ).json()
     assert created["message"].endswith(f"strict decoding error: {output}")
-    kept = api.patch(f"{MAPS}/words?fieldManager=me&dryRun=All", content=body, headers=applied)
-    assert [line in kept.headers["warning"].replace("\\", "") for line in lines] == [True, True]
+    accepted = api.patch(f"{MAPS}/words?fieldManager=me&dryRun=All", content=body, headers=applied)
+    assert [line in accepted.headers["warning"].replace("\\", "") for line in lines] == [True, True]
 
 
 @pytest.mark.parametrize("revision", ["0", "", "x"])
@@ -246,8 +246,8 @@ def test_reviews_report_requester_and_request(api: httpx.Client) -> None:
     spec = {"user": "joe", "resourceAttributes": {"namespace": "default", "verb": "get", "resource": "pods"}}
     requested = api.post(f"{REVIEWS}/namespaces/default/localsubjectaccessreviews?fieldManager=me", json={"spec": spec})
     spec = {"user": "joe", "nonResourceAttributes": {"path": "/", "verb": "get"}}
-    kept = api.post(f"{REVIEWS}/subjectaccessreviews", json={"metadata": {"uid": "x"}, "spec": spec})
-    assert "uid" not in kept.json()["metadata"]
+    accepted = api.post(f"{REVIEWS}/subjectaccessreviews", json={"metadata": {"uid": "x"}, "spec": spec})
+    assert "uid" not in accepted.json()["metadata"]
     metadata = requested.json()["metadata"]
     assert metadata["namespace"] == "default"
     (entry,) = metadata["managedFields"]
@@ -270,12 +270,12 @@ def test_admin_access_to_devices_is_for_namespaces_marked_for_it(api: httpx.Clie
     spec: Any = {"devices": {"requests": [request]}}
     claim = {"metadata": {"name": "c"}, "spec": spec if kind == "resourceclaims" else {"spec": spec}}
     path = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/{kind}"
-    refused = api.post(path, json=claim)
-    assert refused.status_code == 422
-    (cause,) = refused.json()["details"]["causes"]
+    rejected = api.post(path, json=claim)
+    assert rejected.status_code == 422
+    (cause,) = rejected.json()["details"]["causes"]
     assert cause["field"] == "spec.devices.requests[0].adminAccess"
     causes = api.post(path, json={**claim, "metadata": {"name": "c_"}}).json()["details"]["causes"]
-    assert [one["field"] for one in causes] == [cause["field"], "metadata.name"]
+    assert [cause["field"] for cause in causes] == [cause["field"], "metadata.name"]
     label = {"resource.kubernetes.io/admin-access": "true"}
     merge = {"content-type": "application/merge-patch+json"}
     api.patch(f"/api/v1/namespaces/{namespace}", json={"metadata": {"labels": label}}, headers=merge)
@@ -289,8 +289,8 @@ def test_budgets_and_events_may_have_names_that_others_may_not(api: httpx.Client
     about = {"involvedObject": {"namespace": namespace}}
     for path, more in ((budgets, {"spec": {}}), (events, about)):
         assert api.post(path, json={"metadata": {"name": "My_App"}, **more}).status_code == 201
-        refused = api.post(path, json={"metadata": {"name": "a%b"}, **more})
-        assert refused.json()["message"].endswith("metadata.name: Invalid value: \"a%b\": may not contain '%'")
+        rejected = api.post(path, json={"metadata": {"name": "a%b"}, **more})
+        assert rejected.json()["message"].endswith("metadata.name: Invalid value: \"a%b\": may not contain '%'")
 
 
 def test_a_namespace_has_the_name_it_was_given_in_a_label(api: httpx.Client) -> None:
@@ -336,7 +336,7 @@ def test_an_owner_that_is_named_twice_is_stored_once(api: httpx.Client) -> None:
 def test_all_bodies_with_metadata_name_their_owners_once(
     api: httpx.Client, method: str, path: str, body: dict[str, Any], code: int
 ) -> None:
-    """Whether something is stored or not, and also if the request is refused."""
+    """Whether something is stored or not, and also if the request is rejected."""
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "words", "uid": "1"}
     metadata = {"name": "words" if "/words" in path else "none", "ownerReferences": [owner, owner]}
     sent = {"metadata": metadata, **body}
@@ -353,7 +353,7 @@ def test_adding_empty_field_takes_atomic_list_ownership(api: httpx.Client) -> No
     api.post(f"{path}?fieldManager=a", json={"metadata": name, "spec": {"podSelector": {}, "ingress": [rule]}})
     spec = {"podSelector": {}, "ingress": [{**rule, "from": []}], "egress": []}
     changed = api.put(f"{path}/whole?fieldManager=b", json={"metadata": name, "spec": spec}).json()
-    owned = {one["manager"]: one["fieldsV1"]["f:spec"] for one in changed["metadata"]["managedFields"]}
+    owned = {entry["manager"]: entry["fieldsV1"]["f:spec"] for entry in changed["metadata"]["managedFields"]}
     assert owned["b"] == {"f:ingress": {}}
     assert "f:ingress" not in owned["a"]
     assert changed["spec"]["ingress"] == [{"ports": [{"protocol": "TCP", "port": 80}]}]
@@ -361,9 +361,9 @@ def test_adding_empty_field_takes_atomic_list_ownership(api: httpx.Client) -> No
 
 def test_an_empty_overhead_is_an_overhead_for_admission(api: httpx.Client) -> None:
     spec = {"containers": [{"name": "a", "image": "x"}], "serviceAccountName": "words", "overhead": {}}
-    refused = api.post("/api/v1/namespaces/default/pods", json={"metadata": {"name": "heavy"}, "spec": spec})
-    assert refused.status_code == 403, refused.text
-    assert "Pod Overhead set without corresponding RuntimeClass defined Overhead" in refused.json()["message"]
+    rejected = api.post("/api/v1/namespaces/default/pods", json={"metadata": {"name": "heavy"}, "spec": spec})
+    assert rejected.status_code == 403, rejected.text
+    assert "Pod Overhead set without corresponding RuntimeClass defined Overhead" in rejected.json()["message"]
     template = {"metadata": {"name": "a"}, "template": {"spec": spec}}
     created = api.post("/api/v1/namespaces/default/podtemplates", json=template)
     assert "overhead" not in created.json()["template"]["spec"]

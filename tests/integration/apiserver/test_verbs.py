@@ -134,7 +134,7 @@ def test_patches_of_each_kind(api: httpx.Client, namespace: str) -> None:
     )
     assert applied.status_code == 200, applied.text
     assert applied.json()["metadata"]["labels"]["z"] == "3"
-    managers = {(one["manager"], one["operation"]) for one in applied.json()["metadata"]["managedFields"]}
+    managers = {(entry["manager"], entry["operation"]) for entry in applied.json()["metadata"]["managedFields"]}
     assert ("tester", "Apply") in managers
     assert patch("xml", {}).status_code == 415
 
@@ -167,7 +167,7 @@ def test_setting_empty_list_takes_ownership(api: httpx.Client) -> None:
 
     def owners(answer: httpx.Response) -> list[str]:
         assert answer.json()["spec"] == {"drivers": None}
-        return [one["manager"] for one in answer.json()["metadata"].get("managedFields", ())]
+        return [entry["manager"] for entry in answer.json()["metadata"].get("managedFields", ())]
 
     for name, drivers, owner in (("said", [], ["me"]), ("unsaid", None, [])):
         body = {"metadata": {"name": name}, "spec": {"drivers": drivers}}
@@ -187,9 +187,9 @@ def test_two_appliers_conflict(api: httpx.Client, namespace: str) -> None:
     headers = {"content-type": "application/apply-patch+yaml"}
     one, two = yaml.safe_dump(config_map("shared", k="1")), yaml.safe_dump(config_map("shared", k="2"))
     assert api.patch(path, content=one, headers=headers, params={"fieldManager": "a"}).status_code == 201
-    refused = api.patch(path, content=two, headers=headers, params={"fieldManager": "b"})
-    assert refused.status_code == 409
-    assert 'conflict with "a"' in refused.json()["message"]
+    rejected = api.patch(path, content=two, headers=headers, params={"fieldManager": "b"})
+    assert rejected.status_code == 409
+    assert 'conflict with "a"' in rejected.json()["message"]
     forced = api.patch(path, content=two, headers=headers, params={"fieldManager": "b", "force": "true"})
     assert forced.json()["data"] == {"k": "2"}
 

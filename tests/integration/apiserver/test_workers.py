@@ -41,8 +41,8 @@ def children(server: ApiServer) -> list[int]:
 
 
 def workers_of(server: ApiServer, count: int) -> dict[str, httpx.Client]:
-    """Connects to each worker. The growing request count shows which worker has answered."""
-    found: dict[str, httpx.Client] = {}
+    """Connects to each worker. The growing request count shows which worker has responded."""
+    by_worker: dict[str, httpx.Client] = {}
     with ExitStack() as spare:  # they stay open, or the worker with the fewest connections gets each next one
         for _ in range(200):
             client = server.http()
@@ -51,13 +51,13 @@ def workers_of(server: ApiServer, count: int) -> dict[str, httpx.Client]:
                 assert client.get(PATH, params={"limit": "1"}).status_code == 200
             after = list_counts(client)
             mine = max(after, key=lambda worker: after[worker] - before.get(worker, 0.0))
-            if mine in found:
+            if mine in by_worker:
                 spare.callback(client.close)
             else:
-                found[mine] = client
-            if len(found) == count:
-                return found
-    raise AssertionError(f"only workers {list(found)} answer")
+                by_worker[mine] = client
+            if len(by_worker) == count:
+                return by_worker
+    raise AssertionError(f"only workers {list(by_worker)} answer")
 
 
 def list_counts(client: httpx.Client) -> dict[str, float]:
@@ -72,7 +72,7 @@ def list_counts(client: httpx.Client) -> dict[str, float]:
 
 
 def written_by(server: ApiServer, prefix: str, stop: threading.Event, done: list[str]) -> None:
-    """Creates objects until it is told to stop; `done` has the acknowledged ones. A connection may break, but no answer
+    """Creates objects until told to stop; `done` has the acknowledged ones. A connection may break, but no response
     may be wrong.
     """
     client = server.http()
@@ -116,9 +116,9 @@ class Watching:
 
     def _follow(self, client: httpx.Client) -> None:
         if not self._revision:
-            found = client.get(PATH).json()
-            self.seen |= {item["metadata"]["name"] for item in found["items"]}
-            self._revision = found["metadata"]["resourceVersion"]
+            listing = client.get(PATH).json()
+            self.seen |= {item["metadata"]["name"] for item in listing["items"]}
+            self._revision = listing["metadata"]["resourceVersion"]
         query = {"watch": "true", "resourceVersion": self._revision, "timeoutSeconds": "2"}
         with client.stream("GET", PATH, params=query) as response:
             for line in response.iter_lines():
@@ -136,11 +136,11 @@ class Watching:
 
 def readiness(server: ApiServer) -> set[int]:
     """What load balancers hear, on twenty new connections."""
-    found = set()
+    collected = set()
     for _ in range(20):
         with server.http() as client:
-            found.add(client.get("/readyz").status_code)
-    return found
+            collected.add(client.get("/readyz").status_code)
+    return collected
 
 
 def test_a_worker_that_is_killed_costs_nothing(tmp_path: Path, store: Store) -> None:
@@ -155,19 +155,19 @@ def test_a_worker_that_is_killed_costs_nothing(tmp_path: Path, store: Store) -> 
         eventually(lambda: min(map(len, done)) > 5)
         for pid in children(server):
             os.kill(pid, signal.SIGKILL)
-            reached = [len(one) + 5 for one in done]
+            reached = [len(written) + 5 for written in done]
             eventually(lambda reached=reached: all(len(o) > r for o, r in zip(done, reached, strict=True)))  # type: ignore[misc]
             eventually(lambda: len(children(server)) == 1)
         stop.set()
         for writer in writers:
             writer.join()
-        expected = {name for one in done for name in one}
+        expected = {name for written in done for name in written}
         with server.http() as client:
             listed = {item["metadata"]["name"] for item in client.get(PATH).json()["items"]}
         assert expected <= listed
-        for one in watching:
-            eventually(lambda one=one: expected <= one.seen)  # type: ignore[misc]
-            one.end()
+        for watcher in watching:
+            eventually(lambda watcher=watcher: expected <= watcher.seen)  # type: ignore[misc]
+            watcher.end()
         eventually(lambda: server.text().count("serving https://") == 3)
         both = workers_of(server, 2).values()
         server.process.send_signal(signal.SIGTERM)
@@ -183,9 +183,9 @@ def test_workers_agree_and_are_counted_apart(tmp_path: Path, store: Store) -> No
         first, second = workers_of(server, 2).values()
         assert list_counts(first).keys() == list_counts(second).keys() == {"0", "1"}
         families = list(text_string_to_metric_families(first.get("/metrics").text))
-        assert len({(one.name, one.type) for one in families}) == len(families)
-        [memory] = [one for one in families if one.name == "process_resident_memory_bytes"]
-        assert [one.labels for one in memory.samples] == [{"worker": "0"}, {"worker": "1"}]
+        assert len({(family.name, family.type) for family in families}) == len(families)
+        [memory] = [family for family in families if family.name == "process_resident_memory_bytes"]
+        assert [sample.labels for sample in memory.samples] == [{"worker": "0"}, {"worker": "1"}]
         for number in range(20):
             path = f"{PATH}/agree-{number}"
             assert first.post(PATH, json=config_map(f"agree-{number}")).status_code == 201
@@ -220,7 +220,9 @@ async def test_lasting_connections_move_to_a_worker_with_less_to_do(tmp_path: Pa
             eventually(lambda: server.text().count("serving https://") == 3)
             for _ in range(200):
                 before = list_counts(client).get("1", 0)
-                await lean_http.send(connections, 500, lambda one, _: one.prepared("GET", f"{PATH}?limit=1"))
+                await lean_http.send(
+                    connections, 500, lambda connection, _: connection.prepared("GET", f"{PATH}?limit=1")
+                )
                 if list_counts(client).get("1", 0) - before > 150:
                     return
     pytest.fail("the first worker keeps its clients")
@@ -248,7 +250,7 @@ def test_workers_scale_with_load(tmp_path: Path, store: Store) -> None:
         eventually(lambda: server.text().count("serving https://") == 2)
         other, going_on = workers_of(server, 2)["1"], threading.Event()
         variables = Path(f"/proc/{children(server)[0]}/environ").read_text().split("\0")
-        [about] = [one.partition("=")[2] for one in variables if one.startswith(WORKER_ENV_VAR)]
+        [about] = [entry.partition("=")[2] for entry in variables if entry.startswith(WORKER_ENV_VAR)]
         assert os.getpriority(os.PRIO_PROCESS, children(server)[0]) == os.nice(0), "or a busy host starves its clients"
         assert os.getsid(children(server)[0]) != os.getsid(server.process.pid), "or both get one share of it"
 
@@ -279,8 +281,8 @@ def test_startup_failure_stops_all_workers(tmp_path: Path, store: Store) -> None
 
 
 def addresses(client: httpx.Client) -> set[str]:
-    listed = {one["ip"] for one in client.get(ENDPOINTS).json()["subsets"][0]["addresses"]}
-    sliced = {one["addresses"][0] for one in client.get(SLICE).json()["endpoints"]}
+    listed = {address["ip"] for address in client.get(ENDPOINTS).json()["subsets"][0]["addresses"]}
+    sliced = {endpoint["addresses"][0] for endpoint in client.get(SLICE).json()["endpoints"]}
     return listed if listed == sliced else set()
 
 

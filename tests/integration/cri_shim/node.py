@@ -32,7 +32,7 @@ IMAGES = cri.DESCRIPTOR.services_by_name["ImageService"]
 
 
 class Node:
-    """Folders, processes and a CRI client."""
+    """Directories, processes and a CRI client."""
 
     def __init__(self, directory: Path, *, own_plugin: bool, subnet: int) -> None:
         self.directory = directory
@@ -141,7 +141,7 @@ class Node:
 
     def _processes(self) -> list[int]:
         """The shim processes of this node's containerd, and all processes in cgroups of its pods."""
-        found: set[int] = set()
+        pids: set[int] = set()
         marks = (str(self.directory).encode(), self.directory.name.encode())
         for entry in Path("/proc").glob("[0-9]*"):
             try:
@@ -149,8 +149,8 @@ class Node:
             except OSError:
                 continue
             if (b"containerd" in command.partition(b"\0")[0] and marks[0] in command) or marks[1] in groups:
-                found.add(int(entry.name))
-        return sorted(found - {os.getpid()})
+                pids.add(int(entry.name))
+        return sorted(pids - {os.getpid()})
 
     async def containers(self) -> list[str]:
         """The ids of all containers and processes below the runtime."""
@@ -259,10 +259,10 @@ class Node:
         return status
 
     async def exited(self, container: str) -> cri.ContainerStatus:
-        found: cri.ContainerStatus = await until(
+        container_status: cri.ContainerStatus = await until(
             lambda: self.status(container), lambda status: status.state == cri.CONTAINER_EXITED
         )
-        return found
+        return container_status
 
     async def exec(self, container: str, *command: str, timeout: int = 20) -> cri.ExecSyncResponse:
         request = cri.ExecSyncRequest(container_id=container, cmd=command, timeout=timeout)

@@ -78,14 +78,14 @@ async def started_registry(*, password: bool = False, port: int = 0, tls: bool =
         (directory / "config.yml").write_text(text)
         process = _serve(directory)
         try:
-            await _answering(address)
+            await _wait_until_serving(address)
             yield Registry(address, directory, ("tester", "secret") if password else None, "https" if tls else "http")
         finally:
             process.terminate()
             await asyncio.to_thread(process.wait, 40)
 
 
-async def _answering(address: str) -> None:
+async def _wait_until_serving(address: str) -> None:
     async with httpx.AsyncClient(trust_env=False) as client:
         for _ in range(600):
             try:

@@ -214,7 +214,7 @@ async def test_partial_sandbox_is_not_ready_and_removable(shim: Node) -> None:
     conf.write_text(json.dumps(changed))
     leases = shim.directory / "ipam" / f"test{shim.subnet}"
     async with asyncio.TaskGroup() as group:
-        making = group.create_task(asyncio.wait([group.create_task(_refused(shim))]))
+        making = group.create_task(asyncio.wait([group.create_task(_expect_rejection(shim))]))
         await until(lambda: [each for each in os.listdir(leases) if each.startswith("10.")], bool)
         await asyncio.to_thread(shim.kill_shim)
         await making
@@ -228,7 +228,7 @@ async def test_partial_sandbox_is_not_ready_and_removable(shim: Node) -> None:
     assert not os.listdir(shim.directory / "shimrun" / "netns")
 
 
-async def _refused(shim: Node) -> None:
+async def _expect_rejection(shim: Node) -> None:
     with pytest.raises(RpcError):
         await shim.sandbox(shim.pod_config())
 
@@ -243,7 +243,7 @@ async def test_a_restart_of_containerd_is_survived(shim: Node) -> None:
     assert shim.containerd is not None
     shim.containerd.kill()
     await asyncio.to_thread(shim.containerd.wait)
-    with pytest.raises(RpcError):  # With an answer that it is not ready, the kubelet would report that at once.
+    with pytest.raises(RpcError):  # With a response that it is not ready, the kubelet would report that at once.
         await shim.runtime("Status", cri.StatusRequest())
     await asyncio.sleep(1.2)
     shim.start_containerd()

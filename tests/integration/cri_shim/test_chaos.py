@@ -1,5 +1,5 @@
-"""Pods start and stop while the shim is killed again and again, or containerd answers strangely: at the end, nothing of
-any pod is left.
+"""Pods start and stop while the shim is killed again and again, or containerd responds strangely: at the end, nothing
+of any pod is left.
 """
 
 from __future__ import annotations

@@ -35,8 +35,8 @@ class Pod(NamedTuple):
         return await self.node.run(self.id, self.config, config)
 
     def lines(self, name: str = "main") -> list[tuple[str, str, str]]:
-        found = [LOG_LINE.fullmatch(line) for line in self.node.log(self.config, name).splitlines()]
-        return [(match[2], match[3], match[4]) for match in found if match]
+        matches = [LOG_LINE.fullmatch(line) for line in self.node.log(self.config, name).splitlines()]
+        return [(match[2], match[3], match[4]) for match in matches if match]
 
 
 @pytest_asyncio.fixture(loop_scope="session")
@@ -80,8 +80,8 @@ async def test_nothing_is_lost_of_much_output(pod: Pod) -> None:
         # Under load, containerd's plugin may lose the end of a container's output when it exits.
         lines = lines[:-1]
     assert lines == [str(number) for number in range(1, len(lines) + 1)]
-    kept = await pod.node.kept_lines(container) if isinstance(pod.node, DockerNode) else None
-    assert pod.node.own_plugin or len(lines) == (200_000 if kept is None else kept)
+    retained_lines = await pod.node.kept_lines(container) if isinstance(pod.node, DockerNode) else None
+    assert pod.node.own_plugin or len(lines) == (200_000 if retained_lines is None else retained_lines)
 
 
 async def test_missing_executable_is_start_error(pod: Pod) -> None:
@@ -126,9 +126,9 @@ async def test_rotated_logs_are_reopened(pod: Pod) -> None:
     path.rename(path.with_suffix(".old"))
     await pod.node.runtime("ReopenContainerLog", cri.ContainerId(container_id=container))
     await until(lambda: path.stat().st_size if path.exists() else 0, bool)
-    kept = path.with_suffix(".old").read_bytes()
+    rotated = path.with_suffix(".old").read_bytes()
     await asyncio.sleep(0.2)
-    assert path.with_suffix(".old").read_bytes() == kept
+    assert path.with_suffix(".old").read_bytes() == rotated
 
 
 async def test_exec_sync_output_exit_code_and_timeout(pod: Pod) -> None:
@@ -402,7 +402,7 @@ async def test_container_lifecycle_events(shim: Node) -> None:
 
     async with asyncio.TaskGroup() as group:
         listening = group.create_task(listen())
-        await asyncio.sleep(0)  # sends the request, which the next answer shows to have arrived
+        await asyncio.sleep(0)  # sends the request, which the next response shows to have arrived
         await shim.runtime("Version", cri.VersionRequest())
         config = shim.pod_config()
         sandbox = await shim.sandbox(config)

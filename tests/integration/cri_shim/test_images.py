@@ -110,14 +110,14 @@ async def test_an_image_is_pulled_run_and_removed(node: Node, registry: Registry
     await registry.push(image, "team/small", "1")
     name = f"{registry.address}/team/small:1"
     identity = await pull(node, name)
-    found = await image_status(node, name)
-    assert found is not None
-    assert found.id == identity
-    assert list(found.repo_tags) == [name]
-    assert list(found.repo_digests) == [f"{registry.address}/team/small@{image.manifest_digest}"]
+    image_info = await image_status(node, name)
+    assert image_info is not None
+    assert image_info.id == identity
+    assert list(image_info.repo_tags) == [name]
+    assert list(image_info.repo_digests) == [f"{registry.address}/team/small@{image.manifest_digest}"]
     assert "pulled" in await run_once(node, identity)
     assert "pulled" in await run_once(node, name)
-    for spelling in (identity, found.repo_digests[0], identity.removeprefix("sha256:")[:13]):
+    for spelling in (identity, image_info.repo_digests[0], identity.removeprefix("sha256:")[:13]):
         assert (await image_status(node, spelling)) is not None, spelling
     await node.image("RemoveImage", cri.ImageRequest(image=cri.ImageSpec(image=name)))
     await node.image("RemoveImage", cri.ImageRequest(image=cri.ImageSpec(image=identity)))
@@ -276,8 +276,12 @@ async def test_loaded_image_survives_full_disk_until_superseded(shim: Node, tmp_
             image = build_image("shop:1", [[FileEntry("/version", text)]], {}, "amd64")
             (tmp_path / "shop.tar").write_bytes(oci_archive(image))
             await images.load(str(tmp_path / "shop.tar"))
-        found = {tuple(one.tags): one.pinned for one in await images.all() if "shop" in str(one.tags) or not one.tags}
-    assert found == {("docker.io/library/shop:1",): True, (): False}
+        pinned_by_tags = {
+            tuple(image.tags): image.pinned
+            for image in await images.all()
+            if "shop" in str(image.tags) or not image.tags
+        }
+    assert pinned_by_tags == {("docker.io/library/shop:1",): True, (): False}
 
 
 async def test_a_layout_that_knows_only_a_tag_is_called_as_its_file(shim: Node, tmp_path: Path) -> None:
@@ -354,9 +358,9 @@ async def test_an_image_is_built_on_another(
     (tmp_path / "Dockerfile").write_text(recipe.replace("PINNED", pinned))
     builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        given = ["BASE=toolbox", "TEXT=hi"]
+        build_args = ["BASE=toolbox", "TEXT=hi"]
         context, options = str(tmp_path), ["--label=a=b"]
-        created = await builder.build(images, "built:1", tmp_path / "Dockerfile", context, given, options)
+        created = await builder.build(images, "built:1", tmp_path / "Dockerfile", context, build_args, options)
     assert created == ["docker.io/library/built:1"]
     assert list((tmp_path / "builds" / "tmp").rglob("kept")), "caches of RUN are not in our folder"
     text = await run_once(shim, "built:1")
@@ -446,9 +450,9 @@ async def test_layers_that_an_image_finds_unpacked_stay_when_their_old_image_is_
     has_snapshot = Containerd.has_snapshot
 
     async def and_then_removed(containerd: Containerd, key: str) -> bool:
-        found = await has_snapshot(containerd, key)
+        exists = await has_snapshot(containerd, key)
         await images.remove(old.name)
-        return found
+        return exists
 
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         await images.load_built(old)
@@ -462,8 +466,8 @@ async def test_layers_that_an_image_finds_unpacked_stay_when_their_old_image_is_
 
 def _files(archive: bytes) -> dict[str, bytes]:
     with tarfile.open(fileobj=io.BytesIO(archive)) as opened:
-        found = {member.name: opened.extractfile(member) for member in opened.getmembers()}
-        return {name: file.read() for name, file in found.items() if file is not None}
+        extracted = {member.name: opened.extractfile(member) for member in opened.getmembers()}
+        return {name: file.read() for name, file in extracted.items() if file is not None}
 
 
 def _tagged_layout(image: BuiltImage, path: Path) -> None:

@@ -225,7 +225,7 @@ async def test_removed_pods_leave_no_mounts_namespaces_or_snapshots(shim: Node) 
     await shim.remove(sandbox)
     assert not os.listdir(shim.directory / "shimrun" / "netns")
     assert not os.listdir(shim.directory / "shimrun" / "sandboxes")
-    assert not list(shim.directory.glob("shimrun/io/*"))  # Docker needs no such folder
+    assert not list(shim.directory.glob("shimrun/io/*"))  # Docker needs no such directory
     assert not os.listdir(shim.directory / "shim" / "sandboxes")
     assert not {sandbox, container} & set(await shim.containers())
     assert sandbox not in await asyncio.to_thread(Path("/proc/self/mountinfo").read_text)

@@ -125,14 +125,14 @@ async def test_exec_start_failure_is_reported(target: Target) -> None:
 
 
 async def channel_messages(connection: ClientConnection) -> dict[int, bytes]:
-    found: dict[int, bytes] = {}
+    received: dict[int, bytes] = {}
     try:
         async for message in connection:
             assert isinstance(message, bytes)
-            found[message[0]] = found.get(message[0], b"") + message[1:]
+            received[message[0]] = received.get(message[0], b"") + message[1:]
     except ConnectionClosed:
         pass
-    return found
+    return received
 
 
 async def test_exec_over_websocket(target: Target) -> None:
@@ -140,9 +140,9 @@ async def test_exec_over_websocket(target: Target) -> None:
     url = (await exec_url(node, container, ["sh", "-c", "read l; echo $l; echo err >&2"])).replace("http", "ws", 1)
     async with connect(url, subprotocols=[V4], proxy=None) as connection:  # type: ignore[list-item]
         await connection.send(b"\x00typed\n")
-        found = await channel_messages(connection)
-    assert (found[1], found[2]) == (b"typed\n", b"err\n")
-    assert json.loads(found[3])["status"] == "Success"
+        received = await channel_messages(connection)
+    assert (received[1], received[2]) == (b"typed\n", b"err\n")
+    assert json.loads(received[3])["status"] == "Success"
 
 
 #: stdin, stdout, stderr, tty: all combinations that CRI allows.
@@ -154,7 +154,7 @@ COMBINATIONS = [
 
 
 async def read_channels(url: str, transport: str, kinds: Sequence[str]) -> dict[str, bytes]:
-    """The answer on each channel. If stdin is among `kinds`, the client first types `x` and a line break."""
+    """The response on each channel. If stdin is among `kinds`, the client first types `x` and a line break."""
     if transport == "spdy":
         async with spdy(url) as session:
             streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", *kinds)}
@@ -166,8 +166,10 @@ async def read_channels(url: str, transport: str, kinds: Sequence[str]) -> dict[
     async with connect(url.replace("http", "ws", 1), subprotocols=[V4], proxy=None) as connection:  # type: ignore[list-item]
         if "stdin" in kinds:
             await connection.send(b"\x00x\n")
-        found = await channel_messages(connection)
-    return {name: found[channel] for channel, name in ((1, "stdout"), (2, "stderr"), (3, "error")) if channel in found}
+        received = await channel_messages(connection)
+    return {
+        name: received[channel] for channel, name in ((1, "stdout"), (2, "stderr"), (3, "error")) if channel in received
+    }
 
 
 @pytest.mark.parametrize("transport", ["spdy", "websocket"])
@@ -184,15 +186,15 @@ async def test_all_stream_combinations_return_output_and_status(shim: Node, tran
         )
         url = str((await shim.runtime("Exec", request)).url)
         expected = {"stdin": stdin, "stdout": stdout, "stderr": stderr, "resize": tty}
-        found = await read_channels(url, transport, [name for name, requested in expected.items() if requested])
+        received = await read_channels(url, transport, [name for name, requested in expected.items() if requested])
         case = (transport, stdin, stdout, stderr, tty)
-        assert json.loads(found["error"])["status"] == "Success", case
+        assert json.loads(received["error"])["status"] == "Success", case
         if tty:
             shown = "x\r\nout\r\nerr\r\n" if stdin else "out\r\nerr\r\n"
-            assert found.get("stdout", b"").decode() == (shown if stdout else ""), case
+            assert received.get("stdout", b"").decode() == (shown if stdout else ""), case
         else:
-            assert found.get("stdout", b"") == (b"out\n" if stdout else b""), case
-            assert found.get("stderr", b"") == (b"err\n" if stderr else b""), case
+            assert received.get("stdout", b"") == (b"out\n" if stdout else b""), case
+            assert received.get("stderr", b"") == (b"err\n" if stderr else b""), case
 
     await asyncio.gather(*(run(number, *streams) for number, streams in enumerate(COMBINATIONS)))
     counted = await shim.exec(container, "sh", "-c", "cat /tmp/*")
@@ -209,14 +211,14 @@ async def first_output(url: str, transport: str, kinds: Sequence[str]) -> dict[s
         async with spdy(url) as session:
             streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", *kinds)}
             return {kind: await streams[kind].read() for kind in kinds}
-    found: dict[str, bytes] = {}
+    received: dict[str, bytes] = {}
     async with connect(url.replace("http", "ws", 1), subprotocols=[V4], proxy=None) as connection:  # type: ignore[list-item]
-        while not found.keys() >= set(kinds):
+        while not received.keys() >= set(kinds):
             message = await connection.recv()
             assert isinstance(message, bytes)
             if message[1:]:
-                found.setdefault(("stdin", "stdout", "stderr", "error")[message[0]], message[1:])
-    return found
+                received.setdefault(("stdin", "stdout", "stderr", "error")[message[0]], message[1:])
+    return received
 
 
 async def test_attach_returns_requested_streams(shim: Node) -> None:
@@ -227,8 +229,8 @@ async def test_attach_returns_requested_streams(shim: Node) -> None:
 
     async def attach(transport: str, *kinds: str) -> None:
         request = cri.AttachRequest(container_id=container, stdout="stdout" in kinds, stderr="stderr" in kinds)
-        found = await first_output(str((await shim.runtime("Attach", request)).url), transport, kinds)
-        assert {kind: data[:4] for kind, data in found.items()} == {kind: SAID[kind] for kind in kinds}
+        received = await first_output(str((await shim.runtime("Attach", request)).url), transport, kinds)
+        assert {kind: data[:4] for kind, data in received.items()} == {kind: SAID[kind] for kind in kinds}
 
     choices = [("stdout",), ("stderr",), ("stdout", "stderr")]
     await asyncio.gather(*(attach(transport, *kinds) for transport in ("spdy", "websocket") for kinds in choices))
@@ -244,8 +246,8 @@ async def test_websocket_v5_closes_stdin(shim: Node) -> None:
         assert connection.subprotocol == V5
         await connection.send(b"\x00all of it")
         await connection.send(b"\xff\x00")
-        found = await channel_messages(connection)
-    assert found[1] == b"all of it"
+        received = await channel_messages(connection)
+    assert received[1] == b"all of it"
     await shim.remove(sandbox)
 
 
@@ -370,9 +372,9 @@ class MessagePipe:
     async def receive(self) -> bytes:
         while data := await self._reader.read(65536):
             self._protocol.receive_data(data)
-            found = [event.data for event in self._protocol.events_received() if isinstance(event, Frame)]
-            if found:
-                return b"".join(found)
+            payloads = [event.data for event in self._protocol.events_received() if isinstance(event, Frame)]
+            if payloads:
+                return b"".join(payloads)
         return b""
 
     async def send(self, data: bytes) -> None:

@@ -132,9 +132,9 @@ async def test_status_names_the_member(client: EtcdClient) -> None:
 async def test_an_endpoint_that_is_down_is_passed_over(server: EtcdProcess, client: EtcdClient) -> None:
     other = EtcdClient([f"http://127.0.0.1:{free_port()}", server.endpoint])
     await other.put(b"/f", b"1")
-    found = await other.get(b"/f")
-    assert found is not None
-    assert found.value == b"1"
+    result = await other.get(b"/f")
+    assert result is not None
+    assert result.value == b"1"
     await other.close()
 
 
@@ -178,7 +178,7 @@ async def test_watch_detects_rollback_after_catch_up(tmp_path: Path, command: tu
 
 
 async def test_a_watch_leaves_a_member_that_hangs_together_with_the_calls(server: EtcdProcess) -> None:
-    """The first endpoint passes bytes on to the store, until it hangs with its connection open."""
+    """The first endpoint passes bytes on to the datastore, until it hangs with its connection open."""
     hangs = asyncio.Event()
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,4 +1,4 @@
-"""A load whose clients record all answers, which the checkers in `tests/history` then verify.
+"""A load whose clients record all responses, which the checkers in `tests/history` then verify.
 
 Puts, reads, transactions, deletes and leases on a few keys that all clients share, and watches that continue at another
 member when their stream breaks. After any error, the outcome of an operation counts as unknown.
@@ -70,7 +70,7 @@ class Load:
         return len(self.written_at)
 
     async def answered_since(self, moment: float, limit: float) -> float:
-        """Seconds from `moment` until a write that was called after it was answered."""
+        """Seconds from `moment` until a write that was called after it completed."""
         async with asyncio.timeout(limit):
             while True:
                 for start, end in reversed(self.written_at[-200:]):
@@ -272,12 +272,12 @@ async def history(member: MemberProcess) -> list[tuple[int, list[Change]]]:
             yield rpc_pb2.WatchRequest(create_request=create)
             await asyncio.sleep(60.0)
 
-        found: dict[int, list[Change]] = {}
+        by_revision: dict[int, list[Change]] = {}
         async with asyncio.timeout(60), contextlib.aclosing(channel.stream(WATCH, "Watch", requests())) as responses:
-            while max(found, default=1) < present.header.revision:
+            while max(by_revision, default=1) < present.header.revision:
                 for event in (await anext(responses)).events:
-                    found.setdefault(event.kv.mod_revision, []).append(_change(event))
-        return sorted(found.items())
+                    by_revision.setdefault(event.kv.mod_revision, []).append(_change(event))
+        return sorted(by_revision.items())
     finally:
         await channel.close()
 

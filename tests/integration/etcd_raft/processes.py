@@ -138,8 +138,8 @@ class MemberProcess:
     def health(self) -> dict[str, Any]:
         try:
             with urllib.request.urlopen(f"http://{self.host}:{self.metrics_port}/health", timeout=6) as response:
-                found: dict[str, Any] = json.load(response)
-                return found
+                body: dict[str, Any] = json.load(response)
+                return body
         except OSError:
             return {"health": "unreachable"}
 
@@ -148,16 +148,16 @@ class MemberProcess:
             return str(response.read().decode())
 
     async def ready(self) -> None:
-        found: dict[str, Any] = {}
+        health_report: dict[str, Any] = {}
         try:
             async with asyncio.timeout(START_SECONDS):
-                while found.get("health") != "true":
+                while health_report.get("health") != "true":
                     assert self.process is not None
                     assert self.process.poll() is None, self.log
-                    found = await asyncio.to_thread(self.health)
+                    health_report = await asyncio.to_thread(self.health)
                     await asyncio.sleep(0.05)
         except TimeoutError:
-            raise AssertionError(f"{self.name} is not ready but {found}: {self.log[-4000:]}") from None
+            raise AssertionError(f"{self.name} is not ready but {health_report}: {self.log[-4000:]}") from None
 
     def channel(self) -> Http2Channel:
         tls = self.credentials.client() if self.credentials else None
@@ -197,13 +197,13 @@ class MemberProcess:
         return command
 
     def start_upstream(self) -> None:
-        """Starts etcd itself with the same folder and addresses."""
+        """Starts etcd itself with the same directory and addresses."""
         arguments = [a for a in self.arguments("")[3:] if "metrics" not in a]
         self.process = subprocess.Popen(["etcd", *arguments], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 class Writers:
-    """Clients that write numbered keys as fast as the store answers, and remember the acknowledged ones."""
+    """Clients that write numbered keys as fast as the datastore responds, and remember the acknowledged ones."""
 
     def __init__(self, *members: MemberProcess) -> None:
         self._members = members

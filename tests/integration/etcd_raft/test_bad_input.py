@@ -105,7 +105,7 @@ async def test_members_of_two_clusters_do_not_mix(tmp_path: Path) -> None:
     member = MemberProcess.make("b", tmp_path, None, "--initial-cluster-token=two")
     cluster = f"a={first.peer_url},b={member.peer_url}"
     try:
-        for founder in (first, member):  # The members only start after both folders exist.
+        for founder in (first, member):  # The members only start after both directorys exist.
             founder.start(cluster)
             await wait_for_log(founder, "waiting for a leader")
             founder.kill()

@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 @contextmanager
 def running(layout: Layout) -> Iterator[None]:
-    """The store of the cluster in this folder."""
+    """The datastore of the cluster in this directory."""
     expected = settings.load(layout.settings)
     assert expected is not None
     certificates.ensure(expected, layout, SystemClock())
@@ -52,8 +52,8 @@ def running(layout: Layout) -> Iterator[None]:
         member.wait()
 
 
-def ask(layout: Layout, question: Callable[[EtcdClient], Awaitable[T]]) -> T:
-    """A client with the apiserver's certificate, as soon as the store answers."""
+def query_datastore(layout: Layout, question: Callable[[EtcdClient], Awaitable[T]]) -> T:
+    """A client with the apiserver's certificate, as soon as the datastore responds."""
     expected = settings.load(layout.settings)
     assert expected is not None
 
@@ -97,7 +97,7 @@ def written_meanwhile(layout: Layout) -> Iterator[None]:
                 return
 
     with ThreadPoolExecutor() as pool:
-        writer = pool.submit(ask, layout, write)
+        writer = pool.submit(query_datastore, layout, write)
         try:
             assert begun.wait(START_SECONDS)
             yield
@@ -133,7 +133,7 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
     ports = Ports(etcd_client=client_port, etcd_peer=peer_port)
     settings.save(first.settings, ClusterSettings(node_name="a", node_ip="127.0.0.1", ports=ports, extra_config=flags))
     with running(first):
-        seen = ask(first, fill)
+        seen = query_datastore(first, fill)
         with serving(first, client_port) as server, server.http() as api, written_meanwhile(first):
             for kind, body in (("secrets", SECRET), ("configmaps", CONFIG)):
                 assert api.post(f"/api/v1/namespaces/default/{kind}", json=body).status_code == 201
@@ -141,9 +141,9 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
         assert done.exit_code == 0, done.output
     assert file.stat().st_mode & 0o777 == 0o600
 
-    refused = skiff("backup", file, "--state-dir", first.state)
-    assert refused.exit_code == 1
-    assert "a backup needs the running cluster" in refused.output
+    rejected = skiff("backup", file, "--state-dir", first.state)
+    assert rejected.exit_code == 1
+    assert "a backup needs the running cluster" in rejected.output
     assert sorted(path.name for path in tmp_path.iterdir()) == ["first", "log", "saved"]
 
     done = skiff("restore", file, "--state-dir", second.state, "--node-ip", "127.0.0.2")
@@ -154,25 +154,31 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
     # The host gets another address before the cluster is started for the first time.
     settings.save(second.settings, msgspec.structs.replace(restored, node_ip="127.0.0.3"))
     with running(second):
-        found = ask(second, read)
+        result = query_datastore(second, read)
         asyncio.run(etcd_members.update_peer_url(msgspec.structs.replace(restored, node_ip="127.0.0.3"), second))
-        assert [one.peer_urls for one in ask(second, EtcdClient.members)] == [(f"https://127.0.0.3:{peer_port}",)]
+        assert [member.peer_urls for member in query_datastore(second, EtcdClient.members)] == [
+            (f"https://127.0.0.3:{peer_port}",)
+        ]
         with serving(second, client_port) as server, server.http() as api:
             assert api.get("/api/v1/namespaces/default/secrets/password").json()["data"] == SECRET["data"]
             assert api.get("/api/v1/namespaces/default/configmaps/settings").json()["data"] == CONFIG["data"]
-        cluster_id = ask(second, EtcdClient.status).header.cluster_id
-        seen_later = ask(second, EtcdClient.revision)
-    restored_values = {each.key: each.value for each in found.kvs}
+        cluster_id = query_datastore(second, EtcdClient.status).header.cluster_id
+        seen_later = query_datastore(second, EtcdClient.revision)
+    restored_values = {each.key: each.value for each in result.kvs}
     assert restored_values[b"/registry/secrets/default/password"].startswith(b"k8s:enc:aesgcm:v1:key1:")
     later = sorted(key for key in restored_values if key.startswith(b"/registry/later/"))
     assert later == [LATER % number for number in range(len(later))] != [], "all up to one moment"
     assert {key: restored_values[key] for key in VALUES} == VALUES
     # The revision must jump, so that clients notice the restore and read everything again.
-    assert found.revision > seen + 1_000_000
+    assert result.revision > seen + 1_000_000
     done = skiff("restore", file, "--state-dir", second.state, "--node-ip", "127.0.0.2", "--yes")
     assert done.exit_code == 0, done.output
     with running(second):
-        assert ask(second, EtcdClient.revision) > seen_later, "also after a second restore of the same file, in place"
-        assert ask(second, EtcdClient.status).header.cluster_id != cluster_id, "former members must be rejected"
+        assert query_datastore(second, EtcdClient.revision) > seen_later, (
+            "also after a second restore of the same file, in place"
+        )
+        assert query_datastore(second, EtcdClient.status).header.cluster_id != cluster_id, (
+            "former members must be rejected"
+        )
     for key in ("ca.key", "sa.key", "etcd/ca.key"):
         assert (second.pki / key).read_bytes() == (first.pki / key).read_bytes()

@@ -58,8 +58,8 @@ async def leader_of(members: list[MemberProcess]) -> MemberProcess:
         while True:
             for member in members:
                 if member.process is not None and member.process.poll() is None:
-                    found = await status(member)
-                    if found.leader and found.leader == found.header.member_id:
+                    member_status = await status(member)
+                    if member_status.leader and member_status.leader == member_status.header.member_id:
                         return member
             await asyncio.sleep(0.1)
 
@@ -71,8 +71,8 @@ async def test_single_member_keeps_acknowledged_writes_across_kills(one: MemberP
     for _ in range(ROUNDS):
         one.start()
         await one.ready()
-        found = await contents(one)
-        assert {k: found.get(k) for k in writers.acknowledged} == writers.acknowledged
+        stored = await contents(one)
+        assert {k: stored.get(k) for k in writers.acknowledged} == writers.acknowledged
         stop = asyncio.Event()
         enough = len(writers.acknowledged) + 50
         writing = asyncio.ensure_future(writers.write(8, stop))
@@ -83,8 +83,8 @@ async def test_single_member_keeps_acknowledged_writes_across_kills(one: MemberP
         await writing
     one.start()
     await one.ready()
-    found = await contents(one)
-    assert {k: found.get(k) for k in writers.acknowledged} == writers.acknowledged
+    stored = await contents(one)
+    assert {k: stored.get(k) for k in writers.acknowledged} == writers.acknowledged
 
 
 def heap_megabytes(member: MemberProcess) -> int:
@@ -160,8 +160,8 @@ async def test_three_members_lose_their_leader_and_no_acknowledged_write(three: 
         victim.start(cluster_of(three))
         await victim.ready()
     for member in three:
-        found = await contents(member)
-        assert {k: found.get(k) for k in writers.acknowledged} == writers.acknowledged
+        stored = await contents(member)
+        assert {k: stored.get(k) for k in writers.acknowledged} == writers.acknowledged
 
 
 @pytest.mark.timeout(300)
@@ -177,8 +177,8 @@ async def test_a_member_that_was_away_long_catches_up_by_snapshot(three: list[Me
     lagging.start(cluster_of(three))
     await lagging.ready()
     assert "received a snapshot" in lagging.log
-    found = await contents(lagging)
-    assert {k: found.get(k) for k in writers.acknowledged} == writers.acknowledged
+    stored = await contents(lagging)
+    assert {k: stored.get(k) for k in writers.acknowledged} == writers.acknowledged
 
 
 @pytest.mark.timeout(300)
@@ -200,8 +200,8 @@ async def test_a_leader_that_stands_still_is_replaced_and_follows_when_it_wakes(
         sleeper.process.send_signal(signal.SIGCONT)
     await sleeper.ready()
     assert (await status(sleeper)).raftTerm > term
-    found = await contents(sleeper)
-    assert {k: found.get(k) for k in writers.acknowledged} == writers.acknowledged
+    stored = await contents(sleeper)
+    assert {k: stored.get(k) for k in writers.acknowledged} == writers.acknowledged
 
 
 @pytest.fixture
@@ -265,8 +265,8 @@ async def test_force_new_cluster_from_last_member(three: list[MemberProcess]) ->
     survivor.extra = (*survivor.extra, "--force-new-cluster")
     survivor.start(cluster_of(three))
     await survivor.ready()
-    found = await contents(survivor)
-    assert {k: found.get(k) for k in writers.acknowledged} == writers.acknowledged
+    stored = await contents(survivor)
+    assert {k: stored.get(k) for k in writers.acknowledged} == writers.acknowledged
     # The others may have had later revisions, which clients have seen.
     seen = survivor.etcdctl("get", "k", "--rev=2000", check=False)
     assert "required revision has been compacted" in seen

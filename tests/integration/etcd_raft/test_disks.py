@@ -1,6 +1,6 @@
 """Disks that really fail: the kernel returns EIO under a file system that was healthy a moment before.
 
-The disk is a loop device over memory that can be sealed: after that, the kernel refuses every write to it, as with a
+The disk is a loop device over memory that can be sealed: after that, the kernel rejects every write to it, as with a
 dying disk. Its contents can still be read, and are copied to a new disk.
 """
 
@@ -41,11 +41,11 @@ class LoopDisk:
             self._copy(content._memory)
             repaired = subprocess.run(["e2fsck", "-fy", path], capture_output=True, check=False)
             assert repaired.returncode in (0, 1), repaired.stdout
-        found = subprocess.run(["losetup", "--find", "--show", path], capture_output=True, text=True, check=False)
-        if found.returncode:
+        result = subprocess.run(["losetup", "--find", "--show", path], capture_output=True, text=True, check=False)
+        if result.returncode:
             os.close(self._memory)
-            pytest.skip(f"this host has no loop devices: {found.stderr.strip()}")
-        self._device = found.stdout.strip()
+            pytest.skip(f"this host has no loop devices: {result.stderr.strip()}")
+        self._device = result.stdout.strip()
         subprocess.run(["mount", self._device, str(directory)], check=True)
 
     def _copy(self, source: int) -> None:
@@ -95,8 +95,8 @@ async def test_eio_exits_without_data_loss(tmp_path: Path) -> None:
         disk = disk.replaced()
         member.start()
         await member.ready()
-        found = await contents(member)
-        assert {key: found.get(key) for key in writers.acknowledged} == writers.acknowledged
+        stored = await contents(member)
+        assert {key: stored.get(key) for key in writers.acknowledged} == writers.acknowledged
     finally:
         member.end()
         disk.close()

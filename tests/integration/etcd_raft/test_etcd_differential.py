@@ -1,4 +1,4 @@
-"""Sends the same random requests to this store and to the machine's etcd; answers, codes and texts must agree."""
+"""Sends the same random requests to this store and to the machine's etcd; responses, codes and texts must agree."""
 
 from __future__ import annotations
 
@@ -87,27 +87,27 @@ class Requests:
         return rpc_pb2.TxnRequest(compare=[held], success=self.operations(), failure=self.operations())
 
     def operations(self) -> list[rpc_pb2.RequestOp]:
-        found = []
+        collected = []
         for _ in range(self.rng.randrange(4)):
             draw = self.rng.random()
             if draw < 0.4:
-                found.append(Op(request_range=self.range()))
+                collected.append(Op(request_range=self.range()))
             elif draw < 0.8:
-                found.append(Op(request_put=self.put()))
+                collected.append(Op(request_put=self.put()))
             else:
-                found.append(Op(request_delete_range=self.delete()))
-        return found
+                collected.append(Op(request_delete_range=self.delete()))
+        return collected
 
 
-async def answer(channel: Http2Channel, service: str, rpc: str, request: Any) -> object:
+async def call_rpc(channel: Http2Channel, service: str, rpc: str, request: Any) -> object:
     try:
-        found = await channel.unary(SERVICES[service], rpc, request)
+        reply = await channel.unary(SERVICES[service], rpc, request)
     except RpcError as rejection:
         return rejection.code, rejection.message
-    found.header.cluster_id = found.header.member_id = found.header.raft_term = 0
+    reply.header.cluster_id = reply.header.member_id = reply.header.raft_term = 0
     if rpc == "LeaseLeases":
-        return sorted(lease.ID for lease in found.leases)
-    return found
+        return sorted(lease.ID for lease in reply.leases)
+    return reply
 
 
 @pytest.fixture
@@ -118,10 +118,10 @@ async def both(tmp_path: Path) -> AsyncIterator[tuple[Http2Channel, Http2Channel
     channels = ours.channel(), theirs.channel()
     async with asyncio.timeout(TIMEOUT):
         for channel in channels:
-            found: object = ()
-            while isinstance(found, tuple):
+            reply: object = ()
+            while isinstance(reply, tuple):
                 await asyncio.sleep(0.05)
-                found = await answer(channel, "KV", "Range", rpc_pb2.RangeRequest(key=b"x"))
+                reply = await call_rpc(channel, "KV", "Range", rpc_pb2.RangeRequest(key=b"x"))
     yield channels
     for channel in channels:
         await channel.close()
@@ -134,7 +134,7 @@ async def test_responses_match_etcd(both: tuple[Http2Channel, Http2Channel], see
     requests = Requests(seeded(seed))
     for number in range(REQUESTS):
         service, rpc, request = requests.draw()
-        ours, theirs = [await answer(channel, service, rpc, request) for channel in both]
+        ours, theirs = [await call_rpc(channel, service, rpc, request) for channel in both]
         assert ours == theirs, f"request {number}, {rpc}: {request}"
         if isinstance(theirs, rpc_pb2.PutResponse | rpc_pb2.TxnResponse | rpc_pb2.DeleteRangeResponse):
             requests.revision = theirs.header.revision

@@ -141,7 +141,7 @@ def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture(scope="session")
 def shim(containerd: Path) -> Iterator[Path]:
-    """Our own CRI server beside containerd's, on the same images."""
+    """Our own CRI server next to containerd's, on the same images."""
     directory = containerd.parent
     socket = directory / "cri.sock"
     command = [
@@ -163,8 +163,8 @@ def shim(containerd: Path) -> Iterator[Path]:
 
 @pytest.fixture(scope="session", params=["shim", "containerd"])
 def runtime_socket(request: pytest.FixtureRequest) -> Path:
-    found: Path = request.getfixturevalue(request.param)
-    return found
+    socket_path: Path = request.getfixturevalue(request.param)
+    return socket_path
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""Rights that pods must not get, on each runtime that a node may have."""
+"""Privileges that pods must not get, on each runtime that a node may have."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ pytestmark = pytest.mark.root
 def waiting(kubelet: Kubelet, path: str) -> dict[str, str]:
     """The reason why the pod's container does not run."""
     (status,) = kubelet.api.status(path).get("containerStatuses") or [{}]
-    found: dict[str, str] = (status.get("state") or {}).get("waiting") or {}
-    return found
+    waiting_state: dict[str, str] = (status.get("state") or {}).get("waiting") or {}
+    return waiting_state
 
 
 def has_image(status: dict[str, Any]) -> bool:
@@ -61,7 +61,7 @@ async def test_private_image_requires_credentials(kubelet: Kubelet) -> None:
 
 async def test_pods_do_not_run_without_requested_protection(kubelet: Kubelet, tmp_path: Path) -> None:
     api, reported = kubelet.api, await kubelet.agent.runtime.status()
-    kubelet.agent.state.handlers = {one.name: one.features for one in reported.runtime_handlers}
+    kubelet.agent.state.handlers = {handler.name: handler.features for handler in reported.runtime_handlers}
     features = kubelet.agent.state.features("")
     below = tmp_path / "volume" / "below"
     below.mkdir(parents=True)

@@ -256,7 +256,7 @@ async def test_a_pod_waits_for_its_certificate(kubelet: Kubelet) -> None:
     path = api.pod("tls", {"containers": [container(command)], "volumes": volumes, "restartPolicy": "Never"})
 
     def requests() -> list[str]:
-        return [one for one in api.objects if "/podcertificaterequests/" in one]
+        return [key for key in api.objects if "/podcertificaterequests/" in key]
 
     await kubelet.until(lambda: bool(requests()))
     request = api.objects[requests()[0]]

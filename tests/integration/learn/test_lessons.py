@@ -1,4 +1,4 @@
-"""Each lesson of the course in a test cluster: its check refuses the untouched scene and accepts the solution, and
+"""Each lesson of the course in a test cluster: its check rejects the untouched setup and accepts the solution, and
 nothing is left behind. And `skiffctl learn`, as a learner types it.
 """
 
@@ -39,10 +39,10 @@ OUTSIDE = (
 
 def outside(cluster: Cluster) -> set[str]:
     """What is in no namespace, and how nodes are marked."""
-    found = [one for kind in (*OUTSIDE, "namespaces") for one in cluster.list(kind)]
-    marks = [[one["metadata"].get("labels"), one["spec"]] if one["kind"] == "Node" else "" for one in found]
-    texts = [json.dumps(one, sort_keys=True) for one in marks]
-    return {f"{one['kind']} {one['metadata']['name']} {text}" for one, text in zip(found, texts, strict=True)}
+    all_objects = [item for kind in (*OUTSIDE, "namespaces") for item in cluster.list(kind)]
+    marks = [[item["metadata"].get("labels"), item["spec"]] if item["kind"] == "Node" else "" for item in all_objects]
+    texts = [json.dumps(mark, sort_keys=True) for mark in marks]
+    return {f"{one['kind']} {one['metadata']['name']} {text}" for one, text in zip(all_objects, texts, strict=True)}
 
 
 def stage(directory: Path, cluster: Cluster) -> LessonEnvironment:
@@ -247,7 +247,7 @@ def test_other_solutions(cluster: Cluster, name: str, instead: str, other: str, 
     assert any(verdicts) == is_right
 
 
-def test_a_strangers_lesson_that_tidies_up_can_begin_again(cluster: Cluster, tmp_path: Path) -> None:
+def test_third_party_lesson_with_cleanup_can_restart(cluster: Cluster, tmp_path: Path) -> None:
     directory = strange(tmp_path / "strange", 'goal(False, "Never.")\n')
     with (directory / "lesson.md").open("a") as text:
         text.write("\n## Tidy up\n\n```\ntrue\n```\n")

@@ -1,4 +1,4 @@
-"""Clients that write while a master fails, and what the masters report afterwards."""
+"""Clients that write while a node fails, and what the control plane nodes report afterwards."""
 
 from __future__ import annotations
 
@@ -74,13 +74,13 @@ def acknowledged(log: Path) -> list[tuple[str, float]]:
 
 
 def stored(host: Host) -> set[str]:
-    """The names that this master returns."""
+    """The names that this control plane node returns."""
     return {line.partition("/")[2] for line in get(host, "configmaps", "-o=name").split()}
 
 
 def cluster_settings(host: Host) -> dict[str, str]:
-    found = json.loads(get(host, "configmap", "skiff-settings", "--namespace=kube-system", "-o=json"))
-    data: dict[str, str] = found["data"]
+    config_map = json.loads(get(host, "configmap", "skiff-settings", "--namespace=kube-system", "-o=json"))
+    data: dict[str, str] = config_map["data"]
     return data
 
 

@@ -1,6 +1,6 @@
-"""Three masters share a cluster: one loses power while clients write, and no acknowledged write is lost.
+"""Three control plane nodes share a cluster: one loses power while clients write, and no acknowledged write is lost.
 
-The tests run in order: the masters join once for the module, and the second test cuts the power of the first master.
+The tests run in order: the nodes join once for the module, and the second test cuts the power of the first node.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def test_each_notes_its_version_for_workers_that_are_upgraded_later(masters: lis
 
 
 def test_scheduled_backups_do_not_disrupt_components(masters: list[Host]) -> None:
-    """The supervisor begins anew with the schedule, as the same process."""
+    """The supervisor restarts with the schedule, as the same process."""
     second = masters[1]
     before = (second.directory / "run" / "supervisor.pid").read_text(), second.pids()
     files = second.directory / "backups"
@@ -113,8 +113,8 @@ def test_control_plane_node_loss_keeps_writes(masters: list[Host]) -> None:
 
 def test_control_plane_nodes_change_ip_and_leave(masters: list[Host]) -> None:
     first, second, third = masters
-    refused = third.skiff("down", "--purge", "--yes", check=False)  # m1 is off.
-    assert "would lose etcd quorum" in refused.stderr
+    rejected = third.skiff("down", "--purge", "--yes", check=False)  # m1 is off.
+    assert "would lose etcd quorum" in rejected.stderr
     first.change_address(91)
     first.skiff("up", "--no-kubeconfig")
     assert "members: 3" in first.skiff("status").stdout

@@ -1,4 +1,4 @@
-"""Three masters with a store of three members outside the cluster; one of each is lost while clients write."""
+"""Three control plane nodes with an external three-member datastore; one of each is lost while clients write."""
 
 from __future__ import annotations
 

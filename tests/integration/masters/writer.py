@@ -2,7 +2,7 @@
 
     python -m tests.integration.masters.writer KUBECONFIG PREFIX
 
-After an unclear answer it repeats the request; if the object exists then, that counts as acknowledged, too.
+After an unclear response it repeats the request; if the object exists then, that counts as acknowledged, too.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ async def write(kubeconfig: Path, prefix: str) -> None:
     client = RestClient(KubeConfig.load(kubeconfig), "writer")
     for number in itertools.count():
         name = f"{prefix}-{number}"
-        while not await is_there(client, name):  # noqa: ASYNC110 - it does not wait for an event, it asks again
+        while not await is_there(client, name):  # noqa: ASYNC110 - it does not wait for an event, it retries
             await asyncio.sleep(PAUSE_SECONDS)
         print(name, time.monotonic(), flush=True)
 

@@ -14,10 +14,10 @@ CHUNKED = b"POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding
 async def names_of_headers(scope: Any, receive: Any, _: Any) -> None:
     while (await receive()).get("more_body"):
         pass
-    scope["extensions"]["skiff.answer"].respond(200, [], b" ".join(name for name, _ in scope["headers"]))
+    scope["extensions"]["skiff.response"].respond(200, [], b" ".join(name for name, _ in scope["headers"]))
 
 
-async def answer_to(request: bytes) -> bytes:
+async def response_to(request: bytes) -> bytes:
     server = HttpServer(names_of_headers, "127.0.0.1", 0)
     await server.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
@@ -32,9 +32,9 @@ async def answer_to(request: bytes) -> bytes:
 
 @pytest.mark.parametrize("start", [b"GET / HTTP/1.1\r\nHost: a\r\n", CHUNKED], ids=["header", "trailer"])
 async def test_endless_header_is_rejected(start: bytes) -> None:
-    assert (await answer_to(start + b"X: " + b"x" * 2 * MAX_HEAD_BYTES)).startswith(b"HTTP/1.1 431")
+    assert (await response_to(start + b"X: " + b"x" * 2 * MAX_HEAD_BYTES)).startswith(b"HTTP/1.1 431")
 
 
 async def test_trailers_are_no_headers() -> None:
     """A proxy before the server has checked the headers only."""
-    assert (await answer_to(CHUNKED + b"X-Late: 1\r\n\r\n")).endswith(b"\r\n\r\nhost connection transfer-encoding")
+    assert (await response_to(CHUNKED + b"X-Late: 1\r\n\r\n")).endswith(b"\r\n\r\nhost connection transfer-encoding")

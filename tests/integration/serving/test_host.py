@@ -21,7 +21,7 @@ from tests.manual_clock import ManualClock
 
 
 class App:
-    """Answers with the client's certificate; `/slow` never answers completely; `/echo` takes the connection over."""
+    """Responds with the client's certificate; `/slow` never responds completely; `/echo` takes the connection over."""
 
     def __init__(self) -> None:
         self.ended = asyncio.Event()
@@ -84,7 +84,7 @@ async def nothing_left_of(kind: type, known: object = None) -> None:
     """Waits until no object of this type is in memory except `known`."""
     async with asyncio.timeout(10):
         while True:
-            if not any(isinstance(one, kind) and one is not known for one in gc.get_objects()):
+            if not any(isinstance(obj, kind) and obj is not known for obj in gc.get_objects()):
                 return
             await asyncio.sleep(0.01)
 
@@ -105,7 +105,7 @@ async def test_small_response_does_not_wait_for_ack(server: HttpsServer, tmp_pat
         (connection,) = server.state.connections
         assert isinstance(connection, Http1Protocol)
         end = connection.transport.get_extra_info("socket")
-        assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)  # without it, the answer comes 40 ms later
+        assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)  # without it, the response comes 40 ms later
 
 
 async def test_untrusted_certificate_fails_handshake(server: HttpsServer, tmp_path: Path) -> None:
@@ -154,7 +154,7 @@ def test_clients_learn_which_authorities_are_accepted(authority: CertificateAuth
         with pytest.raises(ssl.SSLWantReadError):
             end.do_handshake()
     output = back.read()
-    assert [one.certificate.subject.public_bytes() in output for one in others] == [True, True]
+    assert [ca.certificate.subject.public_bytes() in output for ca in others] == [True, True]
 
 
 async def test_a_connection_is_handed_over_with_the_bytes_already_sent(server: HttpsServer, tmp_path: Path) -> None:
@@ -321,9 +321,9 @@ async def test_stop_waits_for_a_request_whose_task_has_not_run_yet() -> None:
         writer.write(request)
         await reader.readuntil(b"\r\n\r\n")
         clients.append((reader, writer))
-    *most, last = (one for one in host.state.connections if isinstance(one, Http1Protocol))
-    for one in most:
-        one.data_received(request)
+    *most, last = (connection for connection in host.state.connections if isinstance(connection, Http1Protocol))
+    for connection in most:
+        connection.data_received(request)
     await asyncio.sleep(0)
     last.data_received(request)
     await host.stop()
@@ -402,7 +402,7 @@ async def test_malformed_request_closes_connection(request_: bytes, status: byte
     ids=["head", "body"],
 )
 async def test_client_can_read_response_during_upload(request_: bytes) -> None:
-    """If the server closed at once, the connection would be reset before the client has read the answer."""
+    """If the server closed at once, the connection would be reset before the client has read the response."""
     server = HttpServer(App(), "127.0.0.1", 0)
     await server.start()
     try:
@@ -431,7 +431,7 @@ async def test_body_draining_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None
 
 async def test_tiny_chunks_do_not_block_others() -> None:
     async def app(scope: Any, receive: Any, _: Any) -> None:
-        response = scope["extensions"]["skiff.answer"]
+        response = scope["extensions"]["skiff.response"]
         await response.buffer_body(3_000_000)
         response.respond(200, [], b"%d" % len((await receive())["body"]))
 
@@ -457,7 +457,7 @@ async def test_pipelined_responses_are_ordered() -> None:
 
 
 class Echo:
-    """Answers with the request's content, and keeps the notes that came with each request."""
+    """Responds with the request's content, and keeps the notes that came with each request."""
 
     def __init__(self) -> None:
         self.notes: list[dict[str, Any]] = []
@@ -469,7 +469,7 @@ class Echo:
             body, more = body + message["body"], message["more_body"]
         self.notes.append(scope["extensions"]["skiff.notes"])
         output = b"%b %b:%b;" % (scope["method"].encode(), scope["raw_path"], body)
-        scope["extensions"]["skiff.answer"].respond(200, [(b"x", scope["headers"][1][1])], output)
+        scope["extensions"]["skiff.response"].respond(200, [(b"x", scope["headers"][1][1])], output)
 
 
 async def test_only_heads_that_come_again_are_kept() -> None:

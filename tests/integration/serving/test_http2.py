@@ -56,7 +56,7 @@ class Site:
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         self.scopes.append(scope | {"extensions": None})
-        path, cycle = scope["path"], scope["extensions"]["skiff.answer"]
+        path, cycle = scope["path"], scope["extensions"]["skiff.response"]
         if path == "/waits":
             await self.go_on.wait()
         if path in ("/watch", "/endless", "/breaks"):
@@ -77,7 +77,7 @@ class Site:
                 return
             body, more = body + message["body"], message["more_body"]
         self.bodies.append(body)
-        echoed = [one for one in scope["headers"] if one[0] == b"echo"]
+        echoed = [header for header in scope["headers"] if header[0] == b"echo"]
         cycle.respond(200, echoed, PIECE * 30 if path == "/large" else body or b"ok")
 
 
@@ -110,8 +110,8 @@ class RawClient(asyncio.Protocol):
 
     async def event(self, stream: int, event_type: Any) -> Any:
         self.flush()
-        await until(lambda: any(isinstance(one, event_type) for one in self.seen[stream]))
-        return next(one for one in self.seen[stream] if isinstance(one, event_type))
+        await until(lambda: any(isinstance(event, event_type) for event in self.seen[stream]))
+        return next(event for event in self.seen[stream] if isinstance(event, event_type))
 
     async def outcome(self, stream: int) -> int:
         """The status, or the code of the reset."""
@@ -172,8 +172,8 @@ async def test_both_versions_show_the_application_the_same(site: Site) -> None:
             assert (await http.get("/", headers={"echo": "y" * 40_000})).headers["echo"] == "y" * 40_000
             bare = await http.head("/")
             assert (bare.content, bare.headers["content-length"], "date" in bare.headers) == (b"", "2", True)
-    assert [one.pop("http_version") for one in site.scopes] == ["1.1"] * 11 + ["2"] * 11
-    seen = [one | {"headers": sorted(one["headers"]), "client": one["client"][0]} for one in site.scopes]
+    assert [scope.pop("http_version") for scope in site.scopes] == ["1.1"] * 11 + ["2"] * 11
+    seen = [scope | {"headers": sorted(scope["headers"]), "client": scope["client"][0]} for scope in site.scopes]
     assert seen[:11] == seen[11:]
 
 
@@ -294,10 +294,10 @@ async def test_only_idle_connections_are_closed(
 
 async def test_watches_fill_one_connection_after_the_other(site: Site, client: ConnectionPool) -> None:
     watches = await asyncio.gather(*(get(client, "/watch") for _ in range(6 * STREAMS)))
-    assert {await one.chunk() for one in watches} == {b"first"}
+    assert {await watch.chunk() for watch in watches} == {b"first"}
     assert (len(site.state.connections), len(site.scopes)) == (6, 6 * STREAMS)
-    for one in watches:
-        await one.close()
+    for watch in watches:
+        await watch.close()
     await until(lambda: not site.state.tasks)
 
 
@@ -334,7 +334,7 @@ async def test_a_client_that_is_sent_away_keeps_its_watches(site: Site, client: 
     await get(client, "/watch")
     for _ in range(9):
         assert await (await get(client)).body() == b"ok"
-    assert len({one["client"] for one in site.scopes}) == 5
+    assert len({scope["client"] for scope in site.scopes}) == 5
     await until(lambda: len(site.state.connections) == len(site.state.tasks) == 1)
 
 
@@ -366,7 +366,7 @@ async def test_falls_back_to_http1(tmp_path: Path) -> None:
     site = Site(tmp_path, streams=0)
     await site.server.start()
     client = site.client()
-    assert [await one.body() for one in await asyncio.gather(get(client), get(client))] == [b"ok", b"ok"]
+    assert [await response.body() for response in await asyncio.gather(get(client), get(client))] == [b"ok", b"ok"]
     await client.close()
     await site.server.stop()
 
@@ -377,7 +377,7 @@ async def test_a_client_is_closed_while_it_connects(site: Site, client: Connecti
     for _ in range(turns + 1):
         await asyncio.sleep(0)
     await client.close()
-    assert all(isinstance(one, httpx.TransportError) for one in await asking)
+    assert all(isinstance(error, httpx.TransportError) for error in await asking)
     await until(lambda: not site.state.connections)
 
 
@@ -387,9 +387,9 @@ async def test_idle_connection_closes_without_garbage(client: ConnectionPool, mo
     gc.collect()
     gc.disable()
     try:
-        before = sum(type(one) in kinds for one in gc.get_objects())
+        before = sum(type(obj) in kinds for obj in gc.get_objects())
         await (await get(client)).body()
         await (await get(client, "/watch")).close()
-        await until(lambda: sum(type(one) in kinds for one in gc.get_objects()) <= before)
+        await until(lambda: sum(type(obj) in kinds for obj in gc.get_objects()) <= before)
     finally:
         gc.enable()

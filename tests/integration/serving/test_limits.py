@@ -52,7 +52,7 @@ class Rig:
                 await asyncio.Event().wait()
             while word == "busy" and time.thread_time() < end:
                 pass
-            scope["extensions"]["skiff.answer"].respond(200, [], bytes(int(word) if word.isdecimal() else 0))
+            scope["extensions"]["skiff.response"].respond(200, [], bytes(int(word) if word.isdecimal() else 0))
         finally:
             self.running -= 1
 

@@ -141,7 +141,7 @@ def test_key_update_replies_are_bounded(rig: Rig, monkeypatch: Any) -> None:
     client: Any = rig.sockets.enter_context(Popen(command, bufsize=0, stdin=PIPE, stdout=DEVNULL, stderr=PIPE))
     client.stdin.write(UPGRADE)
     _, writer = eventually(lambda: rig.taken)[0]
-    monkeypatch.setattr("component_base.listening.tls.MAX_RECORD_BYTES", 20)  # less than one answer
+    monkeypatch.setattr("component_base.listening.tls.MAX_RECORD_BYTES", 20)  # less than one response
     for _ in range(2):
         client.stdin.write(b"K\n")
         assert b"KEYUPDATE\n" in client.stderr
@@ -214,5 +214,5 @@ def test_a_lost_connection_does_not_wait_for_the_garbage_collector(rig: Rig, req
     gc.disable()
     request.addfinalizer(gc.enable)
     with rig.connect():
-        (left,) = [weakref.ref(one.transport) for one in eventually(lambda: rig.server.state.connections)]
+        (left,) = [weakref.ref(connection.transport) for connection in eventually(lambda: rig.server.state.connections)]
     eventually(lambda: left() is None)

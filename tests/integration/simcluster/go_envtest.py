@@ -1,6 +1,6 @@
-"""Starts the programs of a folder as controller-runtime's envtest does (0.24): flags, certificates, checks, signals.
+"""Starts the binaries of a directory as controller-runtime's envtest does (0.24): flags, certificates, checks, signals.
 
-The source is its folder pkg/internal/testing. CI has no Go.
+The source is its directory pkg/internal/testing. CI has no Go.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ class Run(NamedTuple):
 def suites(sources: Path, only: str, builds: Path) -> Iterator[Suite]:
     """Builds each suite's test program once, for all runs."""
     single = (sources / "go.mod").exists()
-    for project in [sources] if single else sorted(one.parent for one in sources.glob("*/go.mod")):
+    for project in [sources] if single else sorted(go_mod.parent for go_mod in sources.glob("*/go.mod")):
         command = ["go", "list", "-e", "-test", "-f", _LIST % (ENVTEST, GINKGO), "./..."]
         listed = subprocess.run(command, cwd=project, check=True, stdout=subprocess.PIPE, text=True).stdout
         for directory, package, *found in map(str.split, listed.splitlines()):
@@ -84,12 +84,12 @@ def compare(suite: Suite, sides: dict[str, Path], turns: int) -> bool:
     for _ in range(turns):  # in alternation, so that a busy moment of the machine meets both
         for side, programs in sides.items():
             runs[side].append(run(suite, programs, Path(f"{suite.program}.{side}.log")))
-    names = set[str]().union(*(one.passed | one.failed for found in runs.values() for one in found))
-    times = {name: [sum(name in one.passed for one in runs[side]) for side in sides] for name in sorted(names)}
+    names = set[str]().union(*(result.passed | result.failed for side_runs in runs.values() for result in side_runs))
+    times = {name: [sum(name in result.passed for result in runs[side]) for side in sides] for name in sorted(names)}
     cells = [f"{suite.name} | {len(names)}"]
     for at, found in enumerate(runs.values()):
         cells.append(f"{sum(counts[at] == turns for counts in times.values())}")
-        cells.append(f"{statistics.median(one.seconds for one in found):.1f}")
+        cells.append(f"{statistics.median(result.seconds for result in found):.1f}")
     print(f"| {' | '.join(cells)} |", flush=True)
     for name, counts in times.items():
         if min(counts) < turns:
@@ -103,13 +103,13 @@ def main() -> int:
     parser.add_argument("--upstream", type=Path, help="a folder with upstream's etcd, kube-apiserver and kubectl")
     parser.add_argument("--only", default="", help="a pattern of suites, such as `kueue .*scheduler`")
     parser.add_argument("--turns", type=int, default=1, help="how often each suite runs on each side")
-    given = parser.parse_args()
+    args = parser.parse_args()
     printed = subprocess.check_output([sys.executable, "-m", "skiff", "envtest"], text=True)
-    sides = {"skiff": Path(printed.strip())} | ({"upstream": given.upstream.resolve()} if given.upstream else {})
+    sides = {"skiff": Path(printed.strip())} | ({"upstream": args.upstream.resolve()} if args.upstream else {})
     print("| suite | tests |", " | ".join(f"{side}: passed | seconds" for side in sides), "|")
     print("|---|---|" + "---|---|" * len(sides))
-    found = suites(given.sources.resolve(), given.only, Path("build", "envtest").resolve())
-    return int(any([compare(suite, sides, given.turns) for suite in found]))
+    selected_suites = suites(args.sources.resolve(), args.only, Path("build", "envtest").resolve())
+    return int(any([compare(suite, sides, args.turns) for suite in selected_suites]))
 
 
 if __name__ == "__main__":

@@ -44,13 +44,15 @@ def plain(value: bytes) -> dict[str, Any]:
 def test_later_starts_have_the_objects_of_the_first(tmp_path: Path) -> None:
     first, _ = start(tmp_path, 0, None)
     assert first.cache is not None
-    kept = dict(first.cache[2])
-    assert len(kept) > 150
-    assert json.loads(kept[b"/registry/servicecidrs/kubernetes"])["metadata"]["finalizers"], "its controller is content"
+    cached = dict(first.cache[2])
+    assert len(cached) > 150
+    assert json.loads(cached[b"/registry/servicecidrs/kubernetes"])["metadata"]["finalizers"], (
+        "its controller is content"
+    )
     later, content = start(tmp_path, 86400 * 1000, first.cache)
     assert later.cache is first.cache, "nothing was created again"
-    assert {key: plain(content[key]) for key in kept} == {key: plain(value) for key, value in kept.items()}
+    assert {key: plain(content[key]) for key in cached} == {key: plain(value) for key, value in cached.items()}
     day = timestamps.format(later.clock.now())[:10].encode()
-    assert all(day in value for value in map(content.get, kept) if value and b"creationTimestamp" in value), (
+    assert all(day in value for value in map(content.get, cached) if value and b"creationTimestamp" in value), (
         "they are as young as the cluster"
     )

@@ -1,4 +1,4 @@
-"""What a test learns of its clients' requests, and how it refuses, delays and breaks them."""
+"""What a test learns of its clients' requests, and how it rejects, delays and breaks them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_request_log_records_clients_and_changes(cluster: Cluster, core: Any) ->
     with pytest.raises(client.ApiException):
         core.read_namespaced_config_map("m", "default")
     requested = cluster.recorded_requests()
-    assert [(one.verb, one.resource, one.name, one.code, one.changed) for one in requested] == [
+    assert [(request.verb, request.resource, request.name, request.code, request.changed) for request in requested] == [
         ("create", "configmaps", "m", 201, True),
         ("patch", "configmaps", "m", 200, False),
         ("patch", "configmaps", "m", 200, False),
@@ -51,7 +51,7 @@ def test_request_log_records_clients_and_changes(cluster: Cluster, core: Any) ->
         ("delete", "configmaps", "m", 200, True),
         ("get", "configmaps", "m", 404, False),
     ]
-    assert [one.is_write for one in requested].count(True) == 5
+    assert [request.is_write for request in requested].count(True) == 5
     assert "python" in requested[0].user_agent.lower()
     assert not cluster.recorded_requests()
 
@@ -89,7 +89,7 @@ def test_watches_break(cluster: Cluster, core: Any, how: str) -> None:
 
     threading.Thread(target=look, daemon=True).start()
     cluster.recorded_requests()
-    while not any(one.verb == "watch" and one.code == 200 for one in cluster.recorded_requests()):
+    while not any(request.verb == "watch" and request.code == 200 for request in cluster.recorded_requests()):
         cluster.wait_until_idle()
     if how == "kill":
         cluster.restart_apiserver()
@@ -105,7 +105,7 @@ def test_chaos_is_the_same_for_the_same_seed(cluster: Cluster, core: Any) -> Non
             for _ in range(30):
                 with contextlib.suppress(client.ApiException, urllib3.exceptions.HTTPError):
                     core.list_namespaced_config_map("default")
-        return [one.code for one in cluster.recorded_requests()]
+        return [request.code for request in cluster.recorded_requests()]
 
     first = codes()
     assert set(first) > {200}
@@ -132,7 +132,9 @@ async def test_an_operator_runs_in_the_tests_event_loop(cluster: Cluster) -> Non
         await cluster.async_.wait("widget/w", lambda found: found.get("status", {}).get("seen"))
         await cluster.async_.wait_until_idle()
         end.set()
-    changes = [one.resource for one in cluster.recorded_requests() if one.changed and one.resource != "events"]
+    changes = [
+        request.resource for request in cluster.recorded_requests() if request.changed and request.resource != "events"
+    ]
     assert set(changes) == {"widgets.example.org"}
 
 

@@ -59,20 +59,20 @@ def test_a_secret_for_an_account_gets_its_token(cluster: Cluster) -> None:
         "secrets": [{"name": "key"}],
     }
     cluster.apply(account, {**secret, "metadata": {"name": "key", "annotations": notes}})
-    cluster.wait("secret/key", lambda one: "token" in one.get("data", {}))
+    cluster.wait("secret/key", lambda obj: "token" in obj.get("data", {}))
     cluster.delete("secret/key")
-    cluster.wait("sa/robot", lambda one: not one.get("secrets"))
+    cluster.wait("sa/robot", lambda obj: not obj.get("secrets"))
     cluster.apply({**secret, "metadata": {"name": "key", "annotations": notes}})
-    cluster.wait("secret/key", lambda one: "token" in one.get("data", {}))
+    cluster.wait("secret/key", lambda obj: "token" in obj.get("data", {}))
     cluster.delete("sa/robot")
     cluster.wait("secret/key", "deleted")
 
 
 def test_a_deployment_becomes_available(cluster: Cluster) -> None:
     cluster.apply(deployment("web"))
-    found = cluster.wait("deploy/web", "Available")
-    assert found is not None
-    assert found["status"]["readyReplicas"] == 2
+    available = cluster.wait("deploy/web", "Available")
+    assert available is not None
+    assert available["status"]["readyReplicas"] == 2
     pods = cluster.list("pods", "app=web")
     assert {pod["spec"]["nodeName"] for pod in pods} == {"node-1"}
     assert len({pod["status"]["podIP"] for pod in pods}) == 2
@@ -168,7 +168,7 @@ def test_a_day_passes_at_once(cluster: Cluster) -> None:
     cluster.advance_clock(hours=6)
     jobs = cluster.list("jobs")
     assert 2 <= len(jobs) <= 3, "each hour has its own, and two hours after their end they are gone"
-    assert all(one["status"].get("succeeded") for one in jobs)
+    assert all(job["status"].get("succeeded") for job in jobs)
     ready = cluster.wait("node/node-1", "Ready", timeout=0)
     assert ready is not None
 
@@ -277,7 +277,7 @@ def test_claims_get_volumes(cluster: Cluster) -> None:
     }
     cluster.apply({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"}, "spec": spec})
     cluster.wait("statefulset/db", lambda found: found["status"].get("readyReplicas") == 2)
-    assert [one["status"]["phase"] for one in cluster.list("pvc")] == ["Bound", "Bound"]
+    assert [claim["status"]["phase"] for claim in cluster.list("pvc")] == ["Bound", "Bound"]
 
 
 @pytest.mark.parametrize("behind_a_service", [False, True])

@@ -37,8 +37,8 @@ def test_local_ports_lead_to_pods(cluster: Cluster) -> None:
     cluster.apply(WEB)
     cluster.wait("pod/web", "Ready")
     command = [sys.executable, "-m", "skiff.ctl", "port-forward", "--address=127.0.0.1"]
-    refused = subprocess.run([*command, "svc/web", "81"], capture_output=True, text=True, check=False)
-    assert refused.stderr == "error: Service web has no port 81\n"
+    rejected = subprocess.run([*command, "svc/web", "81"], capture_output=True, text=True, check=False)
+    assert rejected.stderr == "error: Service web has no port 81\n"
     with subprocess.Popen([*command, "svc/web", ":80", ":main"], stdout=subprocess.PIPE, text=True) as forwarding:
         assert forwarding.stdout is not None
         for _ in range(2):
@@ -70,7 +70,7 @@ def test_csr_approval_and_denial(cluster: Cluster, capsys: pytest.CaptureFixture
     ] == [0, 0, 1]
     output = capsys.readouterr()
     assert output.out == "".join(
-        f"certificatesigningrequest.certificates.k8s.io/{one}\n" for one in ("anna approved", "bob denied")
+        f"certificatesigningrequest.certificates.k8s.io/{suffix}\n" for suffix in ("anna approved", "bob denied")
     )
     assert "Approved and Denied conditions are mutually exclusive" in output.err
     anna = cluster.get("csr/anna")
@@ -87,7 +87,7 @@ def test_debug_pod_copy_and_node(cluster: Cluster) -> None:
     assert run(["debug", f"node/{node}", "--image=tools", "--profile=sysadmin"]) == 0
     assert run(["debug", "web", "--target=web"]) == 1, "it needs an image"
     pods = {
-        name.partition("-")[0]: pod for name, pod in ((one["metadata"]["name"], one) for one in cluster.list("pods"))
+        name.partition("-")[0]: pod for name, pod in ((item["metadata"]["name"], item) for item in cluster.list("pods"))
     }
     (beside,) = pods["web"]["spec"]["ephemeralContainers"]
     assert (beside["image"], beside["targetContainerName"], beside["command"]) == ("tools", "web", ["ping", "dns"])
@@ -132,9 +132,9 @@ def test_dry_runs_change_nothing(cluster: Cluster, tmp_path: Path) -> None:
     (node,) = cluster.list("nodes")
 
     def present() -> list[str]:
-        found = (one for kind in ("pods", "services", "horizontalpodautoscalers") for one in cluster.list(kind))
+        all_objects = (item for kind in ("pods", "services", "horizontalpodautoscalers") for item in cluster.list(kind))
         spec = cluster.get(f"node/{node['metadata']['name']}")["spec"]  # type: ignore[index]
-        return [*(one["metadata"]["uid"] + one["metadata"]["resourceVersion"] for one in found), str(spec)]
+        return [*(item["metadata"]["uid"] + item["metadata"]["resourceVersion"] for item in all_objects), str(spec)]
 
     before = present()
     commands = f"""
@@ -155,7 +155,7 @@ def test_dry_runs_change_nothing(cluster: Cluster, tmp_path: Path) -> None:
         drain {node["metadata"]["name"]} --force"""
     for command in commands.split("\n        ")[1:]:
         for how in ("client", "server"):
-            run([*command.split(), f"--dry-run={how}"])  # some refuse it, as kubectl's do
+            run([*command.split(), f"--dry-run={how}"])  # some reject it, as kubectl's do
             assert present() == before, command
 
 
@@ -212,7 +212,7 @@ def test_apply_prunes_removed_objects(cluster: Cluster, tmp_path: Path) -> None:
     def apply(text: str, *flags: str) -> list[str]:
         file.write_text(text)
         assert run(["apply", "-f", str(file), "--prune", *flags]) == 0
-        return [one["metadata"]["name"] for one in cluster.list("configmaps") if one["metadata"]["name"] in "abcdef"]
+        return [item["metadata"]["name"] for item in cluster.list("configmaps") if item["metadata"]["name"] in "abcdef"]
 
     cluster.apply(_map("f"))
     assert apply(_map("a") + _map("b"), "-l", "app=shop") == ["a", "b", "f"]  # f was never applied by skiffctl
@@ -304,7 +304,11 @@ def test_fields_that_are_set(cluster: Cluster, tmp_path: Path, capsys: pytest.Ca
     assert spec["containers"][0]["resources"] == {"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "100m"}}
     assert spec["containers"][0]["env"] == [{"name": "X_B", "value": "2"}]
     assert (cluster.get("service/web") or {})["spec"]["selector"] == {"tier": "front"}
-    assert [one["name"] for one in (cluster.get("clusterrolebinding/all") or {})["subjects"]] == ["ann", "staff", "b"]
+    assert [subject["name"] for subject in (cluster.get("clusterrolebinding/all") or {})["subjects"]] == [
+        "ann",
+        "staff",
+        "b",
+    ]
     assert run(["create", "configmap", "more", "--from-literal=b=3"]) == 0
     assert run(["set", "env", "deploy/web", "--from=configmap/more", "--prefix=X_"]) == 0
     assert run(["set", "env", "deploy/web", "X_B=4"]) == 0
@@ -399,7 +403,7 @@ def test_removing_absent_annotation_is_silent(cluster: Cluster, capsys: pytest.C
 
 
 def test_a_drain_closes_all_nodes_before_pods_move(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
-    (node,) = (one["metadata"]["name"] for one in cluster.list("nodes"))
+    (node,) = (item["metadata"]["name"] for item in cluster.list("nodes"))
     cluster.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "second"}})
     assert run(["drain", node, "second", "--dry-run=client"]) == 0
     assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["cordoned"] * 2 + ["drained"] * 2
@@ -410,7 +414,7 @@ def test_new_variables_come_after_those_that_they_may_name(cluster: Cluster) -> 
     for words in ("HOST=db OLD=1 PORT=1", "URL=$(HOST):$(PORT) PORT=2 OLD- HOST=other"):
         assert run(["set", "env", "deploy/web", *words.split()]) == 0
     (container,) = (cluster.get("deploy/web") or {})["spec"]["template"]["spec"]["containers"]
-    assert [f"{one['name']}={one['value']}" for one in container["env"]] == [
+    assert [f"{env_var['name']}={env_var['value']}" for env_var in container["env"]] == [
         "HOST=other",
         "PORT=2",
         "URL=$(HOST):$(PORT)",

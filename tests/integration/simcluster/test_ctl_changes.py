@@ -1,4 +1,4 @@
-"""Commands of skiffctl that change objects: nothing that the user has asked for is lost on the way."""
+"""Commands of skiffctl that change objects: nothing that the user has requested is lost on the way."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_a_chosen_port_is_exposed_with_its_protocols(cluster: Cluster) -> None:
     for name, more, expected in (("all", [], [*ports, (80, "TCP")]), ("udp", ["--protocol=UDP"], None)):
         assert run(["expose", "pod/dns", f"--name={name}", "--port=53,69,80", *more]) == 0
         created = (cluster.get(f"service/{name}") or {})["spec"]["ports"]
-        assert [(one["port"], one["protocol"]) for one in created] == (
+        assert [(port["port"], port["protocol"]) for port in created] == (
             expected or [(53, "UDP"), (69, "UDP"), (80, "UDP")]
         )
 
@@ -78,8 +78,8 @@ def test_patch_reports_no_change(cluster: Cluster, capsys: pytest.CaptureFixture
 
 
 def test_a_rollback_brings_back_annotations(cluster: Cluster) -> None:
-    for one in (deployment("web", "one", release="1"), deployment("web", "two", release="2", hotfix="yes")):
-        cluster.apply(one)
+    for manifest in (deployment("web", "one", release="1"), deployment("web", "two", release="2", hotfix="yes")):
+        cluster.apply(manifest)
         assert run(["rollout", "status", "deploy/web"]) == 0
     assert run(["rollout", "undo", "deploy/web"]) == 0
     notes = (cluster.get("deployment/web") or {})["metadata"]["annotations"]
@@ -110,7 +110,7 @@ def test_an_empty_name_does_not_stand_for_all(cluster: Cluster) -> None:
 
 def test_a_named_node_is_not_replaced_by_all_with_a_label(cluster: Cluster) -> None:
     assert run(["cordon", "other", "-l", "kubernetes.io/os=linux"]) == 1
-    assert not any(one["spec"].get("unschedulable") for one in cluster.list("nodes"))
+    assert not any(node["spec"].get("unschedulable") for node in cluster.list("nodes"))
 
 
 def test_keys_are_removed_from_the_objects_of_a_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

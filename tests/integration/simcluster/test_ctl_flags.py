@@ -1,4 +1,4 @@
-"""A flag that skiffctl accepts has its effect, and one that it refuses is refused before anything changes."""
+"""A flag that skiffctl accepts has its effect, and one that it rejects is rejected before anything changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What skiffctl asks for if there are many objects, and how it treats odd ones among them."""
+"""What skiffctl requests if there are many objects, and how it treats odd ones among them."""
 
 from typing import Any
 from unittest.mock import Mock
@@ -19,12 +19,12 @@ from tests.integration.simcluster.test_ctl_waiting import MAP, SHIP, SHIPS
 Printed = pytest.CaptureFixture[str]
 
 
-def asked(cluster: Cluster, line: str, resource: str = "pods") -> list[str]:
+def recorded_verbs(cluster: Cluster, line: str, resource: str = "pods") -> list[str]:
     """The verbs of a command's requests for a resource."""
     cluster.wait_until_idle()
     cluster.recorded_requests()
     assert run(line.split()) == 0
-    return [one.verb for one in cluster.recorded_requests() if one.resource == resource]
+    return [request.verb for request in cluster.recorded_requests() if request.resource == resource]
 
 
 def deploy(cluster: Cluster, name: str = "web", cpu: str = "1m") -> None:
@@ -42,27 +42,27 @@ def deploy(cluster: Cluster, name: str = "web", cpu: str = "1m") -> None:
 def test_pods_are_read_once(line: str, cluster: Cluster) -> None:
     deploy(cluster)
     deploy(cluster, "other")
-    assert [verb for verb in asked(cluster, line) if verb != "patch"] == ["list"]
+    assert [verb for verb in recorded_verbs(cluster, line) if verb != "patch"] == ["list"]
 
 
 @pytest.mark.parametrize("line", ["get pods --no-headers", "get pods -o name", "label pods --all a=b"])
 def test_lists_come_in_parts(line: str, cluster: Cluster, capsys: Printed, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(targets, "PAGE_SIZE", 1)
     deploy(cluster)
-    assert asked(cluster, line).count("list") == len(set(capsys.readouterr().out.splitlines())) == 3
+    assert recorded_verbs(cluster, line).count("list") == len(set(capsys.readouterr().out.splitlines())) == 3
 
 
 def test_why_reads_and_counts_the_cluster_once(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     deploy(cluster)
     deploy(cluster, "huge", "99")
     monkeypatch.setattr(resources, "requests", counted := Mock(wraps=resources.requests))
-    assert asked(cluster, "why", "nodes") == ["list"]
+    assert recorded_verbs(cluster, "why", "nodes") == ["list"]
     assert counted.call_count <= 6 + 3
 
 
 def test_siblings_share_a_tree(cluster: Cluster, capsys: Printed) -> None:
     deploy(cluster)
-    assert asked(cluster, "tree pods", "replicasets.apps") == ["get", "list"]
+    assert recorded_verbs(cluster, "tree pods", "replicasets.apps") == ["get", "list"]
     output = capsys.readouterr().out
     assert output.count("Pod/") == output.count(" *") == 3
 
@@ -78,12 +78,12 @@ def test_tree_stops_at_invalid_owners(kind: str, controls: bool, cluster: Cluste
 def test_top_reads_single_node_with_zero_capacity(cluster: Cluster) -> None:
     cluster.add_nodes(1, {"cpu": "0"})
     cluster.simulate_pods(cpu="1m")
-    assert asked(cluster, "top node node-2", "nodes") == ["get"]
+    assert recorded_verbs(cluster, "top node node-2", "nodes") == ["get"]
 
 
 def test_describe_reads_no_pods_of_a_job(cluster: Cluster) -> None:
     assert run(["create", "job", "once", "--image=web"]) == 0
-    assert not asked(cluster, "describe jobs")
+    assert not recorded_verbs(cluster, "describe jobs")
 
 
 def test_describe_counts_no_pods_of_others(cluster: Cluster, capsys: Printed) -> None:
@@ -107,7 +107,7 @@ def test_nodes_may_change_before_their_taint(cluster: Cluster, monkeypatch: pyte
 
     cluster.add_nodes(1)
     monkeypatch.setattr(Client, "patch", slowly)
-    assert asked(cluster, "taint nodes --all a:NoSchedule", "nodes").count("patch") == 2
+    assert recorded_verbs(cluster, "taint nodes --all a:NoSchedule", "nodes").count("patch") == 2
 
 
 def test_only_nodes_are_drained(cluster: Cluster) -> None:

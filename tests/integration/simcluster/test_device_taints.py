@@ -28,9 +28,9 @@ def claim(name: str, *tolerations: Obj) -> Obj:
 def progress(cluster: Cluster) -> Obj:
     rule = cluster.get("devicetaintrule/broken")
     assert rule is not None
-    found: Obj = rule["status"]["conditions"][0]
-    assert found["observedGeneration"] == rule["metadata"]["generation"]
-    return found
+    first_condition: Obj = rule["status"]["conditions"][0]
+    assert first_condition["observedGeneration"] == rule["metadata"]["generation"]
+    return first_condition
 
 
 def test_a_rule(cluster: Cluster) -> None:
@@ -66,7 +66,7 @@ def test_a_rule(cluster: Cluster) -> None:
     assert cluster.get("pod/b") is None
     reported = progress(cluster)
     assert (reported["reason"], reported["message"]) == ("Completed", "2 pods evicted since starting the controller.")
-    assert {one["reason"] for one in cluster.list("events")} >= {"DeviceTaintManagerEviction"}
+    assert {event["reason"] for event in cluster.list("events")} >= {"DeviceTaintManagerEviction"}
 
     cluster.delete("devicetaintrule/broken")
     cluster.wait("pod/c", "Ready")

@@ -1,4 +1,4 @@
-"""The folder of `skiff envtest`, used as Go's envtest uses it."""
+"""The directory of `skiff envtest`, used as Go's envtest uses it."""
 
 from __future__ import annotations
 
@@ -197,17 +197,17 @@ def test_all_processes_exit_with_test_process(end: str, programs: Path, tmp_path
 def test_several_run_side_by_side(programs: Path, tmp_path: Path) -> None:
     """As `go test ./...` starts one for each package."""
     environments = [Environment(programs, tmp_path / name) for name in "abc"]
-    for one in environments:
-        one.directory.mkdir()
+    for env in environments:
+        env.directory.mkdir()
     with ThreadPoolExecutor() as threads:
         list(threads.map(Environment.start, environments))
-    for one in environments:
-        create(one.client, CONFIG_MAPS.format("default"), one.directory.name)
-    for one in environments:
-        found = one.client.get(CONFIG_MAPS.format("default")).json()["items"]
-        assert one.directory.name in (names := {item["metadata"]["name"] for item in found})
+    for env in environments:
+        create(env.client, CONFIG_MAPS.format("default"), env.directory.name)
+    for env in environments:
+        items = env.client.get(CONFIG_MAPS.format("default")).json()["items"]
+        assert env.directory.name in (names := {item["metadata"]["name"] for item in items})
         assert len(names & set("abc")) == 1
-        one.stop()
+        env.stop()
 
 
 def test_javas_kube_api_test_starts_both_at_once(programs: Path, tmp_path: Path) -> None:
@@ -230,9 +230,9 @@ def test_javas_kube_api_test_starts_both_at_once(programs: Path, tmp_path: Path)
         for name, flags in (("kube-apiserver", apiserver), ("etcd", etcd))
     ]
     wait_until(lambda: is_healthy(f"https://127.0.0.1:{port}/readyz"))
-    for one in begun:
-        one.kill()
-        one.wait()
+    for env in begun:
+        env.kill()
+        env.wait()
     wait_until(lambda: socket.socket().connect_ex(("127.0.0.1", port)))
 
 

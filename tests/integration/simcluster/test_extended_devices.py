@@ -1,4 +1,4 @@
-"""A pod asks for a device as for any extended resource; the class behind it, the claim and the quota do the rest."""
+"""A pod requests a device as for any extended resource; the class behind it, the claim and the quota do the rest."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_a_pod_gets_devices_without_a_claim_of_its_own(cluster: Cluster) -> None
     served = running["status"]["extendedResourceClaimStatus"]
     created = cluster.get(f"resourceclaim/{served['resourceClaimName']}")
     assert created is not None
-    assert {one["device"] for one in created["status"]["allocation"]["devices"]["results"]} == {"d0", "d1"}
+    assert {result["device"] for result in created["status"]["allocation"]["devices"]["results"]} == {"d0", "d1"}
 
     cluster.wait_until_idle()
     quota = cluster.get("resourcequota/devices")

@@ -40,8 +40,8 @@ async def test_gateway_crds_are_removed_unless_in_use(cluster: Cluster) -> None:
         assert await gateway_api.install(client, gateway_api.bundled_release()) == 0
         assert (await client.get(theirs))["metadata"]["annotations"][gateway_api.BUNDLE_VERSION_ANNOTATION] == "v1.9.0"
         assert await addon.remove(client) == ["skiff"]
-        left = [one["spec"]["names"]["kind"] for one in (await client.get(gateway_api.CRDS_PATH))["items"]
-                if not one["metadata"].get("deletionTimestamp")]  # fmt: skip
+        left = [item["spec"]["names"]["kind"] for item in (await client.get(gateway_api.CRDS_PATH))["items"]
+                if not item["metadata"].get("deletionTimestamp")]  # fmt: skip
         assert left == ["HTTPRoute", "TCPRoute"]
 
 
@@ -86,7 +86,7 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     assert (listener.port, listener.sites) == (port["targetPort"], (VirtualHost("a.example", (rule,)),))
     route = cluster.get("httproute/web")
     assert route is not None
-    assert {one["status"] for one in route["status"]["parents"][0]["conditions"]} == {"True"}
+    assert {cond["status"] for cond in route["status"]["parents"][0]["conditions"]} == {"True"}
     cluster.patch("httproute/web", {"spec": {"parentRefs": [{"name": "front", "port": 81}]}})
     cluster.wait_until_idle()
     cluster.advance_clock(seconds=2)

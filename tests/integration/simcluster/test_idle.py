@@ -57,13 +57,13 @@ async def read(cluster: Cluster) -> str:
 
 def writes(cluster: Cluster) -> Counter[str]:
     """How many there were so far, by verb and resource."""
-    found: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     for line in asyncio.run(read(cluster)).splitlines():
         if line.startswith("apiserver_request_total{"):
             labels = dict(re.findall(r'(\w+)="([^"]*)"', line))
             if labels["verb"] not in ("GET", "LIST", "WATCH") and labels["resource"] not in BUSY:
-                found[f"{labels['verb']} {labels['resource']}/{labels['subresource']}"] += int(float(line.split()[-1]))
-    return found
+                counts[f"{labels['verb']} {labels['resource']}/{labels['subresource']}"] += int(float(line.split()[-1]))
+    return counts
 
 
 #: What cannot be done, and is tried again.
@@ -126,8 +126,8 @@ spec:
 def test_idle_cluster_does_not_write(cluster: Cluster) -> None:
     cluster.apply(MORE)
     for name in ("default", "full", "strict"):
-        for one in workloads():
-            cluster.create({**one, "metadata": {**one["metadata"], "namespace": name}})
+        for manifest in workloads():
+            cluster.create({**manifest, "metadata": {**manifest["metadata"], "namespace": name}})
     cluster.delete("namespace/stuck")
     cluster.wait("deployment/deployment-1", "Available")
     cluster.patch("deployment/deployment-1", {"spec": {"paused": True}})
@@ -135,9 +135,9 @@ def test_idle_cluster_does_not_write(cluster: Cluster) -> None:
     before = writes(cluster)
     cluster.advance_clock(minutes=10)
     done = writes(cluster) - before
-    of_jobs = 2 * 9  # the two that are refused ask each minute, as upstream's do
+    of_jobs = 2 * 9  # the two that are rejected retry each minute, as upstream's do
     assert 0 < done.pop("POST pods/") - of_jobs < 20, "refused pods are tried again after longer and longer pauses"
-    del done["DELETE configmaps/"]  # the namespace asks again, as upstream's do
+    del done["DELETE configmaps/"]  # the namespace retries, as upstream's do
     assert not done
 
 

@@ -69,8 +69,8 @@ SIZE, ROUNDS = 40, 14
 @pytest.mark.timeout(300)  # 30 s of CPU time
 def test_deleted_objects_free_memory() -> None:
     command = [sys.executable, "-c", PROGRAM, *[str(SIZE)] * ROUNDS]
-    found = subprocess.run(command, capture_output=True, text=True, check=True)
-    blocks = list(map(int, found.stdout.split()))
+    result = subprocess.run(command, capture_output=True, text=True, check=True)
+    blocks = list(map(int, result.stdout.split()))
     warm = blocks[5:]
     created = 4 * SIZE * len(warm[1:])  # nodes, pods, ConfigMaps, and what belongs to two applications
     assert warm[-1] - warm[0] < created, f"something is left of each object: {blocks}"

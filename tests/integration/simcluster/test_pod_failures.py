@@ -1,4 +1,4 @@
-"""Troubles of pods that a test plays: they follow the kubelet's rules."""
+"""Pod failures that a test simulates: they follow the kubelet's rules."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_containers_crash_loop_until_fixed(cluster: Cluster) -> None:
     config.load_kube_config()  # type: ignore[no-untyped-call]
     log = client.CoreV1Api().read_namespaced_pod_log(found["metadata"]["name"], "default", previous=True)
     assert log == "no disk\n"
-    (event,) = [one for one in cluster.list("events") if one["reason"] == "BackOff"]
+    (event,) = [event for event in cluster.list("events") if event["reason"] == "BackOff"]
     text = f"Back-off restarting failed container main in pod {found['metadata']['name']}_default("
     assert event["message"].startswith(text)
     assert (event["type"], event["count"], event["source"]) == (
@@ -60,9 +60,9 @@ def test_restart_policy_determines_crash_handling(cluster: Cluster, policy: str,
     cluster.create(pod("db", policy))
     cluster.wait("pod/db", "Ready")
     cluster.advance_clock(seconds=10)
-    found = cluster.get("pod/db")
-    assert found is not None
-    assert found["status"]["phase"] == phase
+    current_pod = cluster.get("pod/db")
+    assert current_pod is not None
+    assert current_pod["status"]["phase"] == phase
 
 
 def test_pods_declare_simulated_failures(cluster: Cluster) -> None:

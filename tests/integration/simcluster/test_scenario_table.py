@@ -41,9 +41,9 @@ class Virtual(ScenarioCluster):
         """Also until all changes have been heard."""
         # On another thread, since the cluster also waits for watches, which are read here.
         await asyncio.to_thread(self._cluster.wait_until_idle)
-        heard = -1
-        while heard != (now := sum(scene.event_count for scene in self.trackers.values())):
-            heard = now
+        last_seen = -1
+        while last_seen != (now := sum(scene.event_count for scene in self.trackers.values())):
+            last_seen = now
             await asyncio.sleep(0.02)  # for what is still on its way through the connections
 
     async def add_nodes(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
@@ -68,8 +68,8 @@ def fits(found: Any, expected: Any) -> bool:
     return bool(found == expected)
 
 
-async def played(cluster: Cluster) -> list[tuple[str, Any]]:
-    """Plays all rows at once, step by step. Returns those that do not end as expected, with their ends."""
+async def run_scenarios(cluster: Cluster) -> list[tuple[str, Any]]:
+    """Runs all rows at once, step by step. Returns those that do not end as expected, with their ends."""
     stage = Virtual(cluster)
     await stage.watch()
     actors = [StepExecutor(stage, f"scenario-{number:05}") for number in range(len(ROWS))]
@@ -95,7 +95,7 @@ async def played(cluster: Cluster) -> list[tuple[str, Any]]:
 
 
 def test_scenario_results_match_upstream(cluster: Cluster) -> None:
-    assert asyncio.run(played(cluster)) == []
+    assert asyncio.run(run_scenarios(cluster)) == []
 
 
 async def test_drawn_scenarios_begin_with_valid_objects(cluster: Cluster) -> None:
@@ -127,6 +127,6 @@ async def test_each_scenario_sees_its_custom_objects_which_can_be_owners(cluster
         return actor
 
     for actor in [await play(StepExecutor(stage, place)) for place in ("scenario-00001", "scenario-00002")]:
-        owner, owned = (one["metadata"] for one in actor.tracker.of_kind("Thing"))
+        owner, owned = (item["metadata"] for item in actor.tracker.of_kind("Thing"))
         assert owned["ownerReferences"][0]["uid"] == owner["uid"]
     await stage.client.close()

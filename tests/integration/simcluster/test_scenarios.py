@@ -25,9 +25,9 @@ def test_owners_at_another_place(cluster: Cluster) -> None:
     cluster.wait("secret/lost", "deleted", namespace="owned")
     cluster.delete("configmap/owner")
     cluster.advance_clock(minutes=1)
-    found = cluster.get("namespace/owned")
-    assert found is not None
-    assert found["status"]["phase"] == "Active"
+    owned_namespace = cluster.get("namespace/owned")
+    assert owned_namespace is not None
+    assert owned_namespace["status"]["phase"] == "Active"
     reported: set[str] = set()
     deadline = time.monotonic() + 30  # events are written in the background
     while reported != {"owned", "lost"} and time.monotonic() < deadline:
@@ -44,11 +44,13 @@ def test_dependents_survive_removal_of_old_owner_version(cluster: Cluster) -> No
     head = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": name}}
     cluster.apply({**head, "spec": {**spec, "versions": [new, old]}})
     cluster.advance_clock(seconds=31)
-    for one in ("kept", "deleted"):
-        owner = cluster.create({"apiVersion": "example.com/v1", "kind": "Db", "metadata": {"name": one}})["metadata"]
-        reference = {"apiVersion": "example.com/v1beta1", "kind": "Db", "name": one, "uid": owner["uid"]}
+    for secret_name in ("kept", "deleted"):
+        owner = cluster.create({"apiVersion": "example.com/v1", "kind": "Db", "metadata": {"name": secret_name}})[
+            "metadata"
+        ]
+        reference = {"apiVersion": "example.com/v1beta1", "kind": "Db", "name": secret_name, "uid": owner["uid"]}
         cluster.create(
-            {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": one, "ownerReferences": [reference]}}
+            {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": secret_name, "ownerReferences": [reference]}}
         )
     cluster.advance_clock(seconds=1)
     cluster.delete("dbs/deleted")
@@ -58,7 +60,7 @@ def test_dependents_survive_removal_of_old_owner_version(cluster: Cluster) -> No
     cluster.patch("secret/kept", {"metadata": {"labels": {"operator": "new"}}})
     cluster.advance_clock(seconds=1)
     cluster.advance_clock(seconds=60)
-    assert [one for one in ("kept", "deleted") if cluster.get(f"secret/{one}")] == ["kept"]
+    assert [secret_name for secret_name in ("kept", "deleted") if cluster.get(f"secret/{secret_name}")] == ["kept"]
 
 
 def test_a_cluster_has_not_settled_before_garbage_is_collected(cluster: Cluster) -> None:

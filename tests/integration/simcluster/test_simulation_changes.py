@@ -1,4 +1,4 @@
-"""Played nodes and their pods when things change later: nodes come and go, pods are edited and deleted."""
+"""Simulated nodes and their pods when things change later: nodes come and go, pods are edited and deleted."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def test_the_cluster_outlasts_documents_that_are_no_objects(cluster: Cluster) ->
     with pytest.raises(ClusterError, match="document 1: not an object"):
         cluster.create("deploy/pod.yaml")
     with pytest.raises(ClusterError, match="document 1: not an object"):
-        cluster.apply("- op: remove\n  path: /spec\n")  # as in a folder for kustomize
+        cluster.apply("- op: remove\n  path: /spec\n")  # as in a directory for kustomize
     assert cluster.get("node/node-1")
 
 
@@ -117,7 +117,7 @@ def test_function_ignoring_termination_is_killed(cluster: Cluster, monkeypatch: 
 def conditions(cluster: Cluster, what: str) -> dict[str, tuple[str, str]]:
     cluster.wait_until_idle()
     shown = (cluster.get(what) or {})["status"]["conditions"]
-    return {one["type"]: (one["status"], one.get("reason", "")) for one in shown}
+    return {cond["type"]: (cond["status"], cond.get("reason", "")) for cond in shown}
 
 
 def test_a_pod_is_ready_only_while_its_gate_is_open(cluster: Cluster) -> None:
@@ -128,7 +128,7 @@ def test_a_pod_is_ready_only_while_its_gate_is_open(cluster: Cluster) -> None:
     assert (shown["ContainersReady"], shown["Ready"]) == (("True", ""), ("False", "ReadinessGatesNotReady"))
     for status in ("True", "False"):
         present = (cluster.get("pod/web") or {})["status"]["conditions"]
-        others = [one for one in present if one["type"] != "example.org/registered"]
+        others = [cond for cond in present if cond["type"] != "example.org/registered"]
         gate = {"type": "example.org/registered", "status": status}
         cluster.patch("pod/web", {"status": {"conditions": [*others, gate]}}, "status")
         assert conditions(cluster, "pod/web")["Ready"][0] == status
@@ -156,7 +156,7 @@ def test_a_node_makes_its_deleted_lease_again(cluster: Cluster) -> None:
 
 
 def test_interrupted_call_response_is_discarded(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """After Ctrl-C, or when pytest-timeout has ended a test, its fixtures still clean up and ask for the report."""
+    """After Ctrl-C, or when pytest-timeout has ended a test, its fixtures still clean up and request the report."""
     with monkeypatch.context() as interrupted:
         interrupted.setattr(cluster._control, "_stream", Mock(readline=Mock(side_effect=KeyboardInterrupt)))
         with pytest.raises(KeyboardInterrupt):
@@ -186,7 +186,7 @@ def test_pods_resume_after_failing_webhook_is_removed(cluster: Cluster) -> None:
 
 def test_nodes_stay_ready_without_a_write_in_each_step_of_time(cluster: Cluster) -> None:
     def revision() -> int:
-        return max(int(one["metadata"]["resourceVersion"]) for one in cluster.list("leases", namespace=""))
+        return max(int(lease["metadata"]["resourceVersion"]) for lease in cluster.list("leases", namespace=""))
 
     cluster.add_nodes(20)
     cluster.advance_clock(seconds=1)

@@ -21,7 +21,7 @@ def migration(name: str, resource: str, group: str = "") -> Obj:
 
 
 def conditions(obj: Obj | None) -> dict[str, tuple[str, str]]:
-    return {one["type"]: (one["status"], one["message"]) for one in (obj or {})["status"].get("conditions") or ()}
+    return {cond["type"]: (cond["status"], cond["message"]) for cond in (obj or {})["status"].get("conditions") or ()}
 
 
 def test_objects_of_an_old_version(cluster: Cluster) -> None:
@@ -36,17 +36,17 @@ def test_objects_of_an_old_version(cluster: Cluster) -> None:
     cluster.wait_until_idle()
 
     def revisions() -> set[str]:
-        return {one["metadata"]["resourceVersion"] for one in cluster.list("widgets")}
+        return {item["metadata"]["resourceVersion"] for item in cluster.list("widgets")}
 
     before = revisions()
     cluster.apply(migration("first", "widgets", "example.org"), migration("second", "widgets", "example.org"))
     cluster.wait("storageversionmigration/first", "Succeeded")
     rewritten = revisions()
     assert not rewritten & before
-    found = cluster.wait(
-        "storageversionmigration/second", lambda one: conditions(one).get("Running", " ")[0] == "False"
+    finished = cluster.wait(
+        "storageversionmigration/second", lambda obj: conditions(obj).get("Running", " ")[0] == "False"
     )
-    assert conditions(found)["Succeeded"] == ("True", "Migration completed")
+    assert conditions(finished)["Succeeded"] == ("True", "Migration completed")
     assert revisions() == rewritten, "what has the present form is not written again"
     definition = cluster.get("crd/widgets.example.org")
     assert definition is not None

@@ -175,7 +175,7 @@ def why(cluster: Cluster, capsys: pytest.CaptureFixture[str], *words: str) -> st
 def test_unusual_services_that_work(
     cluster: Cluster, capsys: pytest.CaptureFixture[str], manifests: tuple[str, ...]
 ) -> None:
-    cluster.apply(*(f"{one}\n" for one in manifests))
+    cluster.apply(*(f"{manifest}\n" for manifest in manifests))
     assert why(cluster, capsys, "svc/web").startswith("No problems found")
 
 

@@ -1,4 +1,4 @@
-"""Server-side apply merges, removes and refuses fields according to their owners."""
+"""Server-side apply merges, removes and rejects fields according to their owners."""
 
 from __future__ import annotations
 
@@ -33,11 +33,13 @@ def deployment(*containers: Any, **spec: Any) -> dict[str, Any]:
 
 
 def owners(obj: dict[str, Any]) -> dict[tuple[str, str], Any]:
-    return {(one["manager"], one["operation"]): one["fieldsV1"] for one in obj["metadata"].get("managedFields", ())}
+    return {
+        (entry["manager"], entry["operation"]): entry["fieldsV1"] for entry in obj["metadata"].get("managedFields", ())
+    }
 
 
 def test_a_field_that_old_versions_call_otherwise_has_one_owner() -> None:
-    old, new = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in ("v1", "v2"))
+    old, new = (require(f"autoscaling/{version}", "horizontalpodautoscalers") for version in ("v1", "v2"))
 
     def wanted(info: ResourceInfo, **spec: Any) -> dict[str, Any]:
         return {"apiVersion": info.api_version, "kind": info.kind, "metadata": {"name": "h"}, "spec": spec}
@@ -57,7 +59,7 @@ def test_a_field_that_old_versions_call_otherwise_has_one_owner() -> None:
 
 @pytest.mark.parametrize("versions", [("v1", "v2"), ("v2", "v1")])
 def test_a_field_that_every_object_has_stays_when_another_version_leaves_it_out(versions: tuple[str, str]) -> None:
-    first, second = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in versions)
+    first, second = (require(f"autoscaling/{version}", "horizontalpodautoscalers") for version in versions)
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     config = {"apiVersion": first.api_version, "kind": first.kind, "metadata": {"name": "h"}}
     spec = {"minReplicas": 2, "maxReplicas": 5, "scaleTargetRef": target}
@@ -68,7 +70,7 @@ def test_a_field_that_every_object_has_stays_when_another_version_leaves_it_out(
 
 
 def test_a_target_that_another_version_calls_otherwise_stays_when_it_is_left_out() -> None:
-    old, new = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in ("v1", "v2"))
+    old, new = (require(f"autoscaling/{version}", "horizontalpodautoscalers") for version in ("v1", "v2"))
     config = {"apiVersion": old.api_version, "kind": old.kind, "metadata": {"name": "h"}}
     live = apply(old, None, {**config, "spec": {"targetCPUUtilizationPercentage": 50}}, "a", False, T1)
     config |= {"apiVersion": new.api_version, "spec": {"maxReplicas": 5}}
@@ -77,7 +79,7 @@ def test_a_target_that_another_version_calls_otherwise_stays_when_it_is_left_out
 
 
 def test_field_stays_while_any_version_owns_it() -> None:
-    old, new = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in ("v1", "v2"))
+    old, new = (require(f"autoscaling/{version}", "horizontalpodautoscalers") for version in ("v1", "v2"))
     target = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}
     specs: list[tuple[ResourceInfo, str, dict[str, Any]]] = [
         (old, "a", {"maxReplicas": 3, "targetCPUUtilizationPercentage": 50}),
@@ -173,14 +175,14 @@ def test_conflicts_are_reported_by_depth() -> None:
     other = {"name": "a", "image": "2", "args": ["y"], "env": [{"name": "E", "value": "2"}]}
     with pytest.raises(StatusError) as caught:
         apply(DEPLOYMENTS, live, deployment(other), "two", False, T2)
-    fields = [one["field"].removeprefix('.spec.template.spec.containers[name="a"]') for one in caught.value.causes]
+    fields = [cause["field"].removeprefix('.spec.template.spec.containers[name="a"]') for cause in caught.value.causes]
     assert fields == [".args", ".image", '.env[name="E"].value']
 
 
 def test_noop_manager_has_no_timestamp_and_sorts_first() -> None:
     live = apply(CONFIG_MAPS, None, config_map(a="1", b="1"), "one", False, T1)
     live = apply(CONFIG_MAPS, live, config_map(a="1"), "two", False, T2)
-    assert [(one["manager"], one.get("time")) for one in live["metadata"]["managedFields"]] == [
+    assert [(entry["manager"], entry.get("time")) for entry in live["metadata"]["managedFields"]] == [
         ("two", None),
         ("one", T1),
     ]
@@ -240,9 +242,9 @@ def test_zero_and_empty_values_are_applied() -> None:
     ],
 )
 def test_separate_items_stand_in_the_appliers_order(old: str, new: str, merged: str) -> None:
-    live = apply(DEPLOYMENTS, None, deployment(*({"name": one} for one in old)), "one", False, T1)
-    done = apply(DEPLOYMENTS, live, deployment(*({"name": one} for one in new)), "two", False, T2)
-    assert "".join(one["name"] for one in done["spec"]["template"]["spec"]["containers"]) == merged
+    live = apply(DEPLOYMENTS, None, deployment(*({"name": name} for name in old)), "one", False, T1)
+    done = apply(DEPLOYMENTS, live, deployment(*({"name": name} for name in new)), "two", False, T2)
+    assert "".join(container["name"] for container in done["spec"]["template"]["spec"]["containers"]) == merged
 
 
 def test_null_conflicts_with_other_manager() -> None:
@@ -331,7 +333,9 @@ def test_empty_identity_fields_set_timestamp(field: str, value: Any) -> None:
     live = apply(CONFIG_MAPS, None, config_map(a="1"), "one", False, T1)
     config = config_map(a="1")
     config["metadata"][field] = value
-    times = [one.get("time") for one in apply(CONFIG_MAPS, live, config, "two", False, T2)["metadata"]["managedFields"]]
+    times = [
+        entry.get("time") for entry in apply(CONFIG_MAPS, live, config, "two", False, T2)["metadata"]["managedFields"]
+    ]
     assert times == [T1, T2]
 
 
@@ -344,7 +348,7 @@ def test_immutable_field_change_sets_timestamp() -> None:
     )
     live = apply(requests, None, first, "one", False, T1)
     entries = apply(requests, live, second, "two", False, T2)["metadata"]["managedFields"]
-    assert [(one["manager"], one.get("time")) for one in entries] == [("one", T1), ("two", T2)]
+    assert [(entry["manager"], entry.get("time")) for entry in entries] == [("one", T1), ("two", T2)]
 
 
 def test_an_item_that_is_there_twice_is_owned_as_a_whole() -> None:
@@ -378,7 +382,7 @@ def test_placeholder_manager_owns_writable_fields() -> None:
     live = deployment({"name": "a"}) | {"status": {"replicas": 1}}
     config = {**deployment(), "spec": {}, "status": {"replicas": 1}}
     applied = apply(DEPLOYMENTS, live, config, "one", False, T1, "status")
-    entry = next(one for one in applied["metadata"]["managedFields"] if one["manager"] == "before-first-apply")
+    entry = next(entry for entry in applied["metadata"]["managedFields"] if entry["manager"] == "before-first-apply")
     assert (entry["subresource"], entry["fieldsV1"]) == ("status", {"f:status": {"f:replicas": {}}})
 
 
@@ -394,7 +398,7 @@ def test_status_and_spec_are_ignored_where_the_request_cannot_change_them() -> N
     assert "f:status" not in owners(apply(DEPLOYMENTS, None, config, "one", False, T1))["one", "Apply"]
     live = apply(DEPLOYMENTS, None, deployment({"name": "a"}), "one", False, T1)
     live = apply(DEPLOYMENTS, live, config, "one", False, T2, "status")
-    entry = next(one for one in live["metadata"]["managedFields"] if one.get("subresource") == "status")
+    entry = next(entry for entry in live["metadata"]["managedFields"] if entry.get("subresource") == "status")
     assert entry["fieldsV1"] == {"f:status": {"f:replicas": {}}}
 
 
@@ -500,10 +504,10 @@ def test_the_number_of_updaters_is_bounded() -> None:
         obj = new
     entries = obj["metadata"]["managedFields"]
     assert len(entries) <= 11
-    assert "ancient-changes" in {one["manager"] for one in entries}
+    assert "ancient-changes" in {entry["manager"] for entry in entries}
     everything: dict[str, Any] = {}
-    for one in entries:
-        everything = fieldset.union(everything, one["fieldsV1"])
+    for entry in entries:
+        everything = fieldset.union(everything, entry["fieldsV1"])
     assert len(everything["f:data"]) >= 29
 
 
@@ -550,10 +554,10 @@ def test_json_like_body_may_be_yaml() -> None:
 
 
 def test_status_manager_sorts_before_object_manager() -> None:
-    found = [managed_fields.Manager("c", "Apply", "", one) for one in ("", "status")] + [
+    managers = [managed_fields.Manager("c", "Apply", "", subresource) for subresource in ("", "status")] + [
         managed_fields.Manager("b", "Update", "v1", "")
     ]
-    assert [str(one) for one in sorted(found, key=managed_fields.manager_sort_key)] == [
+    assert [str(manager) for manager in sorted(managers, key=managed_fields.manager_sort_key)] == [
         '"b" using v1',
         '"c" with subresource "status"',
         '"c"',

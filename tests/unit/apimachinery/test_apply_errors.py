@@ -55,7 +55,7 @@ def test_whole_numbers_may_be_written_with_a_fraction() -> None:
 
 
 def test_whole_numbers_in_schemas_are_ordinary_integers() -> None:
-    """Validation of a definition's defaults asks for the type of a value."""
+    """Validation of a definition's defaults needs the type of a value."""
     definitions = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
     body = (
         b'{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition","spec":{"versions":[{"schema":'

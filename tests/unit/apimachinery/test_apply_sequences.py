@@ -32,8 +32,8 @@ def things(*parts: Obj) -> list[ResourceInfo]:
         return CustomVersion("example.com", "Thing", {"name": name}, lambda: root, "1")
 
     versions = {f"v{n}": version(f"v{n}", part) for n, part in enumerate(parts, 1)}
-    for one in versions.values():
-        one.versions = versions
+    for version_info in versions.values():
+        version_info.versions = versions
     return [ResourceInfo("example.com", name, "Thing", "things", custom=one) for name, one in versions.items()]
 
 
@@ -57,7 +57,7 @@ def config(info: ResourceInfo, metadata: Obj | None = None, **spec: Any) -> Obj:
     ],
 )
 def test_empty_and_normalized_values_apply_across_versions(manager: str, metadata: Obj, spec: Obj) -> None:
-    old, new = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in ("v1", "v2"))
+    old, new = (require(f"autoscaling/{version}", "horizontalpodautoscalers") for version in ("v1", "v2"))
     live = apply(old, None, config(old, maxReplicas=3, minReplicas=2), "first", False, T1)
     expected = config(new, metadata, maxReplicas=4, **spec)
     done = apply(new, old.convert(live, new.api_version), expected, manager, True, T2)
@@ -78,7 +78,7 @@ def test_a_webhook_for_conversions_gets_plain_objects(manager: str) -> None:
     live = old.convert(apply(old, None, config(old, part=["a"]), "first", False, T1), new.api_version)
     done = apply(new, live, config(new, {"labels": {}, "annotations": None}, part=["b"]), manager, False, T2)
     assert done["spec"]["part"] == (["b"] if manager == "first" else ["a", "b"])
-    assert {name for one in seen for name in one["metadata"]} == {"name"}
+    assert {name for item in seen for name in item["metadata"]} == {"name"}
 
 
 @pytest.mark.parametrize("parts", [(SET, TEXTS), (TEXTS, SET)])
@@ -91,7 +91,7 @@ def test_managers_use_schema_of_their_version(parts: tuple[Obj, Obj]) -> None:
             apply(new, live, config(new, part=["b"]), "second", False, T2)
         assert caught.value.message.endswith('conflict with "first": .spec.part')
     done = apply(new, live, config(new, part=["b"]), "second", True, T2)
-    assert [one["manager"] for one in done["metadata"]["managedFields"]] == ["second"]
+    assert [entry["manager"] for entry in done["metadata"]["managedFields"]] == ["second"]
 
 
 @pytest.mark.parametrize(("letter", "count", "note"), [("x", 300_000, 0), ("ä", 150_000, 0), ("x", 0, 140_000)])
@@ -163,7 +163,7 @@ def test_signers_own_only_the_certificate_of_a_request_and_approvers_only_its_co
     applied = apply(requests, live, expected, "other", False, T2, subresource)
     managed_fields.update(requests, live, expected, "other", T2, subresource)
     for done in applied, expected:
-        (entry,) = (one for one in done["metadata"]["managedFields"] if one["manager"] == "other")
+        (entry,) = (managed for managed in done["metadata"]["managedFields"] if managed["manager"] == "other")
         assert {name: below.keys() - {"."} for name, below in entry["fieldsV1"].items()} == {"f:status": {owned}}
 
 

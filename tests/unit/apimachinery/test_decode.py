@@ -87,7 +87,7 @@ def complaint(info: Any, data: bytes, content_type: str = "application/json") ->
     return caught.value.message
 
 
-@pytest.mark.parametrize("obj", [DEPLOYMENT, SECRET, LEASE, CRD], ids=lambda one: str(one["kind"]))
+@pytest.mark.parametrize("obj", [DEPLOYMENT, SECRET, LEASE, CRD], ids=lambda item: str(item["kind"]))
 def test_valid_objects_come_back_unchanged(obj: dict[str, Any]) -> None:
     group, _, version = obj["apiVersion"].rpartition("/")
     decoded = decode(GroupVersionKind(group, version, obj["kind"]), body(obj))
@@ -189,15 +189,15 @@ TIMES = [
 def test_times_are_stored_in_one_form(text: str, seconds: object, micro: object) -> None:
     for want, is_micro in ((seconds, False), (micro, True)):
         try:
-            found: object = timestamps.canonical(text, is_micro)
+            actual: object = timestamps.canonical(text, is_micro)
         except ValueError:
-            found = WRONG
-        assert found == want
+            actual = WRONG
+        assert actual == want
 
 
 def test_a_day_that_a_month_lacks_is_not_stored() -> None:
-    found = complaint(DEPLOYMENTS, changed("metadata.creationTimestamp", "2026-02-30T03:04:05Z"))
-    assert "out of range" in found
+    error_message = complaint(DEPLOYMENTS, changed("metadata.creationTimestamp", "2026-02-30T03:04:05Z"))
+    assert "out of range" in error_message
 
 
 @pytest.mark.parametrize(
@@ -480,8 +480,8 @@ def test_bytes_may_be_numbers(sent: Any, kept: str) -> None:
     ("sent", "what"), [([256], "number 256"), ([-1], "number -1"), ([[]], "array"), (["a"], "string")]
 )
 def test_a_number_that_is_no_byte(sent: Any, what: str) -> None:
-    found = complaint(require("v1", "secrets"), json.dumps({"data": {"a": sent}}).encode())
-    assert found.endswith(f"cannot unmarshal {what} into Go struct field Secret.data of type uint8")
+    error_message = complaint(require("v1", "secrets"), json.dumps({"data": {"a": sent}}).encode())
+    assert error_message.endswith(f"cannot unmarshal {what} into Go struct field Secret.data of type uint8")
 
 
 def test_quantity_is_accepted_alongside_invalid_utf8() -> None:

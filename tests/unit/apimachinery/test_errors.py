@@ -24,12 +24,12 @@ def test_not_found_names_resource_group_and_object() -> None:
 
 def test_invalid_error_deduplicates_causes() -> None:
     path = Path("spec")
-    found = [
+    results = [
         fields.required(path.child("x")),
         fields.invalid(path.child("y"), "z", "detail"),
         fields.required(path.child("x")),
     ]
-    error = errors.invalid("apps", "Deployment", "web", found)
+    error = errors.invalid("apps", "Deployment", "web", results)
     assert error.code == 422
     assert error.message == (
         'Deployment.apps "web" is invalid: [spec.x: Required value, spec.y: Invalid value: "z": detail]'

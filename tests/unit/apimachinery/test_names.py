@@ -1,4 +1,4 @@
-"""Names, keys and addresses are accepted, or refused with upstream's messages."""
+"""Names, keys and addresses are accepted, or rejected with upstream's messages."""
 
 from __future__ import annotations
 

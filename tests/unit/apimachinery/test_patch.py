@@ -268,5 +268,5 @@ def test_a_strategic_patch_may_write_whole_numbers_with_a_fraction(sent: float, 
     created = strategic.apply({"spec": {}}, {"spec": {"replicas": sent}}, DEPLOYMENTS)
     if isinstance(want, int):
         created = decode_patched.decode_patched_object(DEPLOYMENTS, created, dict).obj
-    found = created["spec"]["replicas"]
-    assert (found, type(found)) == (want, type(want))
+    replicas = created["spec"]["replicas"]
+    assert (replicas, type(replicas)) == (want, type(want))

@@ -94,7 +94,7 @@ OTHERS: list[dict[str, Any]] = [
 ]
 
 
-@pytest.mark.parametrize("obj", [POD, *OTHERS], ids=lambda one: str(one["kind"]))
+@pytest.mark.parametrize("obj", [POD, *OTHERS], ids=lambda item: str(item["kind"]))
 def test_objects_come_back_the_same(obj: dict[str, Any]) -> None:
     assert protobuf.decode(protobuf.encode(obj)) == obj
 
@@ -133,7 +133,7 @@ def test_lists_and_watches() -> None:
     pods = [protobuf.encode_message({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}}) for name in "ab"]
     got = protobuf.decode(protobuf.encode_list("v1", "PodList", {"resourceVersion": "7"}, pods))
     assert got["metadata"] == {"resourceVersion": "7"}
-    assert [one["metadata"]["name"] for one in got["items"]] == ["a", "b"]
+    assert [item["metadata"]["name"] for item in got["items"]] == ["a", "b"]
     frame = protobuf.watch_frame("ADDED", protobuf.encode(POD))
     assert int.from_bytes(frame[:4], "big") == len(frame) - 4
     event = {number: frame[at:to] for number, _, at, to in wire.fields(frame, 4, len(frame))}

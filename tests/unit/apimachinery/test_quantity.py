@@ -88,7 +88,7 @@ KEPT = [
 @pytest.mark.parametrize(("text", "kept", "whole"), KEPT)
 def test_lists_of_resources_keep_thousandths_and_counts_are_whole(text: str, kept: str, whole: bool) -> None:
     assert quantities.canonical_quantity(text, finest=False) == kept
-    assert [str(one) for one in validate_resource_quantity("pods", kept, Path("x"))] == (
+    assert [str(error) for error in validate_resource_quantity("pods", kept, Path("x"))] == (
         [] if whole else [f'x: Invalid value: "{kept}": must be an integer']
     )
     detail = f'x.limits[memory]: fractional byte value "{kept}" is invalid, must be an integer'

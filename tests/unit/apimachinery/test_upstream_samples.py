@@ -19,8 +19,11 @@ SAMPLES = Path(os.environ.get("SKIFF_TEST_SAMPLES", "absent"))
 if SAMPLES.is_dir():  # otherwise there is nothing to skip, which CI does not allow
 
     def test_samples_are_the_same_in_all_forms() -> None:
-        served: list[HasGroupVersionKind] = [*RESOURCES, *(one for info in RESOURCES for one in info.subresources)]
-        kinds = {(one.group, one.version, one.kind): one for one in served}
+        served: list[HasGroupVersionKind] = [
+            *RESOURCES,
+            *(subresource for info in RESOURCES for subresource in info.subresources),
+        ]
+        kinds = {(resource.group, resource.version, resource.kind): resource for resource in served}
         known = 0
         for (group, version, kind), one in kinds.items():
             path = SAMPLES / f"{group or 'core'}.{version}.{kind}.json"

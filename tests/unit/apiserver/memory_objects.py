@@ -1,4 +1,4 @@
-"""ports.Objects in a dictionary: takes the place of the store for the parts behind the endpoints."""
+"""ports.Objects in a dictionary: takes the place of the datastore for the parts behind the endpoints."""
 
 from __future__ import annotations
 
@@ -58,8 +58,8 @@ class MemoryObjects(Objects):
         ]
 
     def list_by_label(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
-        found = self.list(info, namespace)
-        return [obj for obj in found if (obj["metadata"].get("labels") or {}).get(label) == value]
+        items = self.list(info, namespace)
+        return [obj for obj in items if (obj["metadata"].get("labels") or {}).get(label) == value]
 
     def list_by_field(
         self, info: ResourceInfo, namespace: str, field: str, value: str, substrings: Sequence[str]

@@ -1,4 +1,4 @@
-"""The fields that admission plugins fill in, and the objects that they refuse."""
+"""The fields that admission plugins fill in, and the objects that they reject."""
 
 import asyncio
 import base64
@@ -90,7 +90,7 @@ async def admit(chain: Chain, asked: AdmissionRequest) -> Obj:
     return asked.obj or {}
 
 
-async def refused(chain: Chain, asked: AdmissionRequest) -> StatusError:
+async def expect_rejection(chain: Chain, asked: AdmissionRequest) -> StatusError:
     with pytest.raises(StatusError) as caught:
         await admit(chain, asked)
     return caught.value
@@ -98,12 +98,12 @@ async def refused(chain: Chain, asked: AdmissionRequest) -> StatusError:
 
 class TestNamespaceLifecycle:
     async def test_create_in_missing_namespace_is_denied(self, chain: Chain) -> None:
-        error = await refused(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="none"))
+        error = await expect_rejection(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="none"))
         assert (error.code, error.message) == (404, 'namespaces "none" not found')
 
     async def test_create_is_denied_in_terminating_namespace(self, objects: MemoryObjects, chain: Chain) -> None:
         objects.put("namespaces", "old", status={"phase": "Terminating"})
-        error = await refused(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="old"))
+        error = await expect_rejection(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="old"))
         assert error.code == 403
         assert error.message == (
             'configmaps "c" is forbidden: unable to create new content in namespace old because it is being terminated'
@@ -132,7 +132,7 @@ class TestNamespaceLifecycle:
         await admit(chain, request("namespaces", None, operation=Operation.DELETE, old=namespace, namespace=""))
         objects.get = lambda *_: {"metadata": {"name": "web"}, "status": {"phase": "Active"}}  # type: ignore[method-assign]
         objects.put("namespaces", "web", status={"phase": "Terminating"})
-        error = await refused(chain, request("configmaps", {"metadata": {"name": "c"}}))
+        error = await expect_rejection(chain, request("configmaps", {"metadata": {"name": "c"}}))
         assert error.code == 403
 
     async def test_the_deletion_of_another_costs_no_look(self, objects: MemoryObjects, chain: Chain) -> None:
@@ -144,7 +144,9 @@ class TestNamespaceLifecycle:
     @pytest.mark.parametrize("name", ["default", "kube-system", "kube-public"])
     async def test_system_namespaces_cannot_be_deleted(self, chain: Chain, name: str) -> None:
         old = {"metadata": {"name": name}}
-        error = await refused(chain, request("namespaces", None, operation=Operation.DELETE, old=old, namespace=""))
+        error = await expect_rejection(
+            chain, request("namespaces", None, operation=Operation.DELETE, old=old, namespace="")
+        )
         assert error.message == f'namespaces "{name}" is forbidden: this namespace may not be deleted'
 
 
@@ -191,7 +193,7 @@ class TestServiceAccount:
         assert bool(created["spec"].get("volumes")) is mounted
 
     async def test_an_account_must_exist(self, chain: Chain) -> None:
-        error = await refused(chain, request("pods", pod(serviceAccountName="ghost")))
+        error = await expect_rejection(chain, request("pods", pod(serviceAccountName="ghost")))
         assert error.message == (
             'pods "p" is forbidden: error looking up service account web/ghost: serviceaccount "ghost" not found'
         )
@@ -215,7 +217,9 @@ class TestServiceAccount:
         annotations = {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
         objects.put("serviceaccounts", "default", "web", metadata=annotations, secrets=[{"name": "ok"}])
         await admit(chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "ok"}}])))
-        error = await refused(chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "no"}}])))
+        error = await expect_rejection(
+            chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "no"}}]))
+        )
         assert 'volume with secret.secretName="no" is not allowed' in error.message
         containers = [{"name": "e", "envFrom": [{"secretRef": {"name": "no"}}]}]
         debugged = pod(serviceAccountName="default", ephemeralContainers=containers)
@@ -224,13 +228,13 @@ class TestServiceAccount:
             request("pods", pod(initContainers=containers)),
             request("pods", debugged, old=pod(), operation=Operation.UPDATE, subresource="ephemeralcontainers"),
         ):
-            assert "does not reference the secrets no" in (await refused(chain, denied)).message
+            assert "does not reference the secrets no" in (await expect_rejection(chain, denied)).message
 
     async def test_mirror_pods_reach_nothing(self, chain: Chain) -> None:
         mirror = {"annotations": {"kubernetes.io/config.mirror": "x"}}
         created = await admit(chain, request("pods", pod(metadata=mirror)))
         assert "volumes" not in created["spec"]
-        error = await refused(chain, request("pods", pod(metadata=mirror, serviceAccountName="default")))
+        error = await expect_rejection(chain, request("pods", pod(metadata=mirror, serviceAccountName="default")))
         assert error.message.endswith("a mirror pod may not reference service accounts")
 
 
@@ -248,18 +252,18 @@ class TestPriority:
         assert (spec["priority"], spec["priorityClassName"]) == (5, "usual")
 
     async def test_explicit_priority_is_denied(self, chain: Chain) -> None:
-        error = await refused(chain, request("pods", pod(priority=7)))
+        error = await expect_rejection(chain, request("pods", pod(priority=7)))
         assert "the integer value of priority (7) must not be provided in pod spec" in error.message
-        error = await refused(chain, request("pods", pod(preemptionPolicy="")))
+        error = await expect_rejection(chain, request("pods", pod(preemptionPolicy="")))
         assert "the string value of PreemptionPolicy () must not be provided in pod spec" in error.message
-        error = await refused(chain, request("pods", pod(priorityClassName="none")))
+        error = await expect_rejection(chain, request("pods", pod(priorityClassName="none")))
         assert error.message.endswith("no PriorityClass with name none was found")
 
     async def test_only_one_default_priority_class(self, objects: MemoryObjects, chain: Chain) -> None:
         group = "scheduling.k8s.io"
         objects.put("priorityclasses", "usual", group=group, value=5, globalDefault=True)
         second = {"metadata": {"name": "second"}, "value": 6, "globalDefault": True}
-        error = await refused(chain, request("priorityclasses", second, group=group, namespace=""))
+        error = await expect_rejection(chain, request("priorityclasses", second, group=group, namespace=""))
         assert error.message.endswith("PriorityClass usual is already marked as default. Only one default can exist")
 
 
@@ -307,7 +311,7 @@ class TestNodeRestriction:
 
     async def why(self, chain: Chain, asked: AdmissionRequest) -> str:
         asked.user = NODE
-        return (await refused(chain, asked)).message.partition(" is forbidden: ")[2]
+        return (await expect_rejection(chain, asked)).message.partition(" is forbidden: ")[2]
 
     async def test_registers_itself(self, chain: Chain) -> None:
         requested = request("nodes", self.node(), namespace="", user=NODE)
@@ -468,7 +472,7 @@ async def test_a_pod_grows_only_as_far_as_its_node(
     if not said:
         await admit(chain, requested)
         return
-    error = await refused(chain, requested)
+    error = await expect_rejection(chain, requested)
     assert error.message == f'pods "p" is forbidden: {said}'
     assert [cause["reason"] for cause in error.causes] == ([reason] if reason else [])
 
@@ -511,7 +515,7 @@ class TestNodeDeclaredFeatures:
     async def test_other_resizes_need_declared_node_feature(
         self, objects: MemoryObjects, chain: Chain, at: str, features: str
     ) -> None:
-        error = await refused(chain, self.resize(at))
+        error = await expect_rejection(chain, self.resize(at))
         assert (error.code, error.message) == (
             403,
             f'pods "p" is forbidden: pod update requires features {features} which are not available on node "n1"',
@@ -524,7 +528,7 @@ class TestNodeDeclaredFeatures:
         await admit(chain, self.resize("pod", node=""))
 
     async def test_a_node_that_is_gone_follows_no_change(self, chain: Chain) -> None:
-        error = await refused(chain, self.resize("pod", node="n2"))
+        error = await expect_rejection(chain, self.resize("pod", node="n2"))
         assert error.message == 'pods "p" is forbidden: node "n2" not found'
 
 
@@ -550,13 +554,13 @@ async def test_limited_resource_requires_quota(objects: MemoryObjects, tmp_path:
     objects.put("priorityclasses", "vital", group="scheduling.k8s.io", value=9)
 
     await admit(chain, request("configmaps", {"metadata": {"name": "free"}}))
-    error = await refused(chain, request("pods", pod()))
+    error = await expect_rejection(chain, request("pods", pod()))
     assert (error.code, error.message.partition(": ")[2]) == (403, "insufficient quota to consume: count/pods,pods")
     number = {"hard": {"count/pods": "5", "pods": "5"}, "used": {"count/pods": "0", "pods": "0"}}
     objects.put("resourcequotas", "all", "web", spec={"hard": number["hard"]}, status=number)
     await admit(chain, request("pods", pod()))
 
-    error = await refused(chain, request("pods", pod(priorityClassName="vital")))
+    error = await expect_rejection(chain, request("pods", pod(priorityClassName="vital")))
     assert error.message.endswith("insufficient quota to match these scopes: [{PriorityClass In [vital]}]")
     spec = {"hard": number["hard"], "scopeSelector": {"matchExpressions": [scope]}}
     objects.put("resourcequotas", "vital", "web", spec=spec, status=number)
@@ -575,7 +579,7 @@ async def test_scopes_that_need_a_quota_are_checked_at_the_start(objects: Memory
         )
         return build(objects, f"--admission-control-config-file={tmp_path / 'admission.yaml'}")
 
-    error = await refused(started("{scopeName: NotTerminating}"), request("pods", pod()))
+    error = await expect_rejection(started("{scopeName: NotTerminating}"), request("pods", pod()))
     assert error.message.endswith("insufficient quota to match these scopes: [{NotTerminating  []}]")
     for wrong in ("{operator: In}", "{scopeName: PriorityClass, operator: In, values: vital}"):
         with pytest.raises(ValueError, match="limitedResources"):

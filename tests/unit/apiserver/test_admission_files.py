@@ -14,7 +14,7 @@ from apiserver.admission.chain import Chain
 from apiserver.interfaces import User
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
-from tests.unit.apiserver.test_admission import admit, pod, refused, request
+from tests.unit.apiserver.test_admission import admit, expect_rejection, pod, request
 from tests.unit.apiserver.test_admission_on_request import annotate, objects, only
 
 __all__ = ["objects"]
@@ -52,7 +52,7 @@ class TestPodNodeSelector:
     async def test_a_namespace_may_use_its_labels_only(self, objects: MemoryObjects, tmp_path: Path) -> None:
         chain = configured(objects, tmp_path, PLACES, SELECTORS)
         for selector in ({"disk": "hdd"}, {"gpu": "yes"}):
-            error = await refused(chain, request("pods", pod(nodeSelector=selector)))
+            error = await expect_rejection(chain, request("pods", pod(nodeSelector=selector)))
             assert "conflict with its namespace whitelist" in error.message
 
     async def test_a_file_may_be_the_plugins_own(self, objects: MemoryObjects, tmp_path: Path) -> None:
@@ -67,7 +67,7 @@ class TestPodTolerationRestriction:
         chain = configured(objects, tmp_path, TOLERATIONS, typed(TOLERATIONS, default=[self.A], whitelist=[self.A]))
         assert (await admit(chain, request("pods", pod())))["spec"]["tolerations"] == [self.A]
         other = request("pods", pod(tolerations=[self.B]))
-        assert "conflict with its cluster whitelist" in (await refused(chain, other)).message
+        assert "conflict with its cluster whitelist" in (await expect_rejection(chain, other)).message
         annotate(objects, defaultTolerations="", tolerationsWhitelist="[]")
         assert (await admit(chain, request("pods", pod(tolerations=[self.B]))))["spec"]["tolerations"] == [self.B]
 

@@ -12,7 +12,7 @@ from apiserver.admission.options import ALL_ORDERED_PLUGINS
 from apiserver.interfaces import Operation
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
-from tests.unit.apiserver.test_admission import admit, build, pod, refused, request
+from tests.unit.apiserver.test_admission import admit, build, expect_rejection, pod, request
 
 SETTINGS: Obj = {"metadata": {"name": "c"}}
 MEMORY_PRESSURE = {"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"}
@@ -27,20 +27,24 @@ def objects() -> MemoryObjects:
 
 
 def only(objects: MemoryObjects, *names: str, file: object = "") -> Chain:
-    """A chain of only these plugins, so that no other one completes or refuses the object. `file` configures them."""
-    known = (one if isinstance(one, str) else one.name for one in ALL_ORDERED_PLUGINS)
+    """A chain of only these plugins, so that no other one completes or rejects the object. `file` configures them."""
+    known = (plugin if isinstance(plugin, str) else plugin.name for plugin in ALL_ORDERED_PLUGINS)
     others = ",".join(name for name in known if name not in names)
     chosen = f"--enable-admission-plugins={','.join(names)}", f"--disable-admission-plugins={others}"
     return build(objects, *chosen, f"--admission-control-config-file={file}")
 
 
 def annotate(objects: MemoryObjects, **annotations: str) -> None:
-    found = {f"scheduler.alpha.kubernetes.io/{name.replace('_', '-')}": text for name, text in annotations.items()}
-    objects.put("namespaces", "web", metadata={"annotations": found}, status={"phase": "Active"})
+    prefixed = {f"scheduler.alpha.kubernetes.io/{name.replace('_', '-')}": text for name, text in annotations.items()}
+    objects.put("namespaces", "web", metadata={"annotations": prefixed}, status={"phase": "Active"})
 
 
 def test_plugins_are_off_by_default(objects: MemoryObjects) -> None:
-    off = {one.name: one for one in ALL_ORDERED_PLUGINS if not isinstance(one, str) and not one.enabled_by_default}
+    off = {
+        plugin.name: plugin
+        for plugin in ALL_ORDERED_PLUGINS
+        if not isinstance(plugin, str) and not plugin.enabled_by_default
+    }
     assert len(off) == 13
     assert not off.keys() & {plugin.name for plugin in build(objects).plugins}
     for name, plugin in off.items():
@@ -62,7 +66,7 @@ async def test_always_admit_and_always_deny(objects: MemoryObjects) -> None:
     await admit(only(objects, "AlwaysAdmit"), request("configmaps", SETTINGS))
     deny = only(objects, "AlwaysDeny")
     for operation in Operation:
-        error = await refused(deny, request("configmaps", SETTINGS, operation=operation))
+        error = await expect_rejection(deny, request("configmaps", SETTINGS, operation=operation))
         assert (error.code, error.message) == (
             403,
             'configmaps "c" is forbidden: admission control is denying all modifications',
@@ -92,7 +96,7 @@ async def test_nothing_happens_in_absent_namespaces(objects: MemoryObjects, oper
     chain = only(objects, "NamespaceExists")
     await admit(chain, request("configmaps", SETTINGS, operation=operation))
     await admit(chain, request("namespaces", {"metadata": {"name": "new"}}, operation=operation, namespace="new"))
-    error = await refused(chain, request("configmaps", SETTINGS, operation=operation, namespace="new"))
+    error = await expect_rejection(chain, request("configmaps", SETTINGS, operation=operation, namespace="new"))
     assert (error.code, error.message) == (404, 'namespaces "new" not found')
 
 
@@ -104,7 +108,9 @@ class TestAlwaysPullImages:
 
     async def test_pull_policy_is_set_to_always(self, objects: MemoryObjects) -> None:
         spec = (await admit(only(objects, "AlwaysPullImages"), request("pods", self.made("a", "Never"))))["spec"]
-        assert [one["imagePullPolicy"] for one in (*spec["containers"], *spec["initContainers"])] == ["Always"] * 2
+        assert [container["imagePullPolicy"] for container in (*spec["containers"], *spec["initContainers"])] == [
+            "Always"
+        ] * 2
         assert spec["volumes"][0]["image"]["pullPolicy"] == "Always"
 
     async def test_pods_that_run_already_change_with_new_images_only(self, objects: MemoryObjects) -> None:
@@ -129,7 +135,7 @@ class TestPodNodeSelector:
         chain = only(objects, "PodNodeSelector")
         created = await admit(chain, request("pods", pod(nodeSelector={"zone": "a", "cpu": "x"})))
         assert created["spec"]["nodeSelector"] == {"disk": "ssd", "zone": "a", "cpu": "x"}
-        error = await refused(chain, request("pods", pod(nodeSelector={"zone": "b"})))
+        error = await expect_rejection(chain, request("pods", pod(nodeSelector={"zone": "b"})))
         assert (error.code, error.message) == (
             403,
             'pods "p" is forbidden: pod node label selector conflicts with its namespace node label selector',
@@ -149,7 +155,7 @@ class TestPodNodeSelector:
     )
     async def test_a_wrong_annotation_is_quoted(self, objects: MemoryObjects, selector: str, said: str) -> None:
         annotate(objects, node_selector=selector)
-        error = await refused(only(objects, "PodNodeSelector"), request("pods", pod()))
+        error = await expect_rejection(only(objects, "PodNodeSelector"), request("pods", pod()))
         assert error.message.startswith(said)
 
 
@@ -161,7 +167,7 @@ async def test_pods_keep_others_off_nodes_only(objects: MemoryObjects) -> None:
     chain = only(objects, "LimitPodHardAntiAffinityTopology")
     await admit(chain, request("pods", pod()))
     await admit(chain, request("pods", apart("kubernetes.io/hostname")))
-    assert (await refused(chain, request("pods", apart("zone")))).code == 403
+    assert (await expect_rejection(chain, request("pods", apart("zone")))).code == 403
 
 
 async def test_extended_resource_adds_toleration(objects: MemoryObjects) -> None:
@@ -219,14 +225,14 @@ class TestPodTolerationRestriction:
         if passes:
             assert await self.tolerated(chain, own) == [own]
             return
-        error = await refused(chain, request("pods", pod(tolerations=[own])))
+        error = await expect_rejection(chain, request("pods", pod(tolerations=[own])))
         assert error.message == (
             "pod tolerations (possibly merged with namespace default tolerations) conflict with its namespace whitelist"
         )
 
     async def test_a_wrong_annotation_is_named(self, objects: MemoryObjects, chain: Chain) -> None:
         annotate(objects, defaultTolerations="[{")
-        error = await refused(chain, request("pods", pod()))
+        error = await expect_rejection(chain, request("pods", pod()))
         assert error.message.startswith(
             "annotation scheduler.alpha.kubernetes.io/defaultTolerations of namespace web: "
         )

@@ -29,7 +29,7 @@ from apiserver.admission.policies.validating import (
 from apiserver.interfaces import AdmissionRequest, Operation, User
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
-from tests.unit.apiserver.test_admission import JANE, admit, build, pod, refused, request
+from tests.unit.apiserver.test_admission import JANE, admit, build, expect_rejection, pod, request
 
 SECURE = {
     "allowPrivilegeEscalation": False,
@@ -68,7 +68,7 @@ class TestPodSecurity:
             {"name": "d", "securityContext": {"capabilities": {"add": ["NET_ADMIN", "CHOWN"]}}},
         ]
         volumes = [{"name": "v", "hostPath": {"path": "/"}}]
-        error = await refused(chain, request("pods", pod(hostPID=True, containers=bad, volumes=volumes)))
+        error = await expect_rejection(chain, request("pods", pod(hostPID=True, containers=bad, volumes=volumes)))
         assert error.message == (
             'pods "p" is forbidden: violates PodSecurity "baseline:latest": non-default capabilities (container "d" '
             'must not include "NET_ADMIN" in securityContext.capabilities.add), host namespaces (hostPID=true), '
@@ -78,7 +78,7 @@ class TestPodSecurity:
 
     async def test_restricted(self, objects: MemoryObjects, chain: Chain) -> None:
         self.label(objects, enforce="restricted")
-        error = await refused(chain, request("pods", pod()))
+        error = await expect_rejection(chain, request("pods", pod()))
         assert error.message == (
             'pods "p" is forbidden: violates PodSecurity "restricted:latest": allowPrivilegeEscalation != false '
             '(container "c" must set securityContext.allowPrivilegeEscalation=false), unrestricted capabilities '
@@ -88,7 +88,7 @@ class TestPodSecurity:
         )
         await admit(chain, request("pods", pod(containers=[{"name": "c", "securityContext": SECURE}])))
         root = {"name": "c", "securityContext": {**SECURE, "runAsUser": 0}}
-        error = await refused(chain, request("pods", pod(containers=[root])))
+        error = await expect_rejection(chain, request("pods", pod(containers=[root])))
         assert error.message.endswith('runAsUser=0 (container "c" must not set runAsUser=0)')
 
     async def test_a_file_has_defaults_and_exemptions(self, objects: MemoryObjects, tmp_path: Path) -> None:
@@ -101,7 +101,7 @@ class TestPodSecurity:
             return build(objects, f"--admission-control-config-file={tmp_path / 'file'}")
 
         strict, bob, bad = chain(enforce="baseline", warn="restricted"), User("bob"), pod(hostNetwork=True)
-        error = await refused(strict, request("pods", bad, user=bob))
+        error = await expect_rejection(strict, request("pods", bad, user=bob))
         assert 'violates PodSecurity "baseline:latest"' in error.message
         await admit(strict, request("pods", bad))  # JANE's
         requested = request("pods", pod(), user=bob)
@@ -123,7 +123,7 @@ class TestPodSecurity:
     async def test_versions(self, objects: MemoryObjects, chain: Chain) -> None:
         keepalive = pod(securityContext={"sysctls": [{"name": "net.ipv4.tcp_keepalive_time", "value": "1"}]})
         self.label(objects, enforce="baseline", enforce_version="v1.28")
-        error = await refused(chain, request("pods", keepalive))
+        error = await expect_rejection(chain, request("pods", keepalive))
         assert error.message.endswith(
             'violates PodSecurity "baseline:v1.28": forbidden sysctls (net.ipv4.tcp_keepalive_time)'
         )
@@ -132,7 +132,7 @@ class TestPodSecurity:
         sysctls = [
             {"name": f"net.ipv4.tcp_{name}", "value": "1"} for name in ("slow_start_after_idle", "notsent_lowat")
         ]
-        error = await refused(chain, request("pods", pod(securityContext={"sysctls": sysctls})))
+        error = await expect_rejection(chain, request("pods", pod(securityContext={"sysctls": sysctls})))
         assert "(net.ipv4.tcp_slow_start_after_idle, net.ipv4.tcp_notsent_lowat)" in error.message
         self.label(objects, enforce="baseline", enforce_version="v1.37")
         await admit(chain, request("pods", pod(securityContext={"sysctls": sysctls})))
@@ -145,7 +145,7 @@ class TestPodSecurity:
         self.label(objects, enforce="restricted", enforce_version="v1.21")
         await admit(chain, request("pods", requested))
         self.label(objects, enforce="restricted", enforce_version="v1.22")
-        assert "unrestricted capabilities" in (await refused(chain, request("pods", requested))).message
+        assert "unrestricted capabilities" in (await expect_rejection(chain, request("pods", requested))).message
 
     def test_invalid_version_means_latest(self) -> None:
         levels, wrong = parse_policy_labels(
@@ -183,7 +183,7 @@ class TestPodSecurity:
 
     async def test_labels_must_make_sense(self, chain: Chain) -> None:
         obj = {"metadata": {"name": "x", "labels": {"pod-security.kubernetes.io/enforce": "strict"}}}
-        error = await refused(chain, request("namespaces", obj, namespace=""))
+        error = await expect_rejection(chain, request("namespaces", obj, namespace=""))
         assert error.code == 422
         assert "must be one of privileged, baseline, restricted" in error.message
 
@@ -231,7 +231,7 @@ class TestLimitRanger:
     )
     async def test_bounds(self, objects: MemoryObjects, chain: Chain, limit: Obj, resources: Obj, text: str) -> None:
         self.limits(objects, **limit)
-        error = await refused(chain, request("pods", pod(containers=[{"name": "c", "resources": resources}])))
+        error = await expect_rejection(chain, request("pods", pod(containers=[{"name": "c", "resources": resources}])))
         assert error.message == f'pods "p" is forbidden: {text}'
 
     @pytest.mark.parametrize(("ratio", "wanted", "most"), [("3", "700m", "2100m"), ("1.5", "350m", "525m")])
@@ -245,12 +245,12 @@ class TestLimitRanger:
     async def test_of_whole_pods_and_claims(self, objects: MemoryObjects, chain: Chain) -> None:
         objects.put("limitranges", "l", "web", spec={"limits": [{"type": "Pod", "max": {"cpu": "1"}}]})
         two = [{"name": n, "resources": {"limits": {"cpu": "600m"}}} for n in ("c", "d")]
-        error = await refused(chain, request("pods", pod(containers=two)))
+        error = await expect_rejection(chain, request("pods", pod(containers=two)))
         assert error.message.endswith("maximum cpu usage per Pod is 1, but limit is 1200m")
         claims = {"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}}
         objects.put("limitranges", "l", "web", spec={"limits": [claims]})
         claim = {"metadata": {"name": "x"}, "spec": {"resources": {"requests": {"storage": "2Gi"}}}}
-        error = await refused(chain, request("persistentvolumeclaims", claim))
+        error = await expect_rejection(chain, request("persistentvolumeclaims", claim))
         assert error.message.endswith("maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi")
 
 
@@ -267,7 +267,7 @@ class TestRuntimeClass:
         assert spec["overhead"] == {"memory": "100Mi"}
         assert spec["nodeSelector"] == {"a": "b", "vm": "yes"}
         assert {"key": "vm", "operator": "Exists"} in spec["tolerations"]
-        error = await refused(chain, request("pods", pod(runtimeClassName="vm", nodeSelector={"vm": "no"})))
+        error = await expect_rejection(chain, request("pods", pod(runtimeClassName="vm", nodeSelector={"vm": "no"})))
         assert "conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; pod.spec.nodeSelector[vm] = no" in (
             error.message
         )
@@ -277,10 +277,13 @@ class TestRuntimeClass:
         objects.put("runtimeclasses", "vm", group="node.k8s.io", scheduling=scheduling)
         own = [{"key": "vm", "operator": "Equal", "value": "old"}, {"key": "a", "operator": "Exists"}]
         spec = (await admit(chain, request("pods", pod(runtimeClassName="vm", tolerations=own))))["spec"]
-        assert [one for one in spec["tolerations"] if one["key"] in ("a", "vm")] == [own[1], *scheduling["tolerations"]]
+        assert [toleration for toleration in spec["tolerations"] if toleration["key"] in ("a", "vm")] == [
+            own[1],
+            *scheduling["tolerations"],
+        ]
 
     async def test_must_exist(self, chain: Chain) -> None:
-        error = await refused(chain, request("pods", pod(runtimeClassName="none")))
+        error = await expect_rejection(chain, request("pods", pod(runtimeClassName="none")))
         assert error.message.endswith('pod rejected: RuntimeClass "none" not found')
 
 
@@ -307,7 +310,7 @@ class TestCertificates:
     async def test_signer_permissions_are_required(
         self, objects: MemoryObjects, chain: Chain, subresource: str, verb: str, text: str
     ) -> None:
-        error = await refused(chain, self.update(subresource, JANE))
+        error = await expect_rejection(chain, self.update(subresource, JANE))
         assert error.message.endswith(f'user not permitted to {text} requests with signerName "example.com/signer"')
         rbac = "rbac.authorization.k8s.io"
         rule = {
@@ -322,7 +325,7 @@ class TestCertificates:
         await admit(chain, self.update(subresource, JANE))
 
     async def test_csr_for_system_masters_is_denied(self, chain: Chain) -> None:
-        error = await refused(chain, self.asking("system:masters"))
+        error = await expect_rejection(chain, self.asking("system:masters"))
         assert error.message.endswith(
             "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed"
         )
@@ -346,7 +349,7 @@ async def test_claims_grow_where_their_class_allows_it(objects: MemoryObjects, c
 
         return request("persistentvolumeclaims", claim("2Gi"), old=claim("1Gi"), operation=Operation.UPDATE)
 
-    assert "Only bound persistent volume claims" in (await refused(chain, grow("Pending"))).message
+    assert "Only bound persistent volume claims" in (await expect_rejection(chain, grow("Pending"))).message
     with pytest.raises(StatusError, match="must support resize"):
         await admit(chain, grow("Bound"))
     objects.put("storageclasses", "s", group="storage.k8s.io", allowVolumeExpansion=True)
@@ -370,26 +373,26 @@ class TestResourceQuota:
         self.quota(objects, {"pods": "2", "requests.cpu": "1"})
         await admit(chain, request("pods", self.sized("600m")))
         assert self.used(objects) == {"pods": "1", "requests.cpu": "600m"}
-        error = await refused(chain, request("pods", self.sized("500m", "q")))
+        error = await expect_rejection(chain, request("pods", self.sized("500m", "q")))
         assert error.message == (
             'pods "q" is forbidden: exceeded quota: q, requested: requests.cpu=500m, used: requests.cpu=600m, '
             "limited: requests.cpu=1"
         )
         await admit(chain, request("pods", self.sized("400m", "r")))
-        error = await refused(chain, request("pods", self.sized("0", "s")))
+        error = await expect_rejection(chain, request("pods", self.sized("0", "s")))
         assert "requested: pods=1, used: pods=2, limited: pods=2" in error.message
 
     async def test_two_at_once_do_not_take_the_same_piece(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"count/configmaps": "1"})
         requested = [request("configmaps", {"metadata": {"name": name}}) for name in ("a", "b")]
-        results = await asyncio.gather(*(admit(chain, one) for one in requested), return_exceptions=True)
+        results = await asyncio.gather(*(admit(chain, request) for request in requested), return_exceptions=True)
         assert sum(isinstance(result, StatusError) for result in results) == 1
         assert self.used(objects) == {"count/configmaps": "1"}
 
     async def test_many_at_once_do_not_spoil_each_others_writes(
         self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        """Among writes that overlap, the store takes one; all others are made again, and again."""
+        """Among writes that overlap, the datastore takes one; all others are retried repeatedly."""
         self.quota(objects, {"count/configmaps": "20"})
         tries = 0
 
@@ -404,7 +407,7 @@ class TestResourceQuota:
         monkeypatch.setattr(objects, "update_raw", swap)
         requested = [admit(chain, request("configmaps", {"metadata": {"name": "m"}})) for _ in range(23)]
         responses = await asyncio.gather(*requested, return_exceptions=True)
-        assert ["exceeded quota" in str(one) for one in responses] == [False] * 20 + [True] * 3
+        assert ["exceeded quota" in str(response) for response in responses] == [False] * 20 + [True] * 3
         assert (self.used(objects), tries) == ({"count/configmaps": "20"}, 1)
 
     @pytest.mark.parametrize("is_lost", [False, True])
@@ -424,7 +427,7 @@ class TestResourceQuota:
         monkeypatch.setattr(objects, "update_raw", troubled)
         requested = [asyncio.ensure_future(admit(chain, request("pods", pod()))) for _ in range(3)]
         responses = await asyncio.gather(*requested, return_exceptions=True)
-        assert [isinstance(one, BaseException) for one in responses] == [True, is_lost, is_lost]
+        assert [isinstance(response, BaseException) for response in responses] == [True, is_lost, is_lost]
         assert self.used(objects) == {"pods": "3"}
 
     async def test_denial_by_second_quota_refunds_first(self, objects: MemoryObjects, chain: Chain) -> None:
@@ -437,12 +440,12 @@ class TestResourceQuota:
             spec={"hard": {"pods": "0"}},
             status={"hard": {"pods": "0"}, "used": {"pods": "0"}},
         )
-        await refused(chain, request("pods", pod()))
+        await expect_rejection(chain, request("pods", pod()))
         assert self.used(objects, "a") == {"pods": "0"}
 
     async def test_quota_requires_container_resources(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"cpu": "1", "limits.memory": "1Gi"})
-        error = await refused(chain, request("pods", pod()))
+        error = await expect_rejection(chain, request("pods", pod()))
         assert error.message.endswith("failed quota: q: must specify cpu for: c; limits.memory for: c")
 
     async def test_a_new_quota_binds_once_its_controller_has_looked_at_it(
@@ -452,18 +455,18 @@ class TestResourceQuota:
         objects.put("resourcequotas", "q", "web", spec={"hard": {"pods": "5"}})
         await admit(chain, request("pods", pod()))
         objects.put("resourcequotas", "q", "web", spec={"hard": {"pods": "5"}}, status={"hard": {"pods": "5"}})
-        error = await refused(chain, request("pods", pod()))
+        error = await expect_rejection(chain, request("pods", pod()))
         assert error.message.endswith("status unknown for quota: q, resources: pods")
 
     async def test_scopes(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"pods": "0"}, scopes=["Terminating"])
         await admit(chain, request("pods", pod()))
-        await refused(chain, request("pods", pod(activeDeadlineSeconds=5)))
+        await expect_rejection(chain, request("pods", pod(activeDeadlineSeconds=5)))
         chosen = {"matchExpressions": [{"scopeName": "PriorityClass", "operator": "In", "values": ["high"]}]}
         self.quota(objects, {"pods": "0"}, scopeSelector=chosen)
         objects.put("priorityclasses", "high", group="scheduling.k8s.io", value=5)
         await admit(chain, request("pods", pod()))
-        await refused(chain, request("pods", pod(priorityClassName="high")))
+        await expect_rejection(chain, request("pods", pod(priorityClassName="high")))
 
     async def test_resizer_allocation_is_charged_beyond_quota(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"requests.storage": "2Gi"}, {"requests.storage": "1Gi"})
@@ -488,7 +491,7 @@ class TestResourceQuota:
 
         await admit(chain, request("services", service(2), old=service(1), operation=Operation.UPDATE))
         assert self.used(objects) == {"services.nodeports": "2"}
-        await refused(chain, request("services", service(3), old=service(2), operation=Operation.UPDATE))
+        await expect_rejection(chain, request("services", service(3), old=service(2), operation=Operation.UPDATE))
         await admit(chain, request("services", service(3, "ClusterIP"), old=service(2), operation=Operation.UPDATE))
 
     async def test_quota_deleted_during_request_denies_nothing(
@@ -520,11 +523,11 @@ async def test_owner_references_require_permission(objects: MemoryObjects) -> No
     owner = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d", "uid": "u"}
     new = {"metadata": {"name": "c", "ownerReferences": [owner]}}
     old = {"metadata": {"name": "c"}}
-    error = await refused(chain, request("configmaps", new, old=old, operation=Operation.UPDATE))
+    error = await expect_rejection(chain, request("configmaps", new, old=old, operation=Operation.UPDATE))
     assert "cannot set an ownerRef on a resource you can't delete" in error.message
     await admit(chain, request("configmaps", new))
     blocking = {"metadata": {"name": "c", "ownerReferences": [{**owner, "blockOwnerDeletion": True}]}}
-    error = await refused(chain, request("configmaps", blocking))
+    error = await expect_rejection(chain, request("configmaps", blocking))
     assert "refers to a resource you can't set finalizers on" in error.message
     for kind, why in (
         ("Shop", "refers to a resource you can't set finalizers on"),
@@ -532,16 +535,16 @@ async def test_owner_references_require_permission(objects: MemoryObjects) -> No
     ):
         other = {**owner, "apiVersion": "example.com/v1", "kind": kind, "blockOwnerDeletion": True}
         owned = {"metadata": {"name": "c", "ownerReferences": [other]}}
-        assert why in (await refused(chain, request("configmaps", owned))).message
-    masters = User("root", ("system:masters",))
-    await admit(chain, request("configmaps", blocking, old=old, operation=Operation.UPDATE, user=masters))
+        assert why in (await expect_rejection(chain, request("configmaps", owned))).message
+    superuser = User("root", ("system:masters",))
+    await admit(chain, request("configmaps", blocking, old=old, operation=Operation.UPDATE, user=superuser))
 
 
 async def test_external_addresses_can_be_forbidden(objects: MemoryObjects, chain: Chain) -> None:
     service: Obj = {"metadata": {"name": "s"}, "spec": {"externalIPs": ["192.0.2.1"]}}
     await admit(chain, request("services", service))
     strict = build(objects, "--enable-admission-plugins=DenyServiceExternalIPs")
-    error = await refused(strict, request("services", service))
+    error = await expect_rejection(strict, request("services", service))
     assert error.message.endswith("Use of external IPs is denied by admission control.")
     await admit(strict, request("services", service, old=service, operation=Operation.UPDATE))
 
@@ -561,6 +564,10 @@ async def test_the_audit_log_gets_all_that_policies_complain_of() -> None:
     requested, unused = request("pods", pod()), SimpleNamespace()
     requested.namespace = ""
     await validate(Policies(), unused, requested)  # type: ignore[arg-type]
-    found = orjson.loads(requested.annotations[VALIDATION_FAILURE_ANNOTATION])
-    assert len(found) == 50
-    assert [(one["binding"], one["expressionIndex"]) for one in found[:3]] == [("0", 0), ("0", 2), ("1", 0)]
+    failures = orjson.loads(requested.annotations[VALIDATION_FAILURE_ANNOTATION])
+    assert len(failures) == 50
+    assert [(failure["binding"], failure["expressionIndex"]) for failure in failures[:3]] == [
+        ("0", 0),
+        ("0", 2),
+        ("1", 0),
+    ]

@@ -19,7 +19,7 @@ V2, V3 = "/openapi/v2", "/openapi/v3/apis/g.example/v1"
 
 
 class Other:
-    """Stands for the transport and the server behind it; `client` asks an apiserver that has just started."""
+    """Stands for the transport and the server behind it; `client` queries an apiserver that has just started."""
 
     def __init__(self, plural: str = "things") -> None:
         self.status = 200

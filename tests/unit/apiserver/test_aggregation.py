@@ -185,7 +185,9 @@ def test_legacy_discovery_as_an_entry_of_the_aggregated_form() -> None:
     ]
     (resource,) = from_legacy("g", "v1", {"resources": listed})["resources"]
     assert (resource["resource"], resource["scope"], resource["shortNames"]) == ("a", "Cluster", ["x"])
-    kinds = {one["subresource"]: one["responseKind"]["group"] for one in resource["subresources"]}
+    kinds = {
+        subresource["subresource"]: subresource["responseKind"]["group"] for subresource in resource["subresources"]
+    }
     assert kinds == {"status": "g", "scale": "autoscaling"}
 
 
@@ -202,11 +204,11 @@ def test_documents_are_joined() -> None:
         "Unused": {},
     }
     other = {"paths": {"/apis/g/v1/things": reference("Thing"), "/apis/g/v12": {}}, "definitions": definitions}
-    found = merge_v2_documents(own, [("/apis/g/v1", other)])
-    assert set(found.paths) == {"/apis/g/v1/things"}
-    assert set(found.definitions) == {"Thing", "Spec_v2"}
-    assert found.definitions["Thing"]["properties"] == {"meta": reference("Meta"), "spec": reference("Spec_v2")}
-    assert found.definitions["Spec_v2"]["properties"]["self"] == reference("Spec_v2")
+    merged = merge_v2_documents(own, [("/apis/g/v1", other)])
+    assert set(merged.paths) == {"/apis/g/v1/things"}
+    assert set(merged.definitions) == {"Thing", "Spec_v2"}
+    assert merged.definitions["Thing"]["properties"] == {"meta": reference("Meta"), "spec": reference("Spec_v2")}
+    assert merged.definitions["Spec_v2"]["properties"]["self"] == reference("Spec_v2")
 
 
 def test_parameters_that_operations_share_come_with_them() -> None:
@@ -217,13 +219,13 @@ def test_parameters_that_operations_share_come_with_them() -> None:
     }
     operation = {"parameters": [{"$ref": "#/parameters/limit-1"}, {"$ref": "#/parameters/body-2"}]}
     other = {"paths": {"/apis/g/v1/things": operation}, "parameters": shared, "definitions": {"Options": {}}}
-    found = merge_v2_documents({}, [("/apis/g/v1", other)])
-    assert set(found.parameters) == {"limit-1", "body-2"}
-    assert set(found.definitions) == {"Options"}
+    merged = merge_v2_documents({}, [("/apis/g/v1", other)])
+    assert set(merged.parameters) == {"limit-1", "body-2"}
+    assert set(merged.definitions) == {"Options"}
 
 
 class RecordingTransport(BackendTransport):
-    """A server that answers 200 to every request and remembers the headers."""
+    """A server that returns 200 to every request and remembers the headers."""
 
     def __init__(self, answer: bytes = b"{}") -> None:
         self.answer = answer
@@ -257,7 +259,9 @@ async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None
         stored(objects, api_service(group))
         await turns()
     running.cancel()
-    assert [one["spec"]["group"] for one in objects.list(registration.APISERVICES) if one["status"]] == ["g.example"]
+    assert [service["spec"]["group"] for service in objects.list(registration.APISERVICES) if service["status"]] == [
+        "g.example"
+    ]
 
 
 async def test_local_apiservice_status_is_retried(
@@ -343,7 +347,7 @@ async def test_front_proxy_headers_cannot_be_spoofed() -> None:
         return {"type": "http.disconnect"}
 
     async def send(message: MutableMapping[str, Any]) -> None:
-        """The answer is not used."""
+        """The response is not used."""
 
     exchange = HttpExchange({"method": "GET", "path": "/apis/g.example/v1/x", "headers": sent}, receive, send)
     exchange.user = User("alice", ("readers",))

@@ -146,7 +146,7 @@ class Sent:
         self.is_closed = False
 
     async def send(self, batch: Sequence[bytes]) -> None:
-        self.batches.append([json.loads(one)["auditID"] for one in batch])
+        self.batches.append([json.loads(event)["auditID"] for event in batch])
 
     async def close(self) -> None:
         self.is_closed = True
@@ -238,7 +238,7 @@ async def test_webhook_gets_lists_and_retries(tmp_path: Path, monkeypatch: pytes
     assert [token for token, _ in requested] == ["Bearer secret"] * 2
     assert requested[0][1] == requested[1][1]
     assert (requested[1][1]["kind"], requested[1][1]["apiVersion"]) == ("EventList", "audit.k8s.io/v1")
-    assert [one["auditID"] for one in requested[1][1]["items"]] == ["1", "2"]
+    assert [event["auditID"] for event in requested[1][1]["items"]] == ["1", "2"]
     await hook.close()
 
 

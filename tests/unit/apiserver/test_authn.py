@@ -55,7 +55,7 @@ def bearer(token: str) -> Credentials:
     return Credentials({"authorization": f"Bearer {token}"})
 
 
-async def refused(chain: RequestAuthenticator, credentials: Credentials) -> StatusError:
+async def expect_rejection(chain: RequestAuthenticator, credentials: Credentials) -> StatusError:
     with pytest.raises(StatusError) as caught:
         await chain.authenticate(credentials)
     return caught.value
@@ -130,7 +130,7 @@ class TestCertificates:
         credentials = Credentials({}, der(authority.issue("jane", days=1).certificate))
         assert await chain.authenticate(credentials)
         clock.advance(2 * 86400)
-        assert (await refused(chain, credentials)).code == 401
+        assert (await expect_rejection(chain, credentials)).code == 401
 
     async def test_certificate_verification_is_cached_for_thousand_nodes(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
@@ -149,14 +149,14 @@ class TestCertificates:
         old = Credentials({}, der(authority.issue("jane").certificate))
         other = CertificateAuthority.create("ca2", clock=clock)
         new = Credentials({}, der(other.issue("joe").certificate))
-        assert (await refused(chain, new)).code == 401
+        assert (await expect_rejection(chain, new)).code == 401
         (tmp_path / "ca.crt").write_bytes(other.certificate_pem)
         os.utime(tmp_path / "ca.crt", (START, START))
         clock.advance(11)
         user = await chain.authenticate(new)
         assert user is not None
         assert user.name == "joe"
-        assert (await refused(chain, old)).code == 401
+        assert (await expect_rejection(chain, old)).code == 401
         (tmp_path / "ca.crt").write_text("broken")
         clock.advance(11)
         assert await chain.authenticate(new) != ANONYMOUS
@@ -174,7 +174,7 @@ class TestCertificates:
         self, chain: RequestAuthenticator, authority: CertificateAuthority
     ) -> None:
         pair = authority.issue("kubelet", usages=Usage.SERVER)
-        assert (await refused(chain, Credentials({}, der(pair.certificate)))).code == 401
+        assert (await expect_rejection(chain, Credentials({}, der(pair.certificate)))).code == 401
 
     async def test_a_proxy_vouches_for_others(self, chain: RequestAuthenticator, proxies: CertificateAuthority) -> None:
         headers = {
@@ -192,7 +192,7 @@ class TestCertificates:
         self, chain: RequestAuthenticator, proxies: CertificateAuthority
     ) -> None:
         certificate = der(proxies.issue("somebody").certificate)
-        assert (await refused(chain, Credentials({"x-remote-user": "joe"}, certificate))).code == 401
+        assert (await expect_rejection(chain, Credentials({"x-remote-user": "joe"}, certificate))).code == 401
 
     async def test_proxy_without_user_header_is_still_verified(
         self, proxies: CertificateAuthority, tmp_path: Path, objects: MemoryObjects, clock: ManualClock
@@ -202,7 +202,7 @@ class TestCertificates:
         chain = authn.build(values_of(*flags), objects, clock)
         assert await chain.authenticate(Credentials({}, der(proxies.issue("front").certificate))) == ANONYMOUS
         for pair in (proxies.issue("somebody"), CertificateAuthority.create("other", clock=clock).issue("front")):
-            assert (await refused(chain, Credentials({}, der(pair.certificate)))).code == 401
+            assert (await expect_rejection(chain, Credentials({}, der(pair.certificate)))).code == 401
 
     async def test_an_ordinary_client_cannot_use_a_proxys_headers(
         self, chain: RequestAuthenticator, authority: CertificateAuthority
@@ -217,13 +217,13 @@ class TestCertificates:
     ) -> None:
         team = between(authority, "team", clock)
         leaf, came_with_it = der(team.issue("jane", ["dev"]).certificate), (der(team.certificate_pem),)
-        assert (await refused(chain, Credentials({}, leaf))).code == 401
+        assert (await expect_rejection(chain, Credentials({}, leaf))).code == 401
         for others in (came_with_it, ()):  # a resumed session has no certificate
             user = await chain.authenticate(Credentials({}, leaf, client_chain=others))
             assert user is not None
             assert user.name == "jane"
         clock.advance(100 * 86400)
-        assert (await refused(chain, Credentials({}, leaf, client_chain=came_with_it))).code == 401, (
+        assert (await expect_rejection(chain, Credentials({}, leaf, client_chain=came_with_it))).code == 401, (
             "the team's is over"
         )
 
@@ -233,11 +233,11 @@ class TestCertificates:
         joe = between(authority, "joe", clock, may_issue=False)
         leaf = der(joe.issue("admin", ["system:masters"]).certificate)
         certificate = Credentials({}, leaf, client_chain=(der(joe.certificate_pem),))
-        assert (await refused(chain, certificate)).code == 401
-        stranger = between(CertificateAuthority.create("ca", clock=clock), "team", clock)
-        leaf = der(stranger.issue("admin", ["system:masters"]).certificate)
-        certificate = Credentials({}, leaf, client_chain=(der(stranger.certificate_pem),))
-        assert (await refused(chain, certificate)).code == 401
+        assert (await expect_rejection(chain, certificate)).code == 401
+        untrusted = between(CertificateAuthority.create("ca", clock=clock), "team", clock)
+        leaf = der(untrusted.issue("admin", ["system:masters"]).certificate)
+        certificate = Credentials({}, leaf, client_chain=(der(untrusted.certificate_pem),))
+        assert (await expect_rejection(chain, certificate)).code == 401
 
     async def test_no_credentials_means_anonymous(self, chain: RequestAuthenticator) -> None:
         assert await chain.authenticate(Credentials({})) == ANONYMOUS
@@ -250,7 +250,7 @@ async def test_token_file(tmp_path: Path, objects: MemoryObjects, clock: ManualC
     chain = authn.build(values_of(f"--token-auth-file={file}"), objects, clock)
     user = await chain.authenticate(bearer("s3cret"))
     assert user == User("admin", ("system:masters", "ops", "system:authenticated"), "1")
-    error = await refused(chain, bearer("wrong"))
+    error = await expect_rejection(chain, bearer("wrong"))
     assert (error.code, error.reason, error.message) == (401, "Unauthorized", "Unauthorized")
 
 
@@ -263,8 +263,8 @@ async def test_a_token_file_with_too_few_columns_names_the_line(tmp_path: Path) 
 @pytest.mark.parametrize("flag", ["--anonymous-auth=false", "--authorization-mode=RBAC,AlwaysAllow"])
 async def test_without_anonymous_requests(flag: str, objects: MemoryObjects, clock: ManualClock) -> None:
     chain = authn.build(values_of(flag), objects, clock)
-    assert (await refused(chain, Credentials({}))).code == 401
-    assert (await refused(chain, Credentials({"authorization": "Basic YmFkOndyb25n"}))).code == 401
+    assert (await expect_rejection(chain, Credentials({}))).code == 401
+    assert (await expect_rejection(chain, Credentials({"authorization": "Basic YmFkOndyb25n"}))).code == 401
 
 
 class TestBootstrapTokens:
@@ -393,7 +393,7 @@ class TestServiceAccountTokens:
 
     async def test_audiences(self, cluster: Cluster) -> None:
         token = (await cluster.request({"audiences": ["vault"]}))["status"]["token"]
-        assert (await refused(cluster.chain, bearer(token))).code == 401
+        assert (await expect_rejection(cluster.chain, bearer(token))).code == 401
         status = await cluster.review(token, "vault", "other")
         assert status["audiences"] == ["vault"]
         assert status["user"]["username"] == "system:serviceaccount:web:app"
@@ -451,7 +451,7 @@ class TestServiceAccountTokens:
     @pytest.mark.parametrize("payload", [b'{"iss":["a"]}', b'{"iss":1}', b"[]", b"{", b"[" * 100_000, b"\xff"])
     async def test_foreign_token_is_rejected(self, cluster: Cluster, payload: bytes) -> None:
         segments = [pyjwt.utils.base64url_encode(part).decode() for part in (b'{"alg":"ES256"}', payload, b"x")]
-        assert (await refused(cluster.chain, bearer(".".join(segments)))).code == 401
+        assert (await expect_rejection(cluster.chain, bearer(".".join(segments)))).code == 401
 
     async def test_a_token_kept_in_a_secret(self, cluster: Cluster) -> None:
         prefix = "kubernetes.io/serviceaccount/"
@@ -507,8 +507,8 @@ class Granting:
         self.allowed = allowed
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
-        found = (attributes.resource, attributes.name) in self.allowed
-        return (AccessDecision.ALLOW if found else AccessDecision.NO_OPINION), ""
+        is_allowed = (attributes.resource, attributes.name) in self.allowed
+        return (AccessDecision.ALLOW if is_allowed else AccessDecision.NO_OPINION), ""
 
 
 class Verbs:

@@ -51,7 +51,7 @@ def webhook(tmp_path: Path, hooks: HttpsServer) -> Callable[..., dict[str, Any]]
         config = {"clusters": [{"name": "a", "cluster": cluster}], "users": users, "contexts": [context]}
         path.write_text(json.dumps({**config, "current-context": "a"}))
         texts = changed.pop("conditions", ())
-        found = {
+        mapping = {
             "timeout": "3s",
             "subjectAccessReviewVersion": "v1",
             "matchConditionSubjectAccessReviewVersion": "v1",
@@ -60,7 +60,7 @@ def webhook(tmp_path: Path, hooks: HttpsServer) -> Callable[..., dict[str, Any]]
             "matchConditions": [{"expression": text} for text in texts],
             **changed,
         }
-        about = {key: value for key, value in found.items() if value is not None}
+        about = {key: value for key, value in mapping.items() if value is not None}
         return {"type": "Webhook", "name": "hook", "webhook": about}
 
     return make
@@ -125,26 +125,26 @@ def read(name: str, resource: str = "configmaps") -> Attributes:
 
 async def test_first_decision_wins(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) -> None:
     only = webhook(conditions=["request.resourceAttributes.resource == 'configmaps'"])
-    found = authorizer(tmp_path, only, {"type": "AlwaysAllow", "name": "all"})
-    assert await found.authorize(read("yes")) == (AccessDecision.ALLOW, "heard of yes")
-    assert await found.authorize(read("no")) == (AccessDecision.DENY, "heard of no")
-    assert await found.authorize(read("other")) == (AccessDecision.ALLOW, "")
-    assert await found.authorize(read("no", "pods")) == (AccessDecision.ALLOW, ""), "it is not asked"
-    assert await found.authorize(read("broken")) == (AccessDecision.ALLOW, "")
+    authz = authorizer(tmp_path, only, {"type": "AlwaysAllow", "name": "all"})
+    assert await authz.authorize(read("yes")) == (AccessDecision.ALLOW, "heard of yes")
+    assert await authz.authorize(read("no")) == (AccessDecision.DENY, "heard of no")
+    assert await authz.authorize(read("other")) == (AccessDecision.ALLOW, "")
+    assert await authz.authorize(read("no", "pods")) == (AccessDecision.ALLOW, ""), "it is not asked"
+    assert await authz.authorize(read("broken")) == (AccessDecision.ALLOW, "")
     with pytest.raises(AuthorizerError, match="both allow and deny"):
-        await found.authorize(read("both"))
+        await authz.authorize(read("both"))
 
 
 async def test_failures(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) -> None:
-    refused = 'Post "https://127.0.0.1:1/.timeout=3s": dial tcp 127.0.0.1:1: connect: connection refused'
+    error_message = 'Post "https://127.0.0.1:1/.timeout=3s": dial tcp 127.0.0.1:1: connect: connection refused'
     deaf = {"server": "https://127.0.0.1:1"}
     everybody = {"type": "AlwaysAllow", "name": "all"}
     strict = authorizer(tmp_path, webhook(**deaf, failurePolicy="Deny"), everybody)
-    with pytest.raises(AuthorizerError, match=refused) as caught:
+    with pytest.raises(AuthorizerError, match=error_message) as caught:
         await strict.authorize(read("yes"))
     assert caught.value.decision is AccessDecision.DENY
     alone = authorizer(tmp_path, webhook(**deaf))
-    with pytest.raises(AuthorizerError, match=refused) as caught:
+    with pytest.raises(AuthorizerError, match=error_message) as caught:
         await alone.authorize(read("yes"))
     assert caught.value.decision is AccessDecision.NO_OPINION
     verdict, reason = await authorize_or_deny(alone, read("yes"))  # a right that a request needs besides its own
@@ -162,13 +162,13 @@ async def test_failures(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) 
 
 
 async def test_the_file_changes(tmp_path: Path) -> None:
-    found = authorizer(tmp_path, {"type": "AlwaysAllow", "name": "all"})
-    assert found.config_reloader is not None
+    authz = authorizer(tmp_path, {"type": "AlwaysAllow", "name": "all"})
+    assert authz.config_reloader is not None
     with pytest.raises(ValueError, match="authorizers"):
-        await found.config_reloader.reload(content())
-    assert (await found.authorize(read("a")))[0] is AccessDecision.ALLOW
-    await found.config_reloader.reload(content({"type": "RBAC", "name": "rbac"}))
-    assert (await found.authorize(read("a")))[0] is AccessDecision.NO_OPINION
+        await authz.config_reloader.reload(content())
+    assert (await authz.authorize(read("a")))[0] is AccessDecision.ALLOW
+    await authz.config_reloader.reload(content({"type": "RBAC", "name": "rbac"}))
+    assert (await authz.authorize(read("a")))[0] is AccessDecision.NO_OPINION
 
 
 def test_conflicting_flags_are_rejected(tmp_path: Path) -> None:

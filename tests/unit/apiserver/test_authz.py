@@ -1,4 +1,4 @@
-"""Authorisation: roles, nodes, and checks against users who grant more rights than they have."""
+"""Authorisation: roles, nodes, and checks against users who grant more permissions than they have."""
 
 from typing import Any
 
@@ -423,7 +423,7 @@ async def test_always_allow(objects: MemoryObjects) -> None:
 
 def test_review_selectors_are_validated() -> None:
     def complaints(**selectors: Any) -> list[str]:
-        return [str(one) for one in check_spec({"resourceAttributes": selectors})]
+        return [str(error) for error in check_spec({"resourceAttributes": selectors})]
 
     place = "spec.resourceAttributes"
     newer = {"requirements": [{"key": "a", "operator": "OfTomorrow"}]}

@@ -45,9 +45,9 @@ def page_of(count: int) -> ListPage:
 
 def untyped(entry: CacheEntry) -> dict[str, Any]:
     """As in upstream's lists of built-in kinds."""
-    found: dict[str, Any] = orjson.loads(entry.data)
-    del found["kind"], found["apiVersion"]
-    return found
+    decoded: dict[str, Any] = orjson.loads(entry.data)
+    del decoded["kind"], decoded["apiVersion"]
+    return decoded
 
 
 def plain_list(page: ListPage) -> dict[str, Any]:
@@ -57,7 +57,7 @@ def plain_list(page: ListPage) -> dict[str, Any]:
 
 
 class RecordedExchange:
-    """A request by a client that accepts `accept`, and its answer."""
+    """A request by a client that accepts `accept`, and its response."""
 
     def __init__(self, method: str = "GET", **headers: str) -> None:
         lines = [(name.replace("_", "-").encode(), value.encode()) for name, value in headers.items()]

@@ -42,10 +42,10 @@ def test_the_tables_hold_all_roles_of_upstream() -> None:
 
 
 async def test_a_fresh_cluster(objects: MemoryObjects) -> None:
-    namespaces = [one["metadata"]["name"] for one in objects.list(info("namespaces"))]
+    namespaces = [item["metadata"]["name"] for item in objects.list(info("namespaces"))]
     assert namespaces == ["default", "kube-node-lease", "kube-public", "kube-system"]
     classes = {
-        one["metadata"]["name"]: one["value"] for one in objects.list(info("priorityclasses", "scheduling.k8s.io"))
+        item["metadata"]["name"]: item["value"] for item in objects.list(info("priorityclasses", "scheduling.k8s.io"))
     }
     assert classes == {"system-cluster-critical": 2000000000, "system-node-critical": 2000001000}
     edit = objects.get(info("clusterroles", RBAC), "", "edit")
@@ -59,10 +59,12 @@ async def test_a_fresh_cluster(objects: MemoryObjects) -> None:
 
 async def test_flow_control_is_there_to_be_read(objects: MemoryObjects) -> None:
     group = "flowcontrol.apiserver.k8s.io"
-    levels = {one["metadata"]["name"]: one["spec"] for one in objects.list(info("prioritylevelconfigurations", group))}
+    levels = {
+        item["metadata"]["name"]: item["spec"] for item in objects.list(info("prioritylevelconfigurations", group))
+    }
     assert len(levels) == 8
     assert levels["exempt"]["type"] == "Exempt"
-    schemas = {one["metadata"]["name"]: one["spec"] for one in objects.list(info("flowschemas", group))}
+    schemas = {item["metadata"]["name"]: item["spec"] for item in objects.list(info("flowschemas", group))}
     assert len(schemas) == 11
     assert all(spec["priorityLevelConfiguration"]["name"] in levels for spec in schemas.values())
     assert schemas["probes"]["rules"][0]["nonResourceRules"] == [
@@ -73,8 +75,8 @@ async def test_flow_control_is_there_to_be_read(objects: MemoryObjects) -> None:
 async def test_flow_control_is_written_as_clients_write_it(objects: MemoryObjects) -> None:
     for plural in ("flowschemas", "prioritylevelconfigurations"):
         kind = info(plural, "flowcontrol.apiserver.k8s.io")
-        for one in objects.list(kind):
-            assert decode_value(kind, one).obj["spec"] == one["spec"]
+        for item in objects.list(kind):
+            assert decode_value(kind, item).obj["spec"] == item["spec"]
 
 
 async def test_a_second_start_writes_nothing(objects: MemoryObjects) -> None:
@@ -180,7 +182,7 @@ async def test_aggregated_roles_gather_rules(objects: MemoryObjects) -> None:
 async def test_cyclic_aggregation_converges_and_drops_removed_rules() -> None:
     objects, roles = MemoryObjects(), info("clusterroles", RBAC)
     for name, selected in (("a", ["b"]), ("b", ["c"]), ("c", ["a", "plain"])):
-        aggregation = {"clusterRoleSelectors": [{"matchLabels": {"is": one}} for one in selected]}
+        aggregation = {"clusterRoleSelectors": [{"matchLabels": {"is": label}} for label in selected]}
         labels, rules = {"labels": {"is": name}}, [{"verbs": [name]}]
         objects.put("clusterroles", name, group=RBAC, metadata=labels, rules=rules, aggregationRule=aggregation)
     aggregator = ClusterRoleAggregationController(objects, objects.clock)

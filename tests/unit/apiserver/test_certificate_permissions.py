@@ -1,4 +1,4 @@
-"""Who may publish the authorities of a signer, request certificates for pods, and answer such requests."""
+"""Who may publish the CAs of a signer, request certificates for pods, and answer such requests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from apiserver.interfaces import AdmissionRequest, Operation
 from tests.manual_clock import ManualClock
 from tests.pod_signer import NAME
 from tests.unit.apiserver.memory_objects import START, MemoryObjects
-from tests.unit.apiserver.test_admission import JANE, NODE, admit, build, refused, request
+from tests.unit.apiserver.test_admission import JANE, NODE, admit, build, expect_rejection, request
 from tests.unit.apiserver.test_authz import grant, rule, user
 
 GROUP = "certificates.k8s.io"
@@ -38,12 +38,12 @@ async def test_trust_bundle_requires_attest_permission(objects: MemoryObjects, c
         return request("clustertrustbundles", obj, group=GROUP, operation=operation, old=old, namespace="")
 
     await admit(chain, bundle(""))
-    error = await refused(chain, bundle(NAME))
+    error = await expect_rejection(chain, bundle(NAME))
     assert error.code == 403
     assert error.message.endswith(f'user not permitted to attest for signerName "{NAME}"')
     old = bundle(NAME).obj
     await admit(chain, bundle(NAME, old, finalizers=["example.com/x"]))  # as the garbage collector does
-    await refused(chain, bundle(NAME, old, labels={"a": "b"}))
+    await expect_rejection(chain, bundle(NAME, old, labels={"a": "b"}))
     grant(objects, "r", user("jane"), rule("attest", "signers", GROUP, resourceNames=["example.com/*"]))
     await admit(chain, bundle(NAME))
 
@@ -61,11 +61,11 @@ async def test_a_node_requests_certificates_for_its_pods_only(objects: MemoryObj
         return request("podcertificaterequests", obj, group=GROUP, user=NODE)
 
     await admit(chain, asked())
-    assert "for the API's pods that run on it" in (await refused(chain, asked("q"))).message
+    assert "for the API's pods that run on it" in (await expect_rejection(chain, asked("q"))).message
     for field in ("podUID", "serviceAccountName", "serviceAccountUID", "nodeName", "nodeUID"):
-        assert f'spec.{field} is "other", but' in (await refused(chain, asked(**{field: "other"}))).message
+        assert f'spec.{field} is "other", but' in (await expect_rejection(chain, asked(**{field: "other"}))).message
     other = asked(signerName="example.com/other")
-    assert 'signer "example.com/other" not found in pod spec volume' in (await refused(chain, other)).message
+    assert 'signer "example.com/other" not found in pod spec volume' in (await expect_rejection(chain, other)).message
     grant(objects, "r", user(NODE.name), rule("request-podcertificate-signer", "example.com/other"))
     await admit(chain, other)
 
@@ -78,9 +78,12 @@ async def test_issuing_requires_sign_permission(objects: MemoryObjects, chain: C
         requested.subresource = "status"
         return requested
 
-    error = await refused(chain, answer(START))
+    error = await expect_rejection(chain, answer(START))
     assert error.code == 422
     assert f'spec.signerName: Forbidden: User "{JANE.name}" is not permitted to "sign"' in error.message
     grant(objects, "r", user("jane"), rule("sign", "signers", GROUP, resourceNames=[NAME]))
     await admit(chain, answer(START))
-    assert "within 5 minutes of kube-apiserver's current time" in (await refused(chain, answer(START - 301))).message
+    assert (
+        "within 5 minutes of kube-apiserver's current time"
+        in (await expect_rejection(chain, answer(START - 301))).message
+    )

@@ -22,7 +22,7 @@ def test_fresh_names_are_granted_and_the_kind_is_established() -> None:
     obj = definition(shortNames=["t"], categories=["all"])
     assert update_status(obj, UsedNames(()), NOW)
     assert obj["status"]["acceptedNames"] == obj["spec"]["names"]
-    assert [(one["type"], one["status"], one["reason"]) for one in obj["status"]["conditions"]] == [
+    assert [(cond["type"], cond["status"], cond["reason"]) for cond in obj["status"]["conditions"]] == [
         ("NamesAccepted", "True", "NoConflicts"),
         ("Established", "True", "InitialNamesAccepted"),
     ]

@@ -1,4 +1,4 @@
-"""Names that a definition gives up become free, even if the watch event arrives before the answer to the write."""
+"""Names that a definition gives up become free, even if the watch event arrives before the response to the write."""
 
 from types import SimpleNamespace
 from typing import Any

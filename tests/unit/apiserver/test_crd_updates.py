@@ -1,4 +1,4 @@
-"""Definitions that change, or go and come again, while something else is under way. The store is a dictionary."""
+"""Definitions that change, or go and come again, while something else is under way. The datastore is a dictionary."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -37,7 +37,9 @@ LEAVING: Obj = {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [CRD_
 def definition(uid: str = "1", conversion: str = "None", **metadata: Any) -> Obj:
     names = {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "ThingList"}
     schema = {"openAPIV3Schema": {"type": "object"}}
-    versions = [{"name": one, "served": True, "storage": one == "v1", "schema": schema} for one in ("v1", "v2")]
+    versions = [
+        {"name": version, "served": True, "storage": version == "v1", "schema": schema} for version in ("v1", "v2")
+    ]
     spec = {"group": "example.com", "scope": "Cluster", "names": names, "versions": versions}
     return {
         "kind": CRDS.kind,
@@ -100,9 +102,9 @@ class Store:
 
     async def range(self, key: bytes, end: bytes, **_: Any) -> RangeResult:
         kvs = [kv for _, kv in sorted(self.kvs.items()) if key <= kv.key < end]
-        found = RangeResult(kvs, len(kvs), False, self.newest)
+        result = RangeResult(kvs, len(kvs), False, self.newest)
         await self.answers.wait()
-        return found
+        return result
 
 
 class Server:
@@ -122,11 +124,11 @@ class Server:
         )
 
     async def _convert(self, conversion: Obj, target: Any, objs: Sequence[Obj]) -> list[Obj]:
-        if all(one["apiVersion"] == target.api_version for one in objs):  # then `Converter` calls no webhook
+        if all(item["apiVersion"] == target.api_version for item in objs):  # then `Converter` calls no webhook
             return list(objs)
         self.calls.append(asyncio.get_running_loop().create_future())
         await self.calls[-1]
-        return [{**one, "apiVersion": target.api_version} for one in objs]
+        return [{**item, "apiVersion": target.api_version} for item in objs]
 
     def things(self, version: str = "v1") -> ResourceInfo:
         found = self.catalog.find("example.com", version, "things")
@@ -166,7 +168,7 @@ async def test_recreated_crd_keeps_its_objects(emptying: Server) -> None:
 
 
 async def test_late_delete_event_does_not_affect_new_crd() -> None:
-    """The cache is behind, so the write is tried again with what the store has."""
+    """The cache is behind, so the write is tried again with what the datastore has."""
     server = Server()
     server.store.put(DEFINITION, definition("2"))
     await server.keeper._set_terminating(NAME, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
@@ -174,7 +176,7 @@ async def test_late_delete_event_does_not_affect_new_crd() -> None:
 
 
 async def test_updated_terminating_crd_waits_for_objects(emptying: Server) -> None:
-    """Its new cache is empty until the store has answered."""
+    """Its new cache is empty until the datastore has responded."""
     store = emptying.store
     store.answers.clear()
     store.put(DEFINITION, definition(**LEAVING, generation=2))
@@ -256,12 +258,12 @@ async def test_policy_finds_params_of_unrequested_kind() -> None:
     server.store.put(THINGS + "limit", thing("limit"))
     server.store.put(DEFINITION, definition())
     unused: Any = None
-    found = await store._collect_params(server.things(), {"selector": {}, "parameterNotFoundAction": "Allow"}, unused)
-    assert [one["metadata"]["name"] for one in found if one] == ["limit"]
+    params = await store._collect_params(server.things(), {"selector": {}, "parameterNotFoundAction": "Allow"}, unused)
+    assert [param["metadata"]["name"] for param in params if param] == ["limit"]
 
 
 async def test_kind_is_cached_after_datastore_rollback(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nothing has been written since, so the last event is of a revision that the store does not have."""
+    """Nothing has been written since, so the last event is of a revision that the datastore does not have."""
     server = Server()
     store, read = server.store, server.store.range
 

@@ -32,12 +32,12 @@ def described(schema: Obj | None, dialect: int) -> Obj:
 
 
 def test_models_have_reversed_group_name_and_kind() -> None:
-    found = crd_schemas.definitions(definition({"type": "object"}).resources["v1"], V3)
-    assert set(found) == {"com.example.a.v1.Thing", "com.example.a.v1.ThingList"}
-    assert found["com.example.a.v1.ThingList"]["properties"]["items"]["items"] == {
+    schema_definitions = crd_schemas.definitions(definition({"type": "object"}).resources["v1"], V3)
+    assert set(schema_definitions) == {"com.example.a.v1.Thing", "com.example.a.v1.ThingList"}
+    assert schema_definitions["com.example.a.v1.ThingList"]["properties"]["items"]["items"] == {
         "$ref": "#/components/schemas/com.example.a.v1.Thing"
     }
-    assert found["com.example.a.v1.Thing"]["x-kubernetes-group-version-kind"] == [
+    assert schema_definitions["com.example.a.v1.Thing"]["x-kubernetes-group-version-kind"] == [
         {"group": "a.example.com", "version": "v1", "kind": "Thing"}
     ]
 
@@ -76,9 +76,11 @@ def test_no_operation_has_an_empty_list_of_parameters() -> None:
     catalog = Catalog()
     catalog.add(definition({"type": "object"}).resources["v1"])
     document = documents.v3(catalog.resources_in("a.example.com", "v1"), "a.example.com", "v1", "v1.37.0")
-    operations = [one for item in document["paths"].values() for one in item.values() if isinstance(one, dict)]
+    operations = [
+        operation for item in document["paths"].values() for operation in item.values() if isinstance(operation, dict)
+    ]
     assert operations
-    assert all(one.get("parameters", True) for one in operations)
+    assert all(operation.get("parameters", True) for operation in operations)
 
 
 def test_catalog_drops_removed_crds() -> None:

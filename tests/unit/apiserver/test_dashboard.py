@@ -29,7 +29,7 @@ class Cluster:
         await send({"type": "http.response.body", "body": b"from the cluster"})
 
 
-async def ask(
+async def send_request(
     front: DashboardMiddleware,
     method: str,
     path: str,
@@ -56,13 +56,13 @@ async def ask(
 
     await front({**scope, "extensions": extensions}, receive, send)
     head = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
-    return sent[0]["status"], head, b"".join(one.get("body", b"") for one in sent[1:])
+    return sent[0]["status"], head, b"".join(message.get("body", b"") for message in sent[1:])
 
 
 async def log_in(front: DashboardMiddleware) -> dict[str, str]:
     """The headers that the page sends after the login."""
     headers = {"content-type": "application/json"}
-    status, answered, body = await ask(front, "POST", "/ui/session", headers, orjson.dumps({"token": TOKEN}))
+    status, answered, body = await send_request(front, "POST", "/ui/session", headers, orjson.dumps({"token": TOKEN}))
     assert status == 201
     cookie = answered["set-cookie"]
     assert {"HttpOnly", "Secure", "SameSite=Strict", "Path=/ui/"} <= set(cookie.split("; "))
@@ -75,7 +75,7 @@ async def test_session_forwards_only_token_credentials() -> None:
     assert TOKEN not in str(headers)
     headers |= {"authorization": "Bearer other", "accept": "text/plain"}
     extensions = {"skiff.tls": {}, "skiff.upgrade": 1}
-    status, _, _ = await ask(front, "GET", "/ui/cluster/api/v1/pods", headers, b"", **extensions)
+    status, _, _ = await send_request(front, "GET", "/ui/cluster/api/v1/pods", headers, b"", **extensions)
     assert status == 200
     (scope,) = cluster.scopes
     assert (scope["path"], scope["raw_path"]) == ("/api/v1/pods", b"/api/v1/pods")
@@ -92,7 +92,7 @@ async def test_neither_half_of_a_session_is_enough() -> None:
         {"cookie": headers["cookie"], "skiff-dashboard-key": others["skiff-dashboard-key"]},
         {"cookie": "skiff-dashboard=%%%", "skiff-dashboard-key": "no key"},
     ):
-        status, _, body = await ask(front, "DELETE", "/ui/cluster/api/v1/namespaces/default", half)
+        status, _, body = await send_request(front, "DELETE", "/ui/cluster/api/v1/namespaces/default", half)
         assert (status, orjson.loads(body)["reason"]) == (401, "Unauthorized")
     assert not cluster.scopes
 
@@ -102,7 +102,7 @@ async def test_sockets_bring_the_key_as_a_protocol() -> None:
     headers = await log_in(front)
     offered = f"v5.channel.k8s.io, key.dashboard.skiff.{headers['skiff-dashboard-key']}"
     sent = {"cookie": headers["cookie"], "sec-websocket-protocol": offered}
-    assert (await ask(front, "GET", "/ui/cluster/api/v1/pods", sent))[0] == 200
+    assert (await send_request(front, "GET", "/ui/cluster/api/v1/pods", sent))[0] == 200
     assert dict(cluster.scopes[0]["headers"])[b"sec-websocket-protocol"] == b"v5.channel.k8s.io"
 
 
@@ -119,7 +119,7 @@ async def test_sockets_bring_the_key_as_a_protocol() -> None:
     ],
 )
 async def test_invalid_login_is_rejected(headers: dict[str, str], body: bytes, why: str) -> None:
-    status, answered, sent = await ask(DashboardMiddleware(Cluster()), "POST", "/ui/session", headers, body)
+    status, answered, sent = await send_request(DashboardMiddleware(Cluster()), "POST", "/ui/session", headers, body)
     assert (status, "set-cookie" in answered) == (400, False)
     assert why in orjson.loads(sent)["message"]
 
@@ -144,7 +144,7 @@ async def test_endless_login_is_rejected(monkeypatch: pytest.MonkeyPatch) -> Non
 
 async def test_every_page_has_a_nonce_of_its_own() -> None:
     front = DashboardMiddleware(Cluster())
-    pages = [await ask(front, "GET", "/ui/") for _ in range(2)]
+    pages = [await send_request(front, "GET", "/ui/") for _ in range(2)]
     nonces = set()
     for _, headers, body in pages:
         (nonce,) = set(re.findall(r"'nonce-(\w+)'", headers["content-security-policy"]))
@@ -156,15 +156,15 @@ async def test_every_page_has_a_nonce_of_its_own() -> None:
 
 async def test_only_the_files_of_the_page_are_served() -> None:
     front = DashboardMiddleware(cluster := Cluster())
-    status, headers, _ = await ask(front, "GET", "/ui/main.js", {"accept-encoding": "gzip"})
+    status, headers, _ = await send_request(front, "GET", "/ui/main.js", {"accept-encoding": "gzip"})
     assert (status, headers["content-encoding"]) == (200, "gzip")
-    assert (await ask(front, "GET", "/ui/main.js", {"if-none-match": headers["etag"]}))[0] == 304
+    assert (await send_request(front, "GET", "/ui/main.js", {"if-none-match": headers["etag"]}))[0] == 304
     for path in ("/ui/../front.py", "/ui//etc/passwd", "/ui/libraries", "/ui/page/main.js", "/ui/front.py"):
-        assert (await ask(front, "GET", path))[0] == 404, path
-    assert (await ask(front, "POST", "/ui/"))[0] == 405
-    assert (await ask(front, "GET", "/ui"))[1]["location"] == "/ui/"
+        assert (await send_request(front, "GET", path))[0] == 404, path
+    assert (await send_request(front, "POST", "/ui/"))[0] == 405
+    assert (await send_request(front, "GET", "/ui"))[1]["location"] == "/ui/"
     assert not cluster.scopes
-    await ask(front, "GET", "/uikit")
+    await send_request(front, "GET", "/uikit")
     assert len(cluster.scopes) == 1, "what only begins like the dashboard is the apiserver's"
 
 
@@ -178,11 +178,11 @@ def test_page_module_imports_resolve() -> None:
         text = path.read_text()
         names = set(re.findall(r"^export (?:async )?(?:const|let|class|function\*?) (\w+)", text, re.MULTILINE))
         for several in re.findall(r"export\s*\{([^}]*)\}", text):
-            names |= {one.split(" as ")[-1].strip() for one in several.split(",")}
+            names |= {specifier.split(" as ")[-1].strip() for specifier in several.split(",")}
         exported[path.relative_to(static_files.STATIC_DIRECTORY).as_posix()] = names
     for path in static_files.STATIC_DIRECTORY.glob("*.js"):
         for expected, module in re.findall(r"import\s*\{([^}]*)\}\s*from\s*\"\./([^\"]+)\"", path.read_text()):
-            names = {one.split(" as ")[0].strip() for one in expected.split(",")} - {""}
+            names = {specifier.split(" as ")[0].strip() for specifier in expected.split(",")} - {""}
             assert names <= exported[module], f"{path.name}: {module} lacks {names - exported[module]}"
 
 

@@ -12,7 +12,7 @@ LOST = b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"lost","namesp
 
 
 async def test_no_list_has_the_restored_objects_and_the_later_revision() -> None:
-    """A watch from that revision would silently skip all changes until the store has reached it again."""
+    """A watch from that revision would silently skip all changes until the datastore has reached it again."""
     later, restored = (
         RangeResult([KeyValue(b"/registry/configmaps/a/lost", LOST, 50)], 1, False, 50),
         RangeResult([], 0, False, 5),

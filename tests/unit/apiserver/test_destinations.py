@@ -54,7 +54,7 @@ def test_services_lead_to_no_such_endpoint() -> None:
     objects = MemoryObjects()
     objects.put("services", "hook", "web", spec={"ports": [{"port": 443}]})
     metadata = {"labels": {"kubernetes.io/service-name": "hook"}}
-    endpoints = [{"addresses": [one]} for one in ("::ffff:127.0.0.1", "10.0.0.1")]
+    endpoints = [{"addresses": [ip]} for ip in ("::ffff:127.0.0.1", "10.0.0.1")]
     group = "discovery.k8s.io"
     objects.put("endpointslices", "a", "web", group, metadata=metadata, ports=[{"port": 1}], endpoints=endpoints)
     resolver = ServiceResolver(objects, seeded(1))

@@ -105,13 +105,13 @@ def encryption(path: Path, content: bytes, reloads: bool = False, clock: QuickCl
 
 
 async def read(chosen: EncryptionManager, key: str, value: bytes) -> tuple[bytes, bool]:
-    found = chosen.rules.for_resource(*resource_of(key))
-    assert found is not None
+    transformer = chosen.rules.for_resource(*resource_of(key))
+    assert transformer is not None
     try:
-        return found.open(value, key.encode())
+        return transformer.open(value, key.encode())
     except DekNotCachedError as locked:
         await chosen.fetch_dek(locked)
-        return found.open(value, key.encode())
+        return transformer.open(value, key.encode())
 
 
 @pytest.mark.parametrize("key", WRITTEN_BY_UPSTREAM)
@@ -130,12 +130,12 @@ async def test_own_values_have_the_same_form(key: str, tmp_path: Path, plugin: k
     await chosen.check()
     theirs = base64.b64decode(WRITTEN_BY_UPSTREAM[key])
     plain, _ = await read(chosen, key, theirs)
-    found = chosen.rules.for_resource(*resource_of(key))
-    assert found is not None
-    ours = found.seal(plain, key.encode())
+    transformer = chosen.rules.for_resource(*resource_of(key))
+    assert transformer is not None
+    ours = transformer.seal(plain, key.encode())
     assert len(ours) == len(theirs)
     assert ours[:20] == theirs[:20]
-    assert ours != found.seal(plain, key.encode()), "each value has a nonce of its own"
+    assert ours != transformer.seal(plain, key.encode()), "each value has a nonce of its own"
     assert await read(chosen, key, ours) == (plain, False)
     await chosen.close()
 
@@ -196,28 +196,28 @@ def test_the_first_key_encrypts_and_all_decrypt() -> None:
 
 
 def test_a_value_belongs_to_its_key() -> None:
-    found = rules(secrets=[{"aesgcm": keys("one")}]).for_resource("", "secrets")
-    assert found is not None
-    value = found.seal(b"{}", b"/registry/secrets/a/b")
+    transformer = rules(secrets=[{"aesgcm": keys("one")}]).for_resource("", "secrets")
+    assert transformer is not None
+    value = transformer.seal(b"{}", b"/registry/secrets/a/b")
     with pytest.raises(TransformError, match="message authentication failed"):
-        found.open(value, b"/registry/secrets/a/c")
+        transformer.open(value, b"/registry/secrets/a/c")
 
 
 def test_turning_encryption_off() -> None:
-    found = rules(secrets=[{"identity": {}}, {"aescbc": keys("one")}]).for_resource("", "secrets")
+    transformer = rules(secrets=[{"identity": {}}, {"aescbc": keys("one")}]).for_resource("", "secrets")
     before = rules(secrets=[{"aescbc": keys("one")}]).for_resource("", "secrets")
-    assert found is not None
+    assert transformer is not None
     assert before is not None
-    assert found.seal(b"{}", b"") == b"{}"
-    assert found.open(before.seal(b"{}", b""), b"") == (b"{}", True)
+    assert transformer.seal(b"{}", b"") == b"{}"
+    assert transformer.open(before.seal(b"{}", b""), b"") == (b"{}", True)
 
 
 def test_wildcards() -> None:
     identity: list[dict[str, Any]] = [{"identity": {}}]
     chosen = [{"aesgcm": keys("one")}]
-    found = rules(**{"events": identity, "*.apps": chosen})
-    assert found.for_resource("apps", "deployments") is not None
-    assert found.for_resource("", "secrets") is None
+    parsed_rules = rules(**{"events": identity, "*.apps": chosen})
+    assert parsed_rules.for_resource("apps", "deployments") is not None
+    assert parsed_rules.for_resource("", "secrets") is None
     everything = rules(**{"events": identity, "*.*": chosen})
     assert (
         everything.for_resource("example.com", "toys")
@@ -253,9 +253,9 @@ async def test_value_with_removed_key_is_rewritten(tmp_path: Path, monkeypatch: 
     monkeypatch.setattr(EtcdClient, "get", get)
     chosen = encryption(tmp_path / "file", file(secrets=[{"aesgcm": keys("one")}]), reloads=True)
     store = EncryptedStore(["127.0.0.1:1"], None, QuickClock(), chosen)
-    found = chosen.rules.for_resource("", "secrets")
-    assert found is not None
-    stored[0] = found.seal(b'{"kind":"Secret","apiVersion":"v1","metadata":{}}', key)
+    transformer = chosen.rules.for_resource("", "secrets")
+    assert transformer is not None
+    stored[0] = transformer.seal(b'{"kind":"Secret","apiVersion":"v1","metadata":{}}', key)
     assert not await store.is_stale(key)
     read = await store.get(key)
     assert read is not None
@@ -269,7 +269,7 @@ async def test_value_with_removed_key_is_rewritten(tmp_path: Path, monkeypatch: 
 
 @pytest.mark.parametrize("key", [compactor.KEY, b"/another-program/\xff"])
 async def test_non_object_keys_are_read_unchanged(key: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """GET /revisions reads the first one, and the feed gets all keys of the store."""
+    """GET /revisions reads the first one, and the feed gets all keys of the datastore."""
 
     async def get(_: EtcdClient, key: bytes) -> KeyValue:
         return KeyValue(key, b"17", 1)

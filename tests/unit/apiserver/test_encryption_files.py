@@ -1,4 +1,4 @@
-"""Errors in the file of `--encryption-provider-config`: what is refused, and which place the message names."""
+"""Errors in the file of `--encryption-provider-config`: what is rejected, and which place the message names."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ def message(*entries: dict[str, Any]) -> str:
     ],
 )
 def test_providers(providers: list[dict[str, Any]], expected: str) -> None:
-    found = message({"resources": ["secrets"], "providers": providers})
-    assert found.startswith(f"resources[0].providers{expected}")
+    error_message = message({"resources": ["secrets"], "providers": providers})
+    assert error_message.startswith(f"resources[0].providers{expected}")
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""An eviction removes the pod that was judged, not what has become of it since."""
+"""An eviction removes the pod that was checked, not what has become of it since."""
 
 from __future__ import annotations
 

@@ -35,11 +35,11 @@ from tests.unit.apiserver.memory_objects import MemoryObjects
 
 SHAPE = QueuingConfig(queues=8, hand_size=2, length_limit=4)
 LEVELS = tuple(built_in("PriorityLevelConfiguration").values())
-SCHEMAS = sorted(map(FlowSchema, built_in("FlowSchema").values()), key=lambda one: (one.precedence, one.name))
+SCHEMAS = sorted(map(FlowSchema, built_in("FlowSchema").values()), key=lambda schema: (schema.precedence, schema.name))
 AUTHENTICATED = ("system:authenticated",)
 
 
-def asked(
+def make_request(
     user: User, verb: str, path: str = "", group: str = "", resource: str = "", part: str = "", namespace: str = ""
 ) -> tuple[User, RequestInfo]:
     return user, RequestInfo(path, verb, group, "", namespace, resource, part)
@@ -48,28 +48,38 @@ def asked(
 @pytest.mark.parametrize(
     ("request_", "name"),
     [
-        (asked(User("admin", ("system:masters",)), "get", group="", resource="pods"), "exempt"),
-        (asked(User("x", AUTHENTICATED), "get", path="/healthz"), "probes"),
-        (asked(User("x", AUTHENTICATED), "get", path="/healthz/etcd"), "probes"),
-        (asked(User("x", AUTHENTICATED), "get", path="/healthzz"), "global-default"),
-        (asked(User("system:node:n", ("system:nodes",)), "update", "", "", "nodes", "status"), "system-node-high"),
-        (asked(User("system:node:n", ("system:nodes",)), "get", "", "", "pods", "", "a"), "system-nodes"),
+        (make_request(User("admin", ("system:masters",)), "get", group="", resource="pods"), "exempt"),
+        (make_request(User("x", AUTHENTICATED), "get", path="/healthz"), "probes"),
+        (make_request(User("x", AUTHENTICATED), "get", path="/healthz/etcd"), "probes"),
+        (make_request(User("x", AUTHENTICATED), "get", path="/healthzz"), "global-default"),
         (
-            asked(User("system:kube-scheduler", AUTHENTICATED), "update", "", "coordination.k8s.io", "leases", "", "n"),
+            make_request(User("system:node:n", ("system:nodes",)), "update", "", "", "nodes", "status"),
+            "system-node-high",
+        ),
+        (make_request(User("system:node:n", ("system:nodes",)), "get", "", "", "pods", "", "a"), "system-nodes"),
+        (
+            make_request(
+                User("system:kube-scheduler", AUTHENTICATED), "update", "", "coordination.k8s.io", "leases", "", "n"
+            ),
             "system-leader-election",
         ),
-        (asked(User("system:kube-scheduler", AUTHENTICATED), "list", "", "", "pods"), "kube-scheduler"),
+        (make_request(User("system:kube-scheduler", AUTHENTICATED), "list", "", "", "pods"), "kube-scheduler"),
         (
-            asked(User("system:serviceaccount:kube-system:a", AUTHENTICATED), "list", "", "", "pods"),
+            make_request(User("system:serviceaccount:kube-system:a", AUTHENTICATED), "list", "", "", "pods"),
             "kube-system-service-accounts",
         ),
-        (asked(User("system:serviceaccount:kube-systemx:a", AUTHENTICATED), "list", "", "", "pods"), "global-default"),
-        (asked(User("system:anonymous", ("system:unauthenticated",)), "get", "/api"), "global-default"),
+        (
+            make_request(User("system:serviceaccount:kube-systemx:a", AUTHENTICATED), "list", "", "", "pods"),
+            "global-default",
+        ),
+        (make_request(User("system:anonymous", ("system:unauthenticated",)), "get", "/api"), "global-default"),
     ],
 )
 def test_the_first_schema_that_matches_decides(request_: tuple[User, RequestInfo], name: str) -> None:
     user, target = request_
-    assert next(one for one in SCHEMAS for rule in one.rules_for_user(user) if matches(rule, target)).name == name
+    assert (
+        next(schema for schema in SCHEMAS for rule in schema.rules_for_user(user) if matches(rule, target)).name == name
+    )
 
 
 def test_scopes_of_rules() -> None:
@@ -81,7 +91,7 @@ def test_scopes_of_rules() -> None:
     }
     spec = {"priorityLevelConfiguration": {"name": "l"}, "matchingPrecedence": 1, "rules": [rule]}
     schema = FlowSchema({"metadata": {"name": "s"}, "spec": spec})
-    user, target = asked(User("u"), "get", "", "", "pods", "", "a")
+    user, target = make_request(User("u"), "get", "", "", "pods", "", "a")
     assert schema.rules_for_user(user) == [rule]
     assert matches(rule, target)
     assert not matches(rule, replace(target, namespace="b"))
@@ -103,7 +113,7 @@ def test_excess_requests_are_queued() -> None:
     level = PriorityLevel("l", "", 2, SHAPE)
     hand = deal_hand("s", "u", SHAPE)
     first, second, third = (level.arrive(hand, 1, 0.0) for _ in range(3))
-    assert [one.state for one in (first, second, third)] == [Ticket.EXECUTING, Ticket.EXECUTING, Ticket.WAITING]
+    assert [queued.state for queued in (first, second, third)] == [Ticket.EXECUTING, Ticket.EXECUTING, Ticket.WAITING]
     begun: list[str] = []
     third.start = lambda: begun.append("third")
     level.leave(first, 1.0)
@@ -171,7 +181,7 @@ def simulate(demands: dict[str, float], seconds: float, seats: int, length: dict
         for _ in range(int(count)):
             ask(name)
     while now < seconds:
-        running.sort(key=lambda one: one[0])
+        running.sort(key=lambda entry: entry[0])
         now, name, ticket = running.pop(0)
         served[name] += 1
         level.leave(ticket, now)
@@ -207,13 +217,13 @@ def test_seats_are_neither_exceeded_nor_wasted(data: st.DataObject) -> None:
                 present.append(level.arrive(hand, data.draw(st.integers(1, limit)), now))
             except QueuesFullError:
                 assert level.waiting
-        executing = [one for one in present if one.state == Ticket.EXECUTING]
-        waiting = [one for one in present if one.state == Ticket.WAITING]
-        assert level.seats_executing == sum(one.seats for one in executing) <= limit
-        assert (level.waiting, level.seats_waiting) == (len(waiting), sum(one.seats for one in waiting))
+        executing = [queued for queued in present if queued.state == Ticket.EXECUTING]
+        waiting = [queued for queued in present if queued.state == Ticket.WAITING]
+        assert level.seats_executing == sum(queued.seats for queued in executing) <= limit
+        assert (level.waiting, level.seats_waiting) == (len(waiting), sum(queued.seats for queued in waiting))
         assert executing or not waiting
-    for one in present:
-        level.leave(one, now)
+    for queued in present:
+        level.leave(queued, now)
     assert (level.executing, level.seats_executing, level.waiting) == (0, 0, 0)
 
 
@@ -246,17 +256,17 @@ def test_seats_by_configuration_are_upstreams() -> None:
 def test_idle_levels_lend_to_busy_ones() -> None:
     levels = [allocation.LevelSettings(obj) for obj in LEVELS]
     seats = allocation.compute_nominal_limits(600, levels)
-    wishes = {one.name: allocation.SeatDemand() for one in levels}
-    idle = allocation.compute_current_limits(600, levels, seats, wishes)
+    demands = {level.name: allocation.SeatDemand() for level in levels}
+    idle = allocation.compute_current_limits(600, levels, seats, demands)
     assert all(idle[name] >= seats[name].minimum for name in idle)
-    wishes["global-default"] = allocation.SeatDemand(500, 500.0)
-    busy = allocation.compute_current_limits(600, levels, seats, wishes)
+    demands["global-default"] = allocation.SeatDemand(500, 500.0)
+    busy = allocation.compute_current_limits(600, levels, seats, demands)
     assert busy["global-default"] > 4 * seats["global-default"].nominal
     assert sum(busy.values()) == pytest.approx(600, abs=len(busy))
     assert all(seats[name].minimum <= busy[name] <= seats[name].maximum for name in busy)
     # Exempt requests never wait; the seats that they use are missing to the other levels.
-    wishes["exempt"] = allocation.SeatDemand(500, 500.0)
-    pressed = allocation.compute_current_limits(600, levels, seats, wishes)
+    demands["exempt"] = allocation.SeatDemand(500, 500.0)
+    pressed = allocation.compute_current_limits(600, levels, seats, demands)
     assert pressed == {name: seats[name].minimum for name in pressed}
 
 
@@ -387,9 +397,9 @@ def test_the_condition_of_schemas() -> None:
         "but there is no such object",
     }
     assert with_dangling_condition(marked, True, 9.0) is None
-    found = with_dangling_condition(marked, False, 9.0)
-    assert found is not None
-    assert (found["status"]["conditions"][0]["reason"], len(found["status"]["conditions"])) == ("Found", 1)
+    updated = with_dangling_condition(marked, False, 9.0)
+    assert updated is not None
+    assert (updated["status"]["conditions"][0]["reason"], len(updated["status"]["conditions"])) == ("Found", 1)
 
 
 async def test_disconnected_client_yields_seat() -> None:

@@ -1,4 +1,4 @@
-"""The built-in FlowSchemas and levels are repaired as upstream documents it; refused clients are told how long to
+"""The built-in FlowSchemas and levels are repaired as upstream documents it; rejected clients are told how long to
 wait.
 """
 
@@ -115,7 +115,7 @@ def test_retry_after_adapts_to_rejection_rate() -> None:
         waits.append(drops.retry_after)
     assert sorted(set(waits)) == [1, 2, 4, 8, 16, 32]
     assert waits == sorted(waits)
-    for second in range(2000, 2100, 40):  # now there is one refusal in forty seconds
+    for second in range(2000, 2100, 40):  # now there is one rejection in forty seconds
         drops.add(float(second))
     assert drops.retry_after < 32
     before = drops.retry_after

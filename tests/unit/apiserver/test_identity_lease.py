@@ -68,7 +68,7 @@ async def test_leases_of_servers_that_are_gone_are_removed() -> None:
     put_lease(objects, "never-there")
     put_lease(objects, "there", renewTime="2099-01-01T00:00:00.000000Z", leaseDurationSeconds=3600)
     async with running(objects, clock):
-        names = {one["metadata"]["name"] for one in objects.list(LEASES)}
+        names = {item["metadata"]["name"] for item in objects.list(LEASES)}
     assert names == {"there", lease_name("vm")}
 
 
@@ -78,8 +78,8 @@ async def test_legacy_token_tracking_date_is_stable() -> None:
     objects.put("configmaps", TRACKING_CONFIG_MAP, NAMESPACE, data={"since": "yesterday"})
     async with running(objects, clock):
         for _ in range(2):
-            found = objects.get(info("configmaps"), NAMESPACE, TRACKING_CONFIG_MAP)
-            assert found is not None
-            assert found["data"] == {"since": "2023-11-14"}
+            config_map = objects.get(info("configmaps"), NAMESPACE, TRACKING_CONFIG_MAP)
+            assert config_map is not None
+            assert config_map["data"] == {"since": "2023-11-14"}
             clock.advance(86400.0)
             await settle()

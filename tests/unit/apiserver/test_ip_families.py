@@ -1,4 +1,4 @@
-"""The IP families that a Service gets, or the error for its author. The expected values are upstream's answers."""
+"""The IP families that a Service gets, or the error for its author. The expected values are upstream's results."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ MUST = "must be 'RequireDualStack' or 'PreferDualStack' when multiple"
 
 def spec(policy: str = "", families: str = "", *addresses: str, **more: Any) -> dict[str, Any]:
     """`families` are digits: "46" is IPv4, then IPv6."""
-    found: dict[str, Any] = {"type": "ClusterIP", "selector": {"a": "b"}, **more}
-    found |= {"ipFamilyPolicy": policy} if policy else {}
-    found |= {"ipFamilies": [f"IPv{digit}" for digit in families]} if families else {}
-    return found | ({"clusterIP": addresses[0], "clusterIPs": list(addresses)} if addresses else {})
+    service_spec: dict[str, Any] = {"type": "ClusterIP", "selector": {"a": "b"}, **more}
+    service_spec |= {"ipFamilyPolicy": policy} if policy else {}
+    service_spec |= {"ipFamilies": [f"IPv{digit}" for digit in families]} if families else {}
+    return service_spec | ({"clusterIP": addresses[0], "clusterIPs": list(addresses)} if addresses else {})
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_ip_families_of_new_service(
     ],
 )  # fmt: skip
 def test_single_stack_rejects_other_family(asked: dict[str, Any], complaints: list[str]) -> None:
-    assert [str(one) for one in init_ip_families(asked, None, ONE)] == [f"spec.{text}" for text in complaints]
+    assert [str(error) for error in init_ip_families(asked, None, ONE)] == [f"spec.{text}" for text in complaints]
 
 
 def test_second_family_is_released_on_request() -> None:

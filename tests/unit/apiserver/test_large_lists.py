@@ -29,7 +29,7 @@ def filled(**counts: int) -> ResourceCache:
 
 
 def odd(namespace: str, limit: int) -> ListQuery:
-    return ListQuery(namespace, limit, matches=lambda one: one.labels["odd"] == "1", hint=("label", "odd", "1"))
+    return ListQuery(namespace, limit, matches=lambda entry: entry.labels["odd"] == "1", hint=("label", "odd", "1"))
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def odd(namespace: str, limit: int) -> ListQuery:
 )
 def test_a_short_page_looks_at_few_objects(query: ListQuery, keys: list[str]) -> None:
     cache = filled(a=4, b=2000)
-    assert [one.key for one in page_from_cache(cache, query, "", 1).entries] == keys
+    assert [entry.key for entry in page_from_cache(cache, query, "", 1).entries] == keys
     assert lines_run(lambda: page_from_cache(cache, query, "", 1)) < 300
 
 
@@ -71,7 +71,7 @@ async def test_pages_of_a_busy_resource_show_its_past_without_the_stores_objects
             new = chance.choice([None, value(name, space, odd="0"), value(name, space, odd="1")])
             busy.apply(f"{space}/{name}", new, feed.revision, 0, 0.0)
         expected, found = [await Lister(store, feed).list(cache, query) for cache in (quiet, busy)]
-        assert [one.data for one in found.entries] == [one.data for one in expected.entries]
+        assert [entry.data for entry in found.entries] == [entry.data for entry in expected.entries]
         assert (found.token, found.remaining, found.size) == (expected.token, expected.remaining, expected.size)
         if found.token is None:
             break
@@ -101,8 +101,8 @@ def test_a_list_by_several_values_of_a_label_only_looks_at_their_objects() -> No
         requested = exchange_of("/api/v1/configmaps", b"labelSelector=app+in+(3,1,3,none)")
         chosen = compile_selectors(requested, require("v1", "configmaps"), cache.indexer)
         query = ListQuery(matches=chosen.matches, hint=chosen.hint)
-        assert [one.key for one in page_from_cache(cache, query, "", 1).entries] == ["n1/x", "n3/x"]
-        assert [one.key for one in page_from_cache(cache, query, "n1/x", 1).entries] == ["n3/x"]
+        assert [entry.key for entry in page_from_cache(cache, query, "", 1).entries] == ["n1/x", "n3/x"]
+        assert [entry.key for entry in page_from_cache(cache, query, "n1/x", 1).entries] == ["n3/x"]
         return lines_run(lambda: page_from_cache(cache, query, "", 1))
 
     assert cost(2000) < cost(4) + 100

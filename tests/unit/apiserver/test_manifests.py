@@ -1,4 +1,4 @@
-"""Webhooks and policies in files: what is read, what is refused, and whom they judge."""
+"""Webhooks and policies in files: what is read, what is rejected, and what they apply to."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def test_static_webhooks_run_first_and_cover_admission_config() -> None:
 
     def asked(plural: str, group: str) -> list[str]:
         about = RuleAttributes(info(plural, group), "", Operation.CREATE, False)
-        return [one.hook.configuration for one in hooks.candidates(about)]
+        return [candidate.hook.configuration for candidate in hooks.candidates(about)]
 
     assert asked("nodes", "") == ["b.static.k8s.io", "a", "b.static.k8s.io"]
     assert asked(WEBHOOKS, GROUP) == ["b.static.k8s.io"]

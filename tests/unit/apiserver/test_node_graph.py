@@ -113,4 +113,4 @@ def test_indexes_of_labels_do_not_crowd_out_that_of_nodes(cluster: Cluster) -> N
     cache = cluster.feed.cache(PODS)
     for number in range(MAX_INDEXES):
         cache.iter_indexed("", "", ("label", f"label-{number}", "x"))
-    assert [one.name for one in cache.iter_indexed("", "", ("field", "spec.nodeName", "n2"))] == ["other"]
+    assert [entry.name for entry in cache.iter_indexed("", "", ("field", "spec.nodeName", "n2"))] == ["other"]

@@ -101,31 +101,31 @@ async def user_of(found: OidcAuthenticator, token: str) -> User:
 
 
 async def test_the_same_users_as_upstream(issuer: Issuer, tmp_path: Path) -> None:
-    found = configured(tmp_path, content(*(entry(issuer, name) for name in ISSUERS)))
+    oidc_authenticator = configured(tmp_path, content(*(entry(issuer, name) for name in ISSUERS)))
     for name, claims, expected in UPSTREAM:
-        given = {"iss": f"{issuer.url}/{name}", "exp": NOW + 3600, **claims}
-        if "iat" in given:
-            given["iat"] += NOW
+        payload = {"iss": f"{issuer.url}/{name}", "exp": NOW + 3600, **claims}
+        if "iat" in payload:
+            payload["iat"] += NOW
         seen: Any
         try:
-            user = await user_of(found, issuer.token(given))
+            user = await user_of(oidc_authenticator, issuer.token(payload))
             groups = [group for group in user.groups if group != "system:authenticated"]
             seen = [user.name, groups, user.uid, {key: list(texts) for key, texts in user.extra.items()}]
         except InvalidTokenError:
             seen = None  # the words are our own
         assert seen == (None if isinstance(expected, str) else expected), (name, claims)
-    assert await found.authenticate_token(issuer.token({"iss": "https://elsewhere"}), ()) is None
-    assert await found.authenticate_token("no token", ()) is None
-    await found.close()
+    assert await oidc_authenticator.authenticate_token(issuer.token({"iss": "https://elsewhere"}), ()) is None
+    assert await oidc_authenticator.authenticate_token("no token", ()) is None
+    await oidc_authenticator.close()
 
 
 async def test_times_and_signatures(issuer: Issuer, tmp_path: Path) -> None:
-    found = configured(tmp_path, content(entry(issuer, "two")))
+    oidc_authenticator = configured(tmp_path, content(entry(issuer, "two")))
     url = f"{issuer.url}/two"
     good = {"iss": url, "aud": "a", "exp": NOW + 1}
     for algorithm in ("RS256", "RS512", "PS256"):
-        assert (await user_of(found, issuer.token(good, algorithm=algorithm))).name == "x:jane"
-    assert (await user_of(found, issuer.token({**good, "nbf": NOW + 50}))).name == "x:jane"
+        assert (await user_of(oidc_authenticator, issuer.token(good, algorithm=algorithm))).name == "x:jane"
+    assert (await user_of(oidc_authenticator, issuer.token({**good, "nbf": NOW + 50}))).name == "x:jane"
     head, body, signature = issuer.token(good).split(".")
     for token, message in (
         (issuer.token({**good, "exp": NOW - 1}), "has expired"),
@@ -133,17 +133,17 @@ async def test_times_and_signatures(issuer: Issuer, tmp_path: Path) -> None:
         (f"{head}.{body}.{signature[:-8]}AAAAAAAA", "failed to verify id token signature"),
     ):
         with pytest.raises(InvalidTokenError, match=message):
-            await found.authenticate_token(token, ())
-    await found.close()
+            await oidc_authenticator.authenticate_token(token, ())
+    await oidc_authenticator.close()
 
 
 async def test_groups_may_come_from_one_text(issuer: Issuer, tmp_path: Path) -> None:
-    """Upstream compiles this expression, and then refuses every token because of what `split` returns."""
-    found = configured(tmp_path, content(entry(issuer, "cel")))
+    """Upstream compiles this expression, and then rejects every token because of what `split` returns."""
+    oidc_authenticator = configured(tmp_path, content(entry(issuer, "cel")))
     claims = {"iss": f"{issuer.url}/cel", "exp": NOW + 9, "username": "jane", "roles": "a,,b", "tenant": ["t", ""]}
-    user = await user_of(found, issuer.token(claims))
+    user = await user_of(oidc_authenticator, issuer.token(claims))
     assert user == User("jane:external", ("a", "b", "system:authenticated"), "jane", {"example.org/tenant": ("t",)})
-    await found.close()
+    await oidc_authenticator.close()
 
 
 def test_expressions_name_claims_with_dots_and_dashes_as_rules_of_custom_kinds_do() -> None:
@@ -160,58 +160,60 @@ def test_expressions_name_claims_with_dots_and_dashes_as_rules_of_custom_kinds_d
 async def test_new_keys_are_fetched_when_a_token_needs_them(issuer: Issuer, tmp_path: Path) -> None:
     path, clock = tmp_path / "file", ManualClock(NOW)
     path.write_bytes(content(entry(issuer, "email")))
-    found = OidcAuthenticator(values(f"--authentication-config={path}"), clock)
+    oidc_authenticator = OidcAuthenticator(values(f"--authentication-config={path}"), clock)
     claims = {"iss": f"{issuer.url}/email", "exp": NOW + 3600, "email": "a@b.c"}
     issuer.requests.clear()
     for _ in range(3):
-        await user_of(found, issuer.token(claims))
-    assert [one.path for one in issuer.requests] == ["/email/.well-known/openid-configuration", "/keys"]
+        await user_of(oidc_authenticator, issuer.token(claims))
+    assert [request.path for request in issuer.requests] == ["/email/.well-known/openid-configuration", "/keys"]
     issuer.add_key("new")
     with pytest.raises(InvalidTokenError, match="failed to verify id token signature"):
-        await user_of(found, issuer.token(claims, key="new"))  # whatever tokens come, the issuer is not asked at once
+        await user_of(
+            oidc_authenticator, issuer.token(claims, key="new")
+        )  # whatever tokens come, the issuer is not queried at once
     clock.advance(1.0)
-    assert (await user_of(found, issuer.token(claims, key="new"))).name == "a@b.c"
+    assert (await user_of(oidc_authenticator, issuer.token(claims, key="new"))).name == "a@b.c"
     assert len(issuer.requests) == 3
-    await found.close()
+    await oidc_authenticator.close()
 
 
 async def test_distributed_groups(issuer: Issuer, tmp_path: Path) -> None:
-    found = configured(tmp_path, content(entry(issuer, "plain")))
+    oidc_authenticator = configured(tmp_path, content(entry(issuer, "plain")))
     reported = issuer.token({"iss": issuer.add("/groups"), "exp": NOW + 9, "groups": ["far"]})
     issuer.texts["/told"] = reported
     claims = {"iss": f"{issuer.url}/plain", "exp": NOW + 9, "id": "7", "_claim_names": {"groups": "there"}}
     sources = {"there": {"endpoint": f"{issuer.url}/told", "access_token": "secret"}}
-    user = await user_of(found, issuer.token({**claims, "_claim_sources": sources}))
+    user = await user_of(oidc_authenticator, issuer.token({**claims, "_claim_sources": sources}))
     assert user.groups == ("g:far", "system:authenticated")
-    (requested,) = [one for one in issuer.requests if one.path == "/told"]
+    (requested,) = [request for request in issuer.requests if request.path == "/told"]
     assert requested.headers["authorization"] == "Bearer secret"
     with pytest.raises(InvalidTokenError, match="no claim sources"):
-        await user_of(found, issuer.token(claims))
-    await found.close()
+        await user_of(oidc_authenticator, issuer.token(claims))
+    await oidc_authenticator.close()
 
 
 async def test_unresponsive_issuer(tmp_path: Path) -> None:
     one = {"issuer": {"url": "https://127.0.0.1:1", "audiences": ["skiff"]}, "claimMappings": SUB}
-    found = configured(tmp_path, content(one))
+    oidc_authenticator = configured(tmp_path, content(one))
     with Issuer() as elsewhere:
         token = elsewhere.token({"iss": "https://127.0.0.1:1", "exp": NOW + 9})
     for _ in range(2):
         with pytest.raises(InvalidTokenError, match="fetching keys"):
-            await found.authenticate_token(token, ())
-    await found.close()
+            await oidc_authenticator.authenticate_token(token, ())
+    await oidc_authenticator.close()
 
 
 async def test_the_file_changes(issuer: Issuer, tmp_path: Path) -> None:
-    found = configured(tmp_path, content(entry(issuer, "email")))
+    oidc_authenticator = configured(tmp_path, content(entry(issuer, "email")))
     token = issuer.token({"iss": f"{issuer.url}/two", "aud": "a", "exp": NOW + 9})
-    assert await found.authenticate_token(token, ()) is None
+    assert await oidc_authenticator.authenticate_token(token, ()) is None
     with pytest.raises(ValueError, match=r"jwt\[0\]: .*`issuer`"):
-        await found.reload(content({"claimMappings": SUB}))
+        await oidc_authenticator.reload(content({"claimMappings": SUB}))
     with pytest.raises(ValueError, match="requires an apiserver restart"):
-        await found.reload(content(anonymous={"enabled": False}))
-    await found.reload(content(entry(issuer, "two")))
-    assert (await user_of(found, token)).name == "x:jane"
-    await found.close()
+        await oidc_authenticator.reload(content(anonymous={"enabled": False}))
+    await oidc_authenticator.reload(content(entry(issuer, "two")))
+    assert (await user_of(oidc_authenticator, token)).name == "x:jane"
+    await oidc_authenticator.close()
 
 
 def test_empty_fields_count_as_absent(issuer: Issuer, tmp_path: Path) -> None:
@@ -226,8 +228,8 @@ def test_empty_fields_count_as_absent(issuer: Issuer, tmp_path: Path) -> None:
 
 
 async def test_anonymous_requests_for_some_paths(tmp_path: Path) -> None:
-    found = configured(tmp_path, content(anonymous={"enabled": True, "conditions": [{"path": "/livez"}]}))
-    chain = build(values(), MemoryObjects(), ManualClock(NOW), found)
+    oidc_authenticator = configured(tmp_path, content(anonymous={"enabled": True, "conditions": [{"path": "/livez"}]}))
+    chain = build(values(), MemoryObjects(), ManualClock(NOW), oidc_authenticator)
     assert await chain.authenticate(Credentials({}, path="/livez")) == ANONYMOUS
     for path in ("/livez/", "/api"):
         with pytest.raises(StatusError, match="Unauthorized"):
@@ -248,12 +250,12 @@ async def test_flags(issuer: Issuer, tmp_path: Path) -> None:
         ),
         (("--oidc-username-prefix=-", "--oidc-required-claim=hd=here"), User("jane", ("system:authenticated",))),
     ):
-        found = build_oidc(values(*flags, *more), ManualClock(NOW))
-        assert found is not None
-        assert await user_of(found, token) == expected
+        oidc_authenticator = build_oidc(values(*flags, *more), ManualClock(NOW))
+        assert oidc_authenticator is not None
+        assert await user_of(oidc_authenticator, token) == expected
         with pytest.raises(InvalidTokenError, match="unsupported algorithm"):
-            await user_of(found, issuer.token({"exp": NOW + 9}, algorithm="RS512"))
-        await found.close()
+            await user_of(oidc_authenticator, issuer.token({"exp": NOW + 9}, algorithm="RS512"))
+        await oidc_authenticator.close()
     assert build_oidc(values(), ManualClock(NOW)) is None
 
 

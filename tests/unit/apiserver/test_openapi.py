@@ -21,8 +21,8 @@ POD = "/api/v1/namespaces/{namespace}/pods/{name}"
 
 @cache
 def whole() -> Obj:
-    found: Obj = orjson.loads(gzip.decompress(document(TEXT, Catalog())))
-    return found
+    parsed: Obj = orjson.loads(gzip.decompress(document(TEXT, Catalog())))
+    return parsed
 
 
 @cache
@@ -64,13 +64,13 @@ def test_operations_are_called_as_generated_clients_call_them(
 
 
 def test_identifiers_are_unique() -> None:
-    found = [
+    collected = [
         one["operationId"]
         for item in whole()["paths"].values()
         for method, one in item.items()
         if method != "parameters"
     ]
-    assert len(found) == len(set(found))
+    assert len(collected) == len(set(collected))
 
 
 def test_discovery_and_the_version_are_described_too() -> None:
@@ -91,12 +91,12 @@ def test_shared_parameters_appear_once_per_path() -> None:
 
 def _names(parameters: list[Obj]) -> list[str]:
     shared = whole()["parameters"]
-    return [(shared[one["$ref"].rpartition("/")[2]] if "$ref" in one else one)["name"] for one in parameters]
+    return [(shared[param["$ref"].rpartition("/")[2]] if "$ref" in param else param)["name"] for param in parameters]
 
 
 def test_old_clients_find_dry_run_and_field_validation_without_following_references() -> None:
     patch = whole()["paths"][POD]["patch"]
-    assert {"dryRun", "fieldValidation"} <= {one.get("name") for one in patch["parameters"]}
+    assert {"dryRun", "fieldValidation"} <= {param.get("name") for param in patch["parameters"]}
 
 
 def test_protobuf_openapi_deduplicates_parameters() -> None:
@@ -118,12 +118,12 @@ def test_incomplete_aggregated_spec_still_yields_protobuf() -> None:
 def test_a_group_names_only_its_own_options_and_the_core_ones() -> None:
     schemas = documents.v3(Catalog().resources_in("apps", "v1"), "apps", "v1", "v1.37.0")["components"]["schemas"]
     options = schemas["io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"]["x-kubernetes-group-version-kind"]
-    assert [(one["group"], one["version"]) for one in options] == [("", "v1"), ("apps", "v1")]
+    assert [(gvk["group"], gvk["version"]) for gvk in options] == [("", "v1"), ("apps", "v1")]
 
 
 @pytest.mark.parametrize("name", ["api.resource.Quantity", "util.intstr.IntOrString"])
 def test_types_that_are_written_in_several_ways_are_explained(name: str) -> None:
-    assert all("description" in load(one)[f"io.k8s.apimachinery.pkg.{name}"] for one in (V2, V3))
+    assert all("description" in load(version)[f"io.k8s.apimachinery.pkg.{name}"] for version in (V2, V3))
 
 
 def test_openapi_v3_has_defaults() -> None:
@@ -159,12 +159,12 @@ def test_defaults_are_shown(kind: str, field: str, default: object) -> None:
 
 
 def test_values_are_explained_and_no_meaning_is_left_over() -> None:
-    fields = [one for schema in whole()["definitions"].values() for one in schema.get("properties", {}).values()]
+    fields = [field for schema in whole()["definitions"].values() for field in schema.get("properties", {}).values()]
     lines = {
         line
-        for one in fields
-        if "enum" in one
-        for line in one["description"].partition("Possible enum values:\n")[2].split("\n")
+        for field in fields
+        if "enum" in field
+        for line in field["description"].partition("Possible enum values:\n")[2].split("\n")
     }
     assert ' - `"Always"` containers are started again whenever they end' in lines
     assert [line for line in lines if line.endswith("`") and "SIG" not in line] == []

@@ -49,13 +49,13 @@ class Client:
         listed = [(name.replace("_", "-").encode(), value.encode()) for name, value in headers.items()]
         scope = {"method": "GET", "path": path, "query_string": query.encode(), "headers": listed}
         assert await self._openapi(HttpExchange(scope, receive, send))
-        found = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
-        return sent[0]["status"], found, b"".join(one.get("body", b"") for one in sent[1:])
+        response_headers = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
+        return sent[0]["status"], response_headers, b"".join(message.get("body", b"") for message in sent[1:])
 
     async def schemas(self) -> Obj:
         _, _, body = await self.get("/openapi/v2")
-        found: Obj = orjson.loads(body)["definitions"]
-        return found
+        schema_definitions: Obj = orjson.loads(body)["definitions"]
+        return schema_definitions
 
 
 async def test_documents_of_groups_that_are_gone_are_dropped() -> None:

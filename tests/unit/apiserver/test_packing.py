@@ -32,7 +32,7 @@ def cache(monkeypatch: pytest.MonkeyPatch) -> ResourceCache:
 
 def plain_after_packing(cache: ResourceCache) -> list[str]:
     list(cache.compress_idle())
-    return [one.name for one in cache.iter_entries("") if not isinstance(one.payload, CompressedObject)]
+    return [entry.name for entry in cache.iter_entries("") if not isinstance(entry.payload, CompressedObject)]
 
 
 def test_only_models_and_recent_changes_stay_uncompressed(cache: ResourceCache) -> None:
@@ -77,11 +77,11 @@ def test_objects_may_change_meanwhile_and_outlive_their_model(cache: ResourceCac
         cache.apply(key, None, revision, 0, 0.0)
     cache.apply("a/040", value("040", "a", app="new"), 104, 0, 0.0)
     list(packing)
-    assert [one.entry.peek()["metadata"]["resourceVersion"] for one in reported] == ["101", "102", "103", "104"]
-    assert all(one.peek()["metadata"]["labels"] == one.labels for one in cache.iter_entries(""))
+    assert [change.entry.peek()["metadata"]["resourceVersion"] for change in reported] == ["101", "102", "103", "104"]
+    assert all(entry.peek()["metadata"]["labels"] == entry.labels for entry in cache.iter_entries(""))
     reported.clear()
     cache.load(cache.read(ITEMS), 100, 0.0)
-    assert [one.entry.name for one in reported] == ["000", "001", "032", "040"]
+    assert [change.entry.name for change in reported] == ["000", "001", "032", "040"]
 
 
 async def test_the_feed_packs_from_time_to_time(cache: ResourceCache) -> None:

@@ -16,7 +16,7 @@ JANE = User("jane", ("dev",), "7", {"scopes": ("a", "b")})
 
 
 class DenyingAuthorizer:
-    """Refuses everything and remembers the last question."""
+    """Denies everything and remembers the last request."""
 
     def __init__(self) -> None:
         self.question = ""
@@ -27,7 +27,7 @@ class DenyingAuthorizer:
         return AccessDecision.NO_OPINION, ""
 
 
-async def refusal(plural: str, spec: Obj | None, old: Obj | None = None, user: User = JANE) -> tuple[str, str]:
+async def get_rejection(plural: str, spec: Obj | None, old: Obj | None = None, user: User = JANE) -> tuple[str, str]:
     """The missing right, in words and as attributes."""
     objects, requested = MemoryObjects(), DenyingAuthorizer()
     kind = {"apiVersion": "v1", "kind": "ConfigMap"}
@@ -51,7 +51,7 @@ async def refusal(plural: str, spec: Obj | None, old: Obj | None = None, user: U
     ],
 )
 async def test_policy_author_permissions(kind: Obj, question: str) -> None:
-    output, requested = await refusal("validatingadmissionpolicies", {"paramKind": kind})
+    output, requested = await get_rejection("validatingadmissionpolicies", {"paramKind": kind})
     who = "&{jane 7 [dev] map[scopes:[a b]]}"
     referenced = f"(kind={kind['kind']}, apiVersion={kind['apiVersion']})"
     assert output == f'user {who} must have "get" permission on all objects of the referenced paramKind {referenced}'
@@ -67,7 +67,7 @@ async def test_policy_author_permissions(kind: Obj, question: str) -> None:
     ],
 )
 async def test_binding_author_permissions(policy: str, reference: Obj, question: str, words: str) -> None:
-    output, requested = await refusal(
+    output, requested = await get_rejection(
         "validatingadmissionpolicybindings", {"policyName": policy, "paramRef": reference}
     )
     assert requested == question
@@ -76,9 +76,9 @@ async def test_binding_author_permissions(policy: str, reference: Obj, question:
 
 async def test_unchanged_references_are_not_reauthorized() -> None:
     spec = {"paramKind": {"apiVersion": "v1", "kind": "Secret"}}
-    assert await refusal("mutatingadmissionpolicies", {}) == ("", "")
-    assert await refusal("mutatingadmissionpolicies", spec, old=spec) == ("", "")
-    assert await refusal("mutatingadmissionpolicies", spec, user=User("root", ("system:masters",))) == ("", "")
+    assert await get_rejection("mutatingadmissionpolicies", {}) == ("", "")
+    assert await get_rejection("mutatingadmissionpolicies", spec, old=spec) == ("", "")
+    assert await get_rejection("mutatingadmissionpolicies", spec, user=User("root", ("system:masters",))) == ("", "")
 
 
 @pytest.mark.parametrize("kind", ["validating", "mutating"])

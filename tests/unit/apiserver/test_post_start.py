@@ -96,9 +96,9 @@ async def test_bootstrap_objects_are_restored(tmp_path: Path) -> None:
         clock.advance(21.0)
         for _ in range(10):
             await asyncio.sleep(0.01)
-        found = objects.get(info("configmaps"), *bootstrap.AUTHENTICATION_CONFIG_MAP)
-        assert found is not None
-        return found["data"]
+        config_map = objects.get(info("configmaps"), *bootstrap.AUTHENTICATION_CONFIG_MAP)
+        assert config_map is not None
+        return config_map["data"]
 
     await asyncio.sleep(0)
     ca.write_text("first\n")

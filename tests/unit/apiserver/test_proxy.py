@@ -1,4 +1,4 @@
-"""Logs, streams and proxied requests, against a server that plays the kubelet on a real socket with real TLS."""
+"""Logs, streams and proxied requests, against a server that simulates the kubelet on a real socket with real TLS."""
 
 from __future__ import annotations
 
@@ -204,8 +204,8 @@ class TestLogs:
         await cluster.node.stop(0.1)
         if hangs:
             monkeypatch.setattr(proxy_target, "DIAL_TIMEOUT_SECONDS", 0.1)
-            kept: list[object] = []  # Python closes the connection of streams that nobody has
-            await asyncio.start_server(lambda *streams: kept.append(streams), "127.0.0.1", port)
+            open_streams: list[object] = []  # Python closes the connection of streams that nobody has
+            await asyncio.start_server(lambda *streams: open_streams.append(streams), "127.0.0.1", port)
         response = await cluster.get("pods/p/log")
         why = "net/http: TLS handshake timeout" if hangs else f"dial tcp {where}: connect: connection refused"
         assert response.json()["message"] == f'Get "https://{where}/containerLogs/web/p/c": {why}'
@@ -494,7 +494,7 @@ class TestRelays:
 
 @asynccontextmanager
 async def application(cluster: Cluster, pod: Any) -> AsyncIterator[None]:
-    """What listens behind every pod's proxy: on loopback, which is refused as a pod's address."""
+    """What listens behind every pod's proxy: on loopback, which is rejected as a pod's address."""
     server = HttpServer(pod, "127.0.0.1", 0)
     await server.start()
 

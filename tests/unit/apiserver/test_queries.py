@@ -1,4 +1,4 @@
-"""Invalid options in a query are refused with upstream's messages."""
+"""Invalid options in a query are rejected with upstream's messages."""
 
 from __future__ import annotations
 

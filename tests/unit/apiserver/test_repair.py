@@ -1,4 +1,4 @@
-"""Services and what is allocated for them are brought in order again, and users are told in upstream's words."""
+"""Services and what is allocated for them are repaired, and reported with upstream's messages."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ def put_address(objects: MemoryObjects, name: str = IP, service: str = "web", **
 
 
 def owners(objects: MemoryObjects) -> dict[str, str]:
-    return {one["metadata"]["name"]: one["spec"]["parentRef"]["name"] for one in objects.list(ADDRESSES)}
+    return {item["metadata"]["name"]: item["spec"]["parentRef"]["name"] for item in objects.list(ADDRESSES)}
 
 
-def told(objects: MemoryObjects) -> list[tuple[str, str]]:
+def recorded_events(objects: MemoryObjects) -> list[tuple[str, str]]:
     return [(event["reason"], event["message"]) for event in objects.list(EVENTS)]
 
 
@@ -65,7 +65,7 @@ async def test_consistent_state_causes_no_io() -> None:
     put_address(objects)
     async with running(objects, clock):
         await after(clock, 100)
-        assert (objects.writes, told(objects)) == (0, [])
+        assert (objects.writes, recorded_events(objects)) == (0, [])
 
 
 async def test_deleted_ip_address_is_recreated() -> None:
@@ -77,7 +77,9 @@ async def test_deleted_ip_address_is_recreated() -> None:
         await objects.delete(ADDRESSES, "", IP)
         await after(clock, 1)
         assert owners(objects) == {IP: "web"}
-        assert told(objects) == [("ClusterIPNotAllocated", f"Cluster IP [IPv4]: {IP} is not allocated; repairing")]
+        assert recorded_events(objects) == [
+            ("ClusterIPNotAllocated", f"Cluster IP [IPv4]: {IP} is not allocated; repairing")
+        ]
 
 
 @pytest.mark.parametrize(
@@ -103,7 +105,7 @@ async def test_an_address_that_refers_to_something_else_is_replaced(parent: Obj,
     async with running(objects, clock):
         await after(clock, 1)
         assert owners(objects) == {IP: "web"}
-        assert (reason, note) in told(objects)
+        assert (reason, note) in recorded_events(objects)
 
 
 async def test_duplicate_cluster_ip_is_reported() -> None:
@@ -116,7 +118,7 @@ async def test_duplicate_cluster_ip_is_reported() -> None:
         await after(clock, 1)
         assert owners(objects) == {IP: "web"}
         note = f"Cluster IP [IPv4]:{IP} was assigned to multiple services; please recreate service"
-        assert told(objects) == [("ClusterIPAlreadyAllocated", note)]
+        assert recorded_events(objects) == [("ClusterIPAlreadyAllocated", note)]
         (event,) = objects.list(EVENTS)
         assert event["involvedObject"]["name"] == "db"
 
@@ -145,7 +147,7 @@ async def test_ip_outside_service_cidrs_is_reported() -> None:
         put_service(objects, "web", "10.1.0.1")
         await after(clock, 1)
         note = "Cluster IP [IPv4]: 10.1.0.1 is not within any configured Service CIDR; please recreate service"
-        assert told(objects) == [("ClusterIPOutOfRange", note)]
+        assert recorded_events(objects) == [("ClusterIPOutOfRange", note)]
         (event,) = objects.list(EVENTS)
         assert event["series"]["count"] == 2
 
@@ -159,7 +161,7 @@ async def test_an_address_whose_service_never_came_is_free_after_a_minute() -> N
         assert owners(objects) == {IP: "web"}
         await after(clock, 3)
         note = f"IPAddress: {IP} for Service n/web appears to have leaked: cleaning up"
-        assert (owners(objects), told(objects)) == ({}, [("IPAddressNotAllocated", note)])
+        assert (owners(objects), recorded_events(objects)) == ({}, [("IPAddressNotAllocated", note)])
 
 
 async def test_an_address_that_a_deleted_service_has_left_is_free_again() -> None:
@@ -204,11 +206,11 @@ async def test_a_second_address_of_a_service_that_has_another_one() -> None:
     async with running(objects, clock):
         put_address(objects, "10.96.0.8")
         await after(clock, 1)
-        # A refused Service of the same name takes an address for a moment.
-        assert (len(owners(objects)), told(objects)) == (2, [])
+        # A rejected Service of the same name takes an address for a moment.
+        assert (len(owners(objects)), recorded_events(objects)) == (2, [])
         await after(clock, 5)
         note = "IPAddress: 10.96.0.8 for Service n/web has a wrong reference; cleaning up"
-        assert (owners(objects), told(objects)) == ({IP: "web"}, [("IPAddressWrongReference", note)])
+        assert (owners(objects), recorded_events(objects)) == ({IP: "web"}, [("IPAddressWrongReference", note)])
 
 
 async def test_addresses_of_other_managers_are_left_alone() -> None:
@@ -217,7 +219,7 @@ async def test_addresses_of_other_managers_are_left_alone() -> None:
     objects.put("ipaddresses", "10.0.0.1", group="networking.k8s.io", spec={"parentRef": {"resource": "gateways"}})
     async with running(objects, clock):
         await after(clock, 100)
-        assert (objects.writes, told(objects)) == (0, [])
+        assert (objects.writes, recorded_events(objects)) == (0, [])
 
 
 def service(name: str, *listed: tuple[int, str], health: int = 0) -> Obj:
@@ -240,8 +242,8 @@ def service(name: str, *listed: tuple[int, str], health: int = 0) -> Obj:
 def test_node_ports_are_those_of_the_services(
     services: list[Obj], written: set[int] | None, reasons: list[str], taken: set[int]
 ) -> None:
-    found = allocation_checks.check_node_ports(written, services, range(30000, 32768), {})
-    assert ([one.reason for one in found.findings], set(found.allocated)) == (reasons, taken)
+    result = allocation_checks.check_node_ports(written, services, range(30000, 32768), {})
+    assert ([finding.reason for finding in result.findings], set(result.allocated)) == (reasons, taken)
 
 
 def test_a_port_without_a_service_is_free_at_the_third_pass() -> None:
@@ -249,7 +251,7 @@ def test_a_port_without_a_service_is_free_at_the_third_pass() -> None:
     written, seen = {30000}, []
     leaks: dict[int, int] = {}
     for _ in range(3):
-        found = allocation_checks.check_node_ports(written, [], range(30000, 32768), leaks)
-        written, leaks = set(found.allocated), dict(found.leaks)
+        result = allocation_checks.check_node_ports(written, [], range(30000, 32768), leaks)
+        written, leaks = set(result.allocated), dict(result.leaks)
         seen.append(written)
     assert seen == [{30000}, {30000}, set()]

@@ -113,7 +113,7 @@ async def test_datastore_call_metrics_by_resource() -> None:
     text = text_of(times.collector(Catalog().stored)())
     assert 'etcd_request_duration_seconds_sum{operation="create",group="",resource="services"} 0.3\n' in text
     assert 'etcd_request_errors_total{operation="get",group="",resource="a.example.com/things"} 1\n' in text
-    # A client has disconnected, which tells nothing about the store.
+    # A client has disconnected, which tells nothing about the datastore.
     assert 'etcd_requests_total{operation="list"' not in text
     assert 'apiserver_storage_events_received_total{group="",resource="pods"} 3\n' in text
 

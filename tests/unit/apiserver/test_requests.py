@@ -52,8 +52,8 @@ PODS, CONFIG_MAPS, NAMESPACES = require("v1", "pods"), require("v1", "configmaps
 )
 def test_paths_are_taken_apart(method: str, path: str, expected: tuple[str, ...]) -> None:
     target = parse(method, path, {})
-    found = (target.verb, target.group, target.version, target.namespace, target.resource, target.name)
-    assert (*found, target.subresource) == expected
+    actual = (target.verb, target.group, target.version, target.namespace, target.resource, target.name)
+    assert (*actual, target.subresource) == expected
 
 
 def test_plain_paths_are_no_resources() -> None:
@@ -150,7 +150,7 @@ def test_discovery_forms() -> None:
     assert all(version["resources"] for group in groups for version in group["versions"])
     core = serve.resource_list(catalog, "", "v1")
     assert core is not None
-    names = [one["name"] for one in core["resources"]]
+    names = [resource["name"] for resource in core["resources"]]
     assert "pods/eviction" in names
     assert names.index("pods") < names.index("pods/attach")
     assert serve.resource_list(catalog, "apps", "v7") is None
@@ -251,9 +251,9 @@ def test_policies_become_finalizers() -> None:
         assert changed["metadata"]["finalizers"] == [finalizer]
     assert deletion.decide(CONFIG_MAPS, obj, deletion.Options(policy="Background"), 5.0).remove
     controllers = require("v1", "replicationcontrollers")
-    kept = deletion.decide(controllers, obj, deletion.Options(), 5.0).changed
-    assert kept is not None
-    assert kept["metadata"]["finalizers"] == ["orphan"]
+    updated = deletion.decide(controllers, obj, deletion.Options(), 5.0).changed
+    assert updated is not None
+    assert updated["metadata"]["finalizers"] == ["orphan"]
     with pytest.raises(StatusError):
         deletion.parse_options({"propagationPolicy": "Sideways"})
     with pytest.raises(StatusError):
@@ -313,7 +313,7 @@ def test_openapi_has_fields_clients_need() -> None:
     catalog = Catalog()
     apps = openapi.v3(catalog.resources_in("apps", "v1"), "apps", "v1", "v1")
     patch = apps["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"]
-    assert "fieldValidation" in {one["name"] for one in patch["parameters"]}
+    assert "fieldValidation" in {param["name"] for param in patch["parameters"]}
     assert patch["x-kubernetes-group-version-kind"] == {"group": "apps", "kind": "Deployment", "version": "v1"}
     schemas = apps["components"]["schemas"]
     assert schemas["io.k8s.api.apps.v1.Deployment"]["x-kubernetes-group-version-kind"]

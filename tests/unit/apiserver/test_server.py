@@ -25,7 +25,7 @@ class Everybody:
 
 
 class Somebody:
-    """Allows everything, but is no administrator: administrators' requests are never refused."""
+    """Allows everything, but is no administrator: administrators' requests are never rejected."""
 
     async def authenticate(self, credentials: Credentials) -> User:
         return User("somebody")
@@ -35,7 +35,7 @@ class Somebody:
 
 
 class RequestSender:
-    """Sends one request and returns its answer."""
+    """Sends one request and returns its response."""
 
     def __init__(self, path: str, method: str = "GET", query: bytes = b"") -> None:
         self.sent: list[Any] = []

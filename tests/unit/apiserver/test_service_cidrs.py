@@ -1,4 +1,4 @@
-"""Services get addresses from all ServiceCIDRs that are ready, and are refused in upstream's words."""
+"""Services get addresses from all ServiceCIDRs that are ready, and are rejected in upstream's wording."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ async def test_the_range_of_the_flag_is_used_up_first() -> None:
     addresses = allocator(objects)
     put_range(objects, "a", "10.1.0.0/30")
     put_range(objects, "tiny", "10.2.0.0/32", "fd00::/112")
-    found = await taken(addresses, 4)
-    assert [set(found[:2]), set(found[2:])] == [{"10.96.0.1", "10.96.0.2"}, {"10.1.0.1", "10.1.0.2"}]
+    allocated = await taken(addresses, 4)
+    assert [set(allocated[:2]), set(allocated[2:])] == [{"10.96.0.1", "10.96.0.2"}, {"10.1.0.1", "10.1.0.2"}]
     with pytest.raises(IPAllocationError, match="range is full"):
         await taken(addresses, 1)
     assert (await taken(addresses, 1, "IPv6"))[0].startswith("fd00::")
@@ -124,22 +124,22 @@ async def test_the_range_of_the_flag_gets_its_second_family_and_is_created_again
         service_cidrs=ranges,
         values={"endpoint-reconciler-type": "none", "etcd-follow-members": False},
     )
-    kept = KubernetesService(cast(Any, objects), cast(Any, None), cast(Any, chosen), objects.clock)
-    await kept.publish(6443)
+    reconciler = KubernetesService(cast(Any, objects), cast(Any, None), cast(Any, chosen), objects.clock)
+    await reconciler.publish(6443)
 
     def stored() -> tuple[list[str], str]:
-        found = objects.get(RANGES, "", "kubernetes")
-        assert found is not None
-        return found["spec"]["cidrs"], found["status"]["conditions"][0]["status"]
+        service_cidr = objects.get(RANGES, "", "kubernetes")
+        assert service_cidr is not None
+        return service_cidr["spec"]["cidrs"], service_cidr["status"]["conditions"][0]["status"]
 
-    assert stored() == ([str(one) for one in ranges], "True")
-    task = asyncio.ensure_future(kept.run(6443))
+    assert stored() == ([str(cidr) for cidr in ranges], "True")
+    task = asyncio.ensure_future(reconciler.run(6443))
     for _ in range(5):
         await asyncio.sleep(0)
     await objects.delete(RANGES, "", "kubernetes")
     for _ in range(5):
         await asyncio.sleep(0)
-    assert stored() == ([str(one) for one in ranges], "True")
+    assert stored() == ([str(cidr) for cidr in ranges], "True")
 
     services = info("services")
     await objects.delete(services, "default", "kubernetes")
@@ -151,7 +151,7 @@ async def test_the_range_of_the_flag_gets_its_second_family_and_is_created_again
 
 
 class Addresses:
-    """The part of the store that lists the apiservers."""
+    """The part of the datastore that lists the apiservers."""
 
     def __init__(self) -> None:
         self.keys: list[bytes] = []
@@ -177,10 +177,10 @@ async def test_apiserver_registers_despite_service_create_failure(monkeypatch: p
 
     values = {"endpoint-reconciler-type": "lease", "etcd-follow-members": False}
     chosen = SimpleNamespace(address="192.0.2.1", service_cidrs=FLAG, values=values)
-    kept = KubernetesService(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
+    reconciler = KubernetesService(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
     monkeypatch.setattr(objects, "ensure", ensure)
     with pytest.raises(StatusError):
-        await kept.publish(1)
+        await reconciler.publish(1)
     assert len(addresses.keys) == 1
 
 
@@ -199,11 +199,11 @@ async def test_failed_apiserver_address_write_is_retried() -> None:
     objects, addresses = MemoryObjects(ManualClock()), Restless()
     values = {"endpoint-reconciler-type": "lease", "etcd-follow-members": False}
     chosen = SimpleNamespace(address="192.0.2.1", service_cidrs=FLAG, values=values)
-    kept = KubernetesService(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
+    reconciler = KubernetesService(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
     with pytest.raises(RpcError):
-        await kept.publish(1)
+        await reconciler.publish(1)
     addresses.fails = False
-    await kept.publish(1)
+    await reconciler.publish(1)
     assert objects.get(info("endpoints"), "default", "kubernetes") is not None
 
 
@@ -213,11 +213,11 @@ async def test_an_apiserver_of_the_other_ip_family_replaces_the_endpoints() -> N
         values = {"endpoint-reconciler-type": "lease", "etcd-follow-members": False}
         chosen = SimpleNamespace(address=address, service_cidrs=FLAG, values=values)
         await KubernetesService(cast(Any, objects), cast(Any, Addresses()), cast(Any, chosen), objects.clock).publish(1)
-        found = objects.get(slices, "default", "kubernetes")
-        assert found is not None
-        assert found["endpoints"][0]["addresses"] == [address]
-        assert found["addressType"] == ("IPv6" if ":" in address else "IPv4")
-        uids.add(found["metadata"]["uid"])
+        endpoint_slice = objects.get(slices, "default", "kubernetes")
+        assert endpoint_slice is not None
+        assert endpoint_slice["endpoints"][0]["addresses"] == [address]
+        assert endpoint_slice["addressType"] == ("IPv6" if ":" in address else "IPv4")
+        uids.add(endpoint_slice["metadata"]["uid"])
     assert len(uids) == 2, "the type of a slice's addresses cannot change"
 
 
@@ -236,10 +236,12 @@ async def test_a_default_range_that_contradicts_the_flag_is_reported_once(
     condition = {"type": "Ready", "status": ready, "reason": "Terminating", "message": "still in use"}
     status = {"conditions": [condition]}
     objects.put("servicecidrs", "kubernetes", group=NETWORKING, spec={"cidrs": cidrs}, status=status)
-    kept = DefaultServiceCIDRController(objects, ["10.96.0.0/30"], objects.clock)
+    reconciler = DefaultServiceCIDRController(objects, ["10.96.0.0/30"], objects.clock)
     for _ in range(2):
-        await kept.ensure()
-    assert [one.getMessage() for one in caplog.records] == ([f"the ServiceCIDR kubernetes: {told}"] if told else [])
+        await reconciler.ensure()
+    assert [record.getMessage() for record in caplog.records] == (
+        [f"the ServiceCIDR kubernetes: {told}"] if told else []
+    )
 
 
 async def test_lost_ip_response_does_not_leak_node_ports(

@@ -1,4 +1,4 @@
-"""The node ports that a Service gets when it is created or changed. The expected answers are upstream's."""
+"""The node ports that a Service gets when it is created or changed. The expected results are upstream's."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ async def test_protocols_of_one_port_share_the_node_port_of_a_new_service() -> N
 
 @pytest.mark.parametrize("number", [-1, 5, 31000, 31555, 65536])
 async def test_another_port_for_health_checks_is_left_to_validation(number: int) -> None:
-    """It refuses any change, with 422; the allocator's own refusal would be a 500."""
+    """It rejects any change, with 422; the allocator's own rejection would be a 500."""
     old = service(TCP, **LOCAL)
     assert (await settled(service(TCP, healthCheckNodePort=number, **LOCAL), old))[1] == number
 

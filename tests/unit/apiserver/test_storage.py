@@ -78,18 +78,18 @@ def test_key_order_does_not_affect_equality() -> None:
 
 def test_an_object_that_cannot_be_decrypted_is_not_a_deleted_one() -> None:
     created = loaded("x", "y")
-    heard: list[str] = []
+    received: list[str] = []
     ended: list[bool] = []
-    created.listen(lambda change: heard.append(f"{change.type} {change.entry.name}"))
+    created.listen(lambda change: received.append(f"{change.type} {change.entry.name}"))
     created.reset_callbacks.append(lambda: ended.append(True))
     created.apply("a/x", UNREADABLE + b"no key", 11, 0, 0.0)
-    assert (heard, ended) == ([], [True])
+    assert (received, ended) == ([], [True])
     with pytest.raises(errors.StatusError, match="no key"):
         created.get("a", "x")
     created.load([("a/x", UNREADABLE + b"no key", 11, 0), ("a/y", value("y"), 2, 0)], 12, 0.0)
-    assert heard == []
+    assert received == []
     created.apply("a/x", value("x", l="1"), 13, 0, 0.0)
-    assert heard == ["MODIFIED x"]
+    assert received == ["MODIFIED x"]
     assert [entry.name for entry in created.iter_entries("")] == ["x", "y"]
 
 
@@ -104,15 +104,15 @@ def test_changes_while_a_collection_is_read_again_are_kept() -> None:
 
 def test_a_cache_follows_events() -> None:
     created = loaded("x")
-    heard: list[Change] = []
-    created.listen(heard.append)
+    received: list[Change] = []
+    created.listen(received.append)
     created.apply("a/y", value("y"), 11, 0, 0.0)
     created.apply("a/y", value("y", l="1"), 12, 0, 0.0)
     created.apply("a/y", None, 13, 0, 0.0)
     created.apply("a/none", None, 14, 0, 0.0)
-    assert [change.type for change in heard] == [ADDED, MODIFIED, DELETED]
-    assert orjson.loads(heard[2].entry.data)["metadata"]["resourceVersion"] == "13"
-    assert heard[2].entry.labels == {"l": "1"}
+    assert [change.type for change in received] == [ADDED, MODIFIED, DELETED]
+    assert orjson.loads(received[2].entry.data)["metadata"]["resourceVersion"] == "13"
+    assert received[2].entry.labels == {"l": "1"}
     assert list(created.entries) == ["a/x"]
     assert created.revision == 13
 
@@ -153,8 +153,8 @@ async def test_a_past_revision_is_not_shown_with_later_changes(query: ListQuery)
     cache, feed = loaded("x", "y"), Reflector(unused, ManualClock())
     feed.revision = 10
     store: Any = BusyStore(cache)
-    found = await Lister(store, feed).list(cache, query)
-    assert [entry.name for entry in found.entries] == ["x", "y"]
+    page = await Lister(store, feed).list(cache, query)
+    assert [entry.name for entry in page.entries] == ["x", "y"]
 
 
 @pytest.mark.parametrize("began", [0, 11])
@@ -170,8 +170,8 @@ async def test_past_revision_includes_objects_deleted_before_load(query: ListQue
     cache.load([("a/y", value("y"), 2, 0)], 12, 0.0, began)
     feed.revision = 12
     store: Any = BusyStore(cache)
-    found = await Lister(store, feed).list(cache, query)
-    assert [entry.name for entry in found.entries] == ["x", "y"]
+    page = await Lister(store, feed).list(cache, query)
+    assert [entry.name for entry in page.entries] == ["x", "y"]
 
 
 def test_events_before_the_load_wait_for_it() -> None:
@@ -186,10 +186,10 @@ def test_reload_emits_differences_and_closes_watches() -> None:
     created = loaded("x", "y")
     hub, watcher = WatchHub(created), Watcher()
     hub.join("all", lambda: WatchGroup(lambda entry: True, render), watcher)
-    heard: list[Change] = []
-    created.listen(heard.append)
+    received: list[Change] = []
+    created.listen(received.append)
     created.load([("a/x", value("x"), 1, 0), ("a/z", value("z"), 20, 0)], 21, 0.0)
-    assert [(change.type, change.entry.name) for change in heard] == [(ADDED, "z"), (DELETED, "y")]
+    assert [(change.type, change.entry.name) for change in received] == [(ADDED, "z"), (DELETED, "y")]
     assert watcher.closed
     assert created.changes_since(20) is None
 
@@ -209,7 +209,7 @@ def test_namespaces_are_separate() -> None:
     created = ResourceCache("/registry/configmaps/", Indexer())
     created.load([(f"{ns}/x", value("x", ns), 1, 0) for ns in ("a", "a-b", "aa", "b")], 5, 0.0)
     assert [entry.namespace for entry in created.iter_entries("a")] == ["a"]
-    # In the order of the keys in the store.
+    # In the order of the keys in the datastore.
     assert [entry.namespace for entry in created.iter_entries("")] == ["a-b", "a", "aa", "b"]
 
 
@@ -296,7 +296,7 @@ def test_equal_labels_and_fields_lie_in_memory_once() -> None:
     def pod(name: str, app: str) -> bytes:
         return orjson.dumps({"metadata": {"name": name, "namespace": "n", "labels": {"app": app}}})
 
-    first, second, other = (indexer.summary(pod(*one)) for one in (("p", "x"), ("q", "x"), ("r", "y")))
+    first, second, other = (indexer.summary(pod(*args)) for args in (("p", "x"), ("q", "x"), ("r", "y")))
     assert first.labels is second.labels
     assert first.fields is second.fields
     assert (first.labels, other.labels) == ({"app": "x"}, {"app": "y"})
@@ -334,10 +334,10 @@ def test_event_fields_are_read_lazily() -> None:
         about = {"involvedObject": {"kind": "Pod", "name": f"p{number}"}, "type": "Normal"}
         data = orjson.dumps({"kind": "Event", "apiVersion": "v1", "metadata": {"name": f"e{number}"}, **about})
         created.apply(f"a/e{number}", data, 11 + number, 0, 0.0)
-    found = created.entries["a/e1"]
-    assert (found.field("involvedObject.name"), found.field("type"), found.field("reason")) == ("p1", "Normal", "")
-    assert found.summary.fields == {}, "thousands of them would take more memory than the events"
-    assert [one.name for one in created.iter_indexed("a", "", ("field", "involvedObject.name", "p2"))] == ["e2"]
+    cached = created.entries["a/e1"]
+    assert (cached.field("involvedObject.name"), cached.field("type"), cached.field("reason")) == ("p1", "Normal", "")
+    assert cached.summary.fields == {}, "thousands of them would take more memory than the events"
+    assert [entry.name for entry in created.iter_indexed("a", "", ("field", "involvedObject.name", "p2"))] == ["e2"]
 
 
 def test_exact_demands_are_looked_up() -> None:
@@ -395,23 +395,23 @@ def test_old_changes_without_new_ones_take_little_memory() -> None:
 
 def test_reloaded_page_reuses_unchanged_objects() -> None:
     created = loaded("x", "y")
-    kept = created.get("a", "x")
+    cached = created.get("a", "x")
     page = [("a/x", value("x"), 1, 0), ("a/y", value("y", l="new"), 12, 0)]
-    heard: list[str] = []
-    created.listen(lambda change: heard.append(f"{change.type} {change.entry.name}"))
+    received: list[str] = []
+    created.listen(lambda change: received.append(f"{change.type} {change.entry.name}"))
     created.load(created.read(page), 12, 0.0)
-    assert created.get("a", "x") is kept
-    assert heard == ["MODIFIED y"]
+    assert created.get("a", "x") is cached
+    assert received == ["MODIFIED y"]
     assert [entry.name for entry in created.iter_entries("", "a/x")] == ["y"]
 
 
 def test_rollback_may_change_object_at_same_revision() -> None:
     created = loaded("x")
-    heard: list[Change] = []
-    created.listen(heard.append)
+    received: list[Change] = []
+    created.listen(received.append)
     created.load(created.read([("a/x", value("x", l="other"), 1, 0)]), 12, 0.0)
     assert created.entries["a/x"].labels == {"l": "other"}
-    assert [change.type for change in heard] == [MODIFIED]
+    assert [change.type for change in received] == [MODIFIED]
 
 
 def test_the_collector_has_nothing_to_look_at() -> None:
@@ -420,7 +420,7 @@ def test_the_collector_has_nothing_to_look_at() -> None:
     entry = created.get("a", "y")
     assert entry is not None
     assert entry.shared()["metadata"]["name"] == "y"
-    tracked = [one for one in (entry, entry.summary, created.changes[0]) if gc.is_tracked(one)]
+    tracked = [item for item in (entry, entry.summary, created.changes[0]) if gc.is_tracked(item)]
     assert tracked == []
 
 

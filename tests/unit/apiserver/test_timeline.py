@@ -34,10 +34,10 @@ class Store:
 
 
 async def test_a_long_history_is_thinned_out_evenly_up_to_now() -> None:
-    found = await compactor.revision_timeline(cast(EtcdClient, Store()), 10.0 * WRITES + 1)
-    assert len(found) <= compactor.MAX_TIMELINE_POINTS + 1
-    assert found[-1] == (10.0 * WRITES + 1, WRITES + 5)
-    gaps = {later - earlier for (_, earlier), (_, later) in itertools.pairwise(found[:-1])}
+    revisions = await compactor.revision_timeline(cast(EtcdClient, Store()), 10.0 * WRITES + 1)
+    assert len(revisions) <= compactor.MAX_TIMELINE_POINTS + 1
+    assert revisions[-1] == (10.0 * WRITES + 1, WRITES + 5)
+    gaps = {later - earlier for (_, earlier), (_, later) in itertools.pairwise(revisions[:-1])}
     assert len(gaps) == 1
-    assert found[0][1] <= max(gaps) < 200
-    assert WRITES - found[-2][1] <= max(gaps)
+    assert revisions[0][1] <= max(gaps) < 200
+    assert WRITES - revisions[-2][1] <= max(gaps)

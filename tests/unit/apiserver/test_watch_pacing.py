@@ -55,7 +55,7 @@ def test_a_single_burst_is_no_load() -> None:
 
 @pytest.mark.parametrize("burst", [1, 16])
 def test_a_lasting_stream_is_sent_frame_by_frame(burst: int) -> None:
-    """Also if the store reports many events at once, as it does when there are many writers."""
+    """Also if the datastore reports many events at once, as it does when there are many writers."""
     events = [5.0 + number // burst * burst * 0.001 for number in range(300)]
     assert longest_rest(events) > FRAME_SECONDS - TICK_SECONDS
 
@@ -121,15 +121,15 @@ async def test_a_stream_under_load_sends_less_often_and_all_of_it_in_order() -> 
 async def test_paced_watches_share_timer() -> None:
     beat, loop = FlushTimer(), asyncio.get_running_loop()
     connections = [Connection() for _ in range(50)]
-    watchers = [Watcher(beat, one) for one in connections]
-    waiting = [asyncio.ensure_future(one.wait(1.0)) for one in watchers]
+    watchers = [Watcher(beat, conn) for conn in connections]
+    waiting = [asyncio.ensure_future(watcher.wait(1.0)) for watcher in watchers]
     for at in (0.501, 0.502):
         await asyncio.sleep(at - loop.time())
-        for one in watchers:
-            one.push(b"x")
+        for watcher in watchers:
+            watcher.push(b"x")
         assert len(beat._due) == 1
     await asyncio.gather(*waiting)
-    assert {tuple(one.sent) for one in connections} == {((0.501, b"x"), (0.505, b"x"))}
+    assert {tuple(conn.sent) for conn in connections} == {((0.501, b"x"), (0.505, b"x"))}
 
 
 @pytest.mark.looptime(True)
@@ -162,13 +162,13 @@ async def test_a_slow_reader_leaves_it_to_the_stream() -> None:
 async def test_broken_connection_closes_only_its_watch() -> None:
     beat, broken, sound = FlushTimer(), Connection(), Connection()
     broken.is_broken = True
-    watchers = [Watcher(beat, one) for one in (broken, sound)]
-    waiting = [asyncio.ensure_future(one.wait(3.0)) for one in watchers]
+    watchers = [Watcher(beat, conn) for conn in (broken, sound)]
+    waiting = [asyncio.ensure_future(watcher.wait(3.0)) for watcher in watchers]
     await asyncio.sleep(1.0)
-    for one in watchers:
-        one.push(b"x")
+    for watcher in watchers:
+        watcher.push(b"x")
     assert await asyncio.gather(*waiting) == [True, False]
-    assert [one.closed for one in watchers] == [True, False]
+    assert [watcher.closed for watcher in watchers] == [True, False]
     assert [data for _, data in sound.sent] == [b"x"]
 
 
@@ -176,14 +176,14 @@ async def test_broken_connection_closes_only_its_watch() -> None:
 async def test_a_crowd_takes_turns_and_others_do_not_wait_for_it() -> None:
     cache, beat, lone, crowd = loaded(), FlushTimer(), Connection(), [Connection() for _ in range(10 * FANOUT_BATCH)]
     hub, waiting = WatchHub(cache), []
-    for one in (*crowd, lone):
-        watcher = Watcher(beat, one)
-        hub.join(one is lone, lambda: WatchGroup(bool, lambda _, entry, first: b"%d;" % entry.revision), watcher)
+    for conn in (*crowd, lone):
+        watcher = Watcher(beat, conn)
+        hub.join(conn is lone, lambda: WatchGroup(bool, lambda _, entry, first: b"%d;" % entry.revision), watcher)
         waiting.append(asyncio.ensure_future(watcher.wait(3.0)))
     for revision in range(20, 40):
         await asyncio.sleep(0.01)
         cache.apply("a/x", value("x"), revision, 0, 0.0)
     await asyncio.gather(*waiting)
     assert [data for _, data in lone.sent] == (events := [b"%d;" % revision for revision in range(20, 40)])
-    assert {b"".join(data for _, data in one.sent) for one in crowd} == {b"".join(events)}
-    assert max(Counter(at for one in crowd for at, _ in one.sent).values()) == FANOUT_BATCH
+    assert {b"".join(data for _, data in conn.sent) for conn in crowd} == {b"".join(events)}
+    assert max(Counter(at for conn in crowd for at, _ in conn.sent).values()) == FANOUT_BATCH

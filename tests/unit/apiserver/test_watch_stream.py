@@ -117,7 +117,7 @@ async def test_a_read_that_has_given_up_leaves_nothing_behind(monkeypatch: pytes
 
 
 async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind() -> None:
-    """Its client would ask again every second, and each watcher that stays would collect all events."""
+    """Its client would retry every second, and each watcher that stays would collect all events."""
     unused: Any = None
     info, clock = require("v1", "configmaps"), ManualClock()
     feed = Reflector(unused, clock)
@@ -150,7 +150,7 @@ async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
 
     def references() -> list[int]:
         """None of these can have weak references."""
-        return [sys.getrefcount(one) for one in (event, *cache.list_entries(""), *(cache.changes_since(1) or ()))]
+        return [sys.getrefcount(item) for item in (event, *cache.list_entries(""), *(cache.changes_since(1) or ()))]
 
     async def send(message: Any) -> None:
         sent.extend(message.get("body", b""))
@@ -170,7 +170,9 @@ async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
     await watching
 
 
-@pytest.mark.parametrize("info", [one for one in RESOURCES if one.is_stored], ids=lambda one: one.group_resource)
+@pytest.mark.parametrize(
+    "info", [resource for resource in RESOURCES if resource.is_stored], ids=lambda resource: resource.group_resource
+)
 def test_a_bookmark_is_a_row_in_tables_of_every_kind(info: ResourceInfo) -> None:
     renderer = Renderer(info, Representation(transform="Table"), "", ManualClock())
     event = orjson.loads(renderer.bookmark(5, initial_end=True, first=False))

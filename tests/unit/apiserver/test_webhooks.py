@@ -1,4 +1,4 @@
-"""Which webhooks are called for a request, and which answers are valid. No server."""
+"""Which webhooks are called for a request, and which responses are valid. No server."""
 
 from __future__ import annotations
 
@@ -25,28 +25,30 @@ def rule(**parts: Any) -> Obj:
     return {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"], **parts}
 
 
-def asked(plural: str = "pods", group: str = "", subresource: str = "", namespaced: bool = True) -> RuleAttributes:
+def make_attributes(
+    plural: str = "pods", group: str = "", subresource: str = "", namespaced: bool = True
+) -> RuleAttributes:
     return RuleAttributes(info(plural, group), subresource, Operation.CREATE, namespaced)
 
 
 @pytest.mark.parametrize(
     ("parts", "about", "expected"),
     [
-        ({}, asked(), True),
-        ({"resources": ["pods"]}, asked(), True),
-        ({"resources": ["*"]}, asked(subresource="status"), False),
-        ({"resources": ["*/*"]}, asked(subresource="status"), True),
-        ({"resources": ["pods/*"]}, asked(subresource="exec"), True),
-        ({"resources": ["pods/*"]}, asked(), True),
-        ({"resources": ["pods/status"]}, asked(), False),
-        ({"resources": ["*/scale"]}, asked("deployments", "apps", "scale"), True),
-        ({"operations": ["UPDATE", "DELETE"]}, asked(), False),
-        ({"apiGroups": [""]}, asked("deployments", "apps"), False),
-        ({"apiVersions": ["v1beta1"]}, asked(), False),
-        ({"scope": "Namespaced"}, asked(), True),
-        ({"scope": "Cluster"}, asked(), False),
-        ({"scope": "Cluster"}, asked("nodes", namespaced=False), True),
-        ({"scope": "Namespaced"}, asked("nodes", namespaced=False), False),
+        ({}, make_attributes(), True),
+        ({"resources": ["pods"]}, make_attributes(), True),
+        ({"resources": ["*"]}, make_attributes(subresource="status"), False),
+        ({"resources": ["*/*"]}, make_attributes(subresource="status"), True),
+        ({"resources": ["pods/*"]}, make_attributes(subresource="exec"), True),
+        ({"resources": ["pods/*"]}, make_attributes(), True),
+        ({"resources": ["pods/status"]}, make_attributes(), False),
+        ({"resources": ["*/scale"]}, make_attributes("deployments", "apps", "scale"), True),
+        ({"operations": ["UPDATE", "DELETE"]}, make_attributes(), False),
+        ({"apiGroups": [""]}, make_attributes("deployments", "apps"), False),
+        ({"apiVersions": ["v1beta1"]}, make_attributes(), False),
+        ({"scope": "Namespaced"}, make_attributes(), True),
+        ({"scope": "Cluster"}, make_attributes(), False),
+        ({"scope": "Cluster"}, make_attributes("nodes", namespaced=False), True),
+        ({"scope": "Namespaced"}, make_attributes("nodes", namespaced=False), False),
     ],
 )
 def test_rules(parts: Obj, about: RuleAttributes, expected: bool) -> None:
@@ -59,20 +61,20 @@ def put(objects: MemoryObjects, name: str, *hooks: Obj) -> None:
 
 
 def names(hooks: WebhookIndex, about: RuleAttributes) -> list[str]:
-    return [one.hook.name for one in hooks.candidates(about)]
+    return [candidate.hook.name for candidate in hooks.candidates(about)]
 
 
 def test_hooks_follow_their_configurations() -> None:
     objects, catalog = MemoryObjects(), Catalog()
     hooks = WebhookIndex(objects, "validatingwebhookconfigurations", catalog)
-    assert hooks.candidates(asked()) == ()
+    assert hooks.candidates(make_attributes()) == ()
     put(objects, "b", {"rules": [rule()]})
     put(objects, "a", {"rules": [rule(resources=["nodes"])]}, {"rules": [rule()]}, {"rules": [rule()]})
-    assert names(hooks, asked()) == ["a-1", "a-2", "b-0"]
-    assert hooks.candidates(asked()) is hooks.candidates(asked())
+    assert names(hooks, make_attributes()) == ["a-1", "a-2", "b-0"]
+    assert hooks.candidates(make_attributes()) is hooks.candidates(make_attributes())
     put(objects, "a", {"rules": [rule(resources=["nodes"])]})
-    assert names(hooks, asked()) == ["b-0"]
-    assert names(hooks, asked("validatingwebhookconfigurations", GROUP, "", False)) == []
+    assert names(hooks, make_attributes()) == ["b-0"]
+    assert names(hooks, make_attributes("validatingwebhookconfigurations", GROUP, "", False)) == []
 
 
 def test_other_versions_of_a_resource_match_too() -> None:
@@ -80,8 +82,8 @@ def test_other_versions_of_a_resource_match_too() -> None:
     hooks = WebhookIndex(objects, "validatingwebhookconfigurations", catalog)
     events = [rule(apiGroups=[""], resources=["events"])]
     put(objects, "a", {"rules": events}, {"rules": events, "matchPolicy": "Exact"})
-    found = hooks.candidates(asked("events", "events.k8s.io"))
-    assert [(one.hook.name, one.info.api_version) for one in found] == [("a-0", "v1")]
+    candidates = hooks.candidates(make_attributes("events", "events.k8s.io"))
+    assert [(candidate.hook.name, candidate.info.api_version) for candidate in candidates] == [("a-0", "v1")]
 
 
 def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:

@@ -29,12 +29,12 @@ def covers(wide: Toleration, narrow: Toleration) -> bool:
 
 def merged(tolerations: Sequence[Toleration]) -> list[Toleration]:
     """As upstream does it: among equal ones, the first stays."""
-    kept: list[Toleration] = []
+    retained: list[Toleration] = []
     for index, one in enumerate(tolerations):
         later = (other for other in tolerations[index + 1 :] if other != one)
-        if not any(covers(other, one) for other in (*kept, *later)):
-            kept.append(one)
-    return kept
+        if not any(covers(other, one) for other in (*retained, *later)):
+            retained.append(one)
+    return retained
 
 
 def valid(rng: random.Random) -> Toleration:
@@ -57,9 +57,9 @@ def test_the_same_stay_as_when_each_is_compared_with_all_others(seed: int) -> No
 
 def test_allowlist_accepts_broader_syntax_than_pods() -> None:
     odd = [Toleration("a", "Exists", "x"), Toleration("b", "Equal", "1", "NoSchedule", 5)]
-    for one in (Toleration("a", "Exists"), Toleration("b", "Equal", "1", "NoSchedule")):
-        assert any(covers(other, one) for other in odd)
-        assert TolerationSet(odd).covers(one)
+    for toleration in (Toleration("a", "Exists"), Toleration("b", "Equal", "1", "NoSchedule")):
+        assert any(covers(other, toleration) for other in odd)
+        assert TolerationSet(odd).covers(toleration)
 
 
 def test_tens_of_thousands_take_a_moment() -> None:

@@ -83,7 +83,10 @@ def test_of_steps_that_servers_take_themselves_only_the_last_counts() -> None:
     quick = Normalizer(ComparedRequest("GET", "/?watch=1", stepwise=False), NOW).normalize_response(
         ComparedResponse(200, {}, events)
     )["body"]
-    assert [(one["type"], one["object"]["metadata"]["name"]) for one in quick] == [("ADDED", "a"), ("MODIFIED", "b")]
+    assert [(event["type"], event["object"]["metadata"]["name"]) for event in quick] == [
+        ("ADDED", "a"),
+        ("MODIFIED", "b"),
+    ]
     assert len(normal(events)) == 4
 
 
@@ -108,12 +111,12 @@ def test_each_kind_covers_every_combination() -> None:
     for number in range(len(verbs.KINDS)):
         for step in verbs.make(random.Random(number), number).steps:
             coverage.add(step, 200)
-    assert min(coverage.counts[one] for one in combinations()) >= 2
+    assert min(coverage.counts[combination] for combination in combinations()) >= 2
 
 
 def test_list_differences_in_order_members_or_content() -> None:
-    found = [list(diff_values([1, 2], other, "x")) for other in ([2, 1], [1], [1, 3])]
-    assert found == [
+    results = [list(diff_values([1, 2], other, "x")) for other in ([2, 1], [1], [1, 3])]
+    assert results == [
         [Difference("x, order", [1, 2], [2, 1])],
         [Difference("x, items", [2], [])],
         [Difference("x[]", 2, 3)],
@@ -121,8 +124,13 @@ def test_list_differences_in_order_members_or_content() -> None:
 
 
 def test_each_accepted_difference_names_one_field_and_a_reason() -> None:
-    assert all(one.reason and "*" not in one.field for one in ACCEPTED)
-    assert len({(one.field, one.upstream, one.ours, one.theirs, one.kind) for one in ACCEPTED}) == len(ACCEPTED)
+    assert all(difference.reason and "*" not in difference.field for difference in ACCEPTED)
+    assert len(
+        {
+            (difference.field, difference.upstream, difference.ours, difference.theirs, difference.kind)
+            for difference in ACCEPTED
+        }
+    ) == len(ACCEPTED)
     assert find_accepted(Difference("status", "200", "404 x")) is None
     assert find_accepted(Difference("body.spec.hard.memory", "1000E", "1")) is not None
     assert find_accepted(Difference("body.spec.hard.memory", "1000E", "2")) is None
@@ -187,8 +195,8 @@ def test_a_seed_makes_the_same_requests_and_a_case_can_be_repeated_alone() -> No
 def test_complaints_are_compared_by_their_fields() -> None:
     """One missing element is reported alone, although all later ones have moved up."""
     first, second, third = ({"field": name, "message": "m", "reason": "r"} for name in "abc")
-    found = list(diff_values([second, third], [first, second, {**third, "message": "n"}], "body.details.causes"))
-    assert found == [
+    differences = list(diff_values([second, third], [first, second, {**third, "message": "n"}], "body.details.causes"))
+    assert differences == [
         Difference("body.details.causes[].message", "m", "n"),
         Difference("body.details.causes, items", [], [first]),
     ]

@@ -27,18 +27,20 @@ from tools.compare.scenarios.steps import StepExecutor
 
 def scene(template: str, *pods: tuple[str, str], **status: Any) -> ObjectTracker:
     """Two nodes, a ReplicaSet and pods (the end of their name, and their node)."""
-    found = ObjectTracker()
+    object_tracker = ObjectTracker()
     for node in ("n1", "n2"):
-        found.observe(
+        object_tracker.observe(
             "Node", "ADDED", {"metadata": {"name": node, "uid": node, "labels": {}}, "status": {"nodeInfo": {}}}
         )
     labels = {"pod-template-hash": template}
-    found.observe("ReplicaSet", "ADDED", {"metadata": {"name": f"web-{template}", "uid": template, "labels": labels}})
+    object_tracker.observe(
+        "ReplicaSet", "ADDED", {"metadata": {"name": f"web-{template}", "uid": template, "labels": labels}}
+    )
     for end, node in pods:
         name = f"web-{template}-{end}"
         pod = {"metadata": {"name": name, "uid": end, "labels": labels}, "spec": {"nodeName": node}, "status": status}
-        found.observe("Pod", "ADDED", pod)
-    return found
+        object_tracker.observe("Pod", "ADDED", pod)
+    return object_tracker
 
 
 @pytest.mark.parametrize(
@@ -55,8 +57,8 @@ def scene(template: str, *pods: tuple[str, str], **status: Any) -> ObjectTracker
 )
 def test_names_by_chance_are_no_difference_but_how_pods_are_spread_is(other: ObjectTracker, fields: set[str]) -> None:
     one = scene("5f8b", ("bbbbb", "n1"), ("ccccc", "n2"))
-    found = diff_states(*(StateNormalizer(side, "scenario-00001", {}).state() for side in (one, other)))
-    assert {difference.field.partition(", ")[0] for difference in found} == fields
+    differences = diff_states(*(StateNormalizer(side, "scenario-00001", {}).state() for side in (one, other)))
+    assert {difference.field.partition(", ")[0] for difference in differences} == fields
 
 
 def test_which_of_two_budgets_is_chosen_is_chance() -> None:
@@ -107,7 +109,7 @@ async def test_a_difference_stays_if_a_shorter_scenario_showed_it_by_chance(monk
     monkeypatch.setattr(run.ScenarioRunner, "run", play)
     reported: list[dict[str, Any]] = []
     await run.run_scenarios(Path(), None, {"s": whole}, reported.append)
-    assert [(len(one["found"]), one["scenario"]) for one in reported] == [(1, whole)]
+    assert [(len(report["found"]), report["scenario"]) for report in reported] == [(1, whole)]
 
 
 async def test_differing_scenario_is_rerun_fully(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -140,14 +142,14 @@ async def test_never_matching_scenario_is_not_equal(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(run.ScenarioRunner, "run", play)
     reported: list[dict[str, Any]] = []
     await run.run_scenarios(Path(), None, {"s": [{"wait": 1}, {"wait": 2}]}, reported.append)
-    assert [(one["found"], one["varying"]) for one in reported] == [([], ["x"])]
+    assert [(report["found"], report["varying"]) for report in reported] == [([], ["x"])]
 
 
 def test_no_scenario_can_take_the_volumes_of_another() -> None:
     created = [
         step["create"] for number in range(300) for step in generate.random_scenario(1, number) if "create" in step
     ]
-    assert {one["spec"]["storageClassName"][:5] for one in created if one["kind"] == "PersistentVolume"} == {"PLACE"}
+    assert {item["spec"]["storageClassName"][:5] for item in created if item["kind"] == "PersistentVolume"} == {"PLACE"}
 
 
 @pytest.mark.parametrize(("scores", "node"), [([0, 0, 0], "y-0"), ([0, 0, -1], "x-1"), ([1, 0, 0], "y-1")])
@@ -181,8 +183,8 @@ async def test_missed_events_are_recovered_by_list() -> None:
             if params["resourceVersion"] == "9":
                 resumed.set()
                 return
-            for one in (pod("changed", "2"), pod("gone", "3")):
-                yield WatchEvent("ADDED", json.dumps(one).encode())
+            for item in (pod("changed", "2"), pod("gone", "3")):
+                yield WatchEvent("ADDED", json.dumps(item).encode())
             yield WatchEvent("ERROR", b'{"kind":"Status","metadata":{},"code":410}')
 
     stage = ScenarioCluster(cast(Any, Forgetful()))
@@ -190,7 +192,7 @@ async def test_missed_events_are_recovered_by_list() -> None:
     await asyncio.wait_for(resumed.wait(), SECONDS)
     following.cancel()
     assert stage.trackers["scenario-00001"].of_kind("Pod") == [
-        {"apiVersion": "v1", "kind": "Pod", **one} for one in now
+        {"apiVersion": "v1", "kind": "Pod", **item} for item in now
     ]
 
 

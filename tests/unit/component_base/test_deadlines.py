@@ -17,8 +17,8 @@ async def test_only_pending_deadlines_expire_oldest_first() -> None:
             all_reported.set()
 
     deadlines = Deadlines(0.001, tell)
-    for one in ("first", "done", "second", "last"):
-        deadlines.begin(one)
+    for label in ("first", "done", "second", "last"):
+        deadlines.begin(label)
     deadlines.end("done")
     deadlines.end("done")
     async with asyncio.timeout(30):

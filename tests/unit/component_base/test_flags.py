@@ -10,15 +10,15 @@ from component_base.flags import FlagError, FlagSet
 
 
 def flag_set() -> FlagSet:
-    found = FlagSet("program", "does something")
-    found.string("name", "x", "A name.")
-    found.port("port", 80, "A port.")
-    found.boolean("fast", False, "Whether.")
-    found.duration("wait", 10.0, "How long.")
-    found.strings("servers", (), "Several.")
-    found.mapping("labels", {}, "Pairs.")
-    found.choice("mode", "a", ("a", "b"), "One of.")
-    return found
+    flag_set = FlagSet("program", "does something")
+    flag_set.string("name", "x", "A name.")
+    flag_set.port("port", 80, "A port.")
+    flag_set.boolean("fast", False, "Whether.")
+    flag_set.duration("wait", 10.0, "How long.")
+    flag_set.strings("servers", (), "Several.")
+    flag_set.mapping("labels", {}, "Pairs.")
+    flag_set.choice("mode", "a", ("a", "b"), "One of.")
+    return flag_set
 
 
 def test_all_spellings_are_understood() -> None:
@@ -60,10 +60,10 @@ def test_flag_errors_are_reported(argument: str, complaint: str) -> None:
 
 
 def test_missing_required_flag_is_reported() -> None:
-    found = FlagSet("program", "does something")
-    found.string("config", "", "Where to read.", required=True)
+    flag_set = FlagSet("program", "does something")
+    flag_set.string("config", "", "Where to read.", required=True)
     with pytest.raises(FlagError, match="--config is required: Where to read"):
-        found.parse_or_raise([])
+        flag_set.parse_or_raise([])
 
 
 def test_invalid_flags_exit_with_code_2(capsys: pytest.CaptureFixture[str]) -> None:

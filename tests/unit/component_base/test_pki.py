@@ -31,21 +31,21 @@ def authority() -> CertificateAuthority:
 
 def test_certificate_subject_and_usage(authority: CertificateAuthority) -> None:
     pair = authority.issue("ann", ("admins", "devs"), ("localhost",), ("127.0.0.1", "::1"), Usage.SERVER | Usage.CLIENT)
-    found = x509.load_pem_x509_certificate(pair.certificate)
-    found.verify_directly_issued_by(authority.certificate)
-    assert found.subject.rfc4514_string() == "CN=ann,O=devs,O=admins"
-    names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    cert = x509.load_pem_x509_certificate(pair.certificate)
+    cert.verify_directly_issued_by(authority.certificate)
+    assert cert.subject.rfc4514_string() == "CN=ann,O=devs,O=admins"
+    names = cert.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["localhost"]
     assert [str(ip) for ip in names.get_values_for_type(x509.IPAddress)] == ["127.0.0.1", "::1"]
-    assert len(found.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == 2
-    assert not found.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    assert len(cert.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == 2
+    assert not cert.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
 
 
 def test_validity_is_backdated_and_capped_by_ca() -> None:
     ca = CertificateAuthority.create("short", days=10, clock=ManualClock(NOW))
-    found = x509.load_pem_x509_certificate(ca.issue("ann", days=20).certificate)
-    assert found.not_valid_before_utc.timestamp() == NOW - 300
-    assert found.not_valid_after_utc == ca.certificate.not_valid_after_utc
+    cert = x509.load_pem_x509_certificate(ca.issue("ann", days=20).certificate)
+    assert cert.not_valid_before_utc.timestamp() == NOW - 300
+    assert cert.not_valid_after_utc == ca.certificate.not_valid_after_utc
     assert days_until_expiry(ca.issue("ann").certificate, NOW) == pytest.approx(10.0)
 
 
@@ -107,8 +107,8 @@ def test_a_foreign_key_is_signed(authority: CertificateAuthority) -> None:
 
     key = load_pem_public_key(public)
     pem = authority.sign(key, subject_name("ann"), days=1)  # type: ignore[arg-type]
-    found = x509.load_pem_x509_certificate(pem)
-    life = found.not_valid_after_utc - datetime.datetime.fromtimestamp(NOW, datetime.UTC)
+    cert = x509.load_pem_x509_certificate(pem)
+    life = cert.not_valid_after_utc - datetime.datetime.fromtimestamp(NOW, datetime.UTC)
     assert life == datetime.timedelta(days=1)
 
 

@@ -12,16 +12,16 @@ def test_identifiers_are_random_uuids_in_their_canonical_form() -> None:
     created = {uuid4() for _ in range(1000)}
     assert len(created) == 1000
     for text in created:
-        found = uuid.UUID(text)
-        assert (str(found), found.version, found.variant) == (text, 4, uuid.RFC_4122)
+        parsed = uuid.UUID(text)
+        assert (str(parsed), parsed.version, parsed.variant) == (text, 4, uuid.RFC_4122)
 
 
 def test_suffixes_are_five_letters_of_which_none_is_left_out() -> None:
     rng = seeded(1)
     created = [random_suffix(rng) for _ in range(2000)]
-    assert {len(one) for one in created} == {5}
+    assert {len(suffix) for suffix in created} == {5}
     for place in range(5):
-        assert {one[place] for one in created} == set("bcdfghjklmnpqrstvwxz2456789")
+        assert {suffix[place] for suffix in created} == set("bcdfghjklmnpqrstvwxz2456789")
 
 
 def test_a_forked_process_makes_names_of_its_own() -> None:

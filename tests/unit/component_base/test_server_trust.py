@@ -1,4 +1,4 @@
-"""Which servers are trusted with a given authority: real handshakes in memory, judged as by Go's programs."""
+"""Which servers are trusted with a given CA: real handshakes in memory, verified as by Go's programs."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Cert:
         if self.ca:
             created = created.add_extension(x509.BasicConstraints(True, self.length), True)
         if self.names:
-            created = created.add_extension(x509.SubjectAlternativeName([general(one) for one in self.names]), False)
+            created = created.add_extension(x509.SubjectAlternativeName([general(san) for san in self.names]), False)
         for value, critical in self.further:
             created = created.add_extension(value, critical)
         algorithm = None if isinstance(issuer.key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
@@ -64,9 +64,9 @@ def general(name: str) -> x509.GeneralName:
 
 
 def shake_hands(directory: Path, trusted: bytes, server: Cert, between: Sequence[Cert], name: str | None) -> int:
-    """OpenSSL's number for the reason of a refusal, 0 if the client trusts the server."""
+    """OpenSSL's number for the reason of a rejection, 0 if the client trusts the server."""
     key = server.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    (directory / "pair.pem").write_bytes(b"".join([key, server.pem, *(one.pem for one in between)]))
+    (directory / "pair.pem").write_bytes(b"".join([key, server.pem, *(cert.pem for cert in between)]))
     theirs = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     theirs.load_cert_chain(directory / "pair.pem")
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()

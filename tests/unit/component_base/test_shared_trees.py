@@ -1,4 +1,4 @@
-"""Works on folders that others change at the same time: it follows no link out of them, at any depth."""
+"""Works on directories that others change at the same time: it follows no link out of them, at any depth."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_a_tree_of_any_depth_is_removed(tmp_path: Path) -> None:
     (tmp_path / "volume" / "beside").mkdir(parents=True)
     deep(tmp_path / "volume", 200)
     usual = sys.getrecursionlimit()
-    sys.setrecursionlimit(len(inspect.stack(0)) + 100)  # thousands of folders would give the same result, but slowly
+    sys.setrecursionlimit(len(inspect.stack(0)) + 100)  # thousands of dirs would give the same result, but slowly
     try:
         safe_paths.remove_tree(tmp_path / "volume")
     finally:
@@ -54,18 +54,18 @@ def test_mounts_are_not_removed_or_counted(tmp_path: Path) -> None:
 
 
 def test_symlink_targets_are_kept(tmp_path: Path) -> None:
-    kept = tmp_path / "kept"
-    kept.mkdir()
-    (kept / "file").touch()
+    retained_path = tmp_path / "kept"
+    retained_path.mkdir()
+    (retained_path / "file").touch()
     volume = tmp_path / "volume"
     volume.mkdir()
-    (volume / "folder").symlink_to(kept)
-    (volume / "file").symlink_to(kept / "file")
+    (volume / "folder").symlink_to(retained_path)
+    (volume / "file").symlink_to(retained_path / "file")
     safe_paths.remove_tree(volume)
-    assert (volume.exists(), (kept / "file").exists()) == (False, True)
-    (tmp_path / "link").symlink_to(kept)
+    assert (volume.exists(), (retained_path / "file").exists()) == (False, True)
+    (tmp_path / "link").symlink_to(retained_path)
     safe_paths.remove_tree(tmp_path / "link")
-    assert (kept / "file").exists()
+    assert (retained_path / "file").exists()
 
 
 def test_directory_disk_usage(tmp_path: Path) -> None:

@@ -16,9 +16,9 @@ def test_results_of_short_texts_are_found_again_and_those_of_long_ones_forgotten
 
     @cached_if_short(5)
     def result(*texts: str) -> Result:
-        found = Result()
-        created.add(found)
-        return found
+        result = Result()
+        created.add(result)
+        return result
 
     long = "x" * MAX_CACHED_LENGTH
     assert result("a", "b") is result("a", "b")

@@ -1,4 +1,4 @@
-"""Work on other threads, also when its caller is cancelled, and the rights of a service process."""
+"""Work on other threads, also when its caller is cancelled, and the privileges of a service process."""
 
 from __future__ import annotations
 

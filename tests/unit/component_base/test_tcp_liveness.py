@@ -1,4 +1,4 @@
-"""A lost host is told from a busy process by what the kernel knows."""
+"""A lost host is distinguished from a busy process by what the kernel knows."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ async def test_one_slice_per_event_loop_iteration() -> None:
     output: list[str] = []
     workers = [asyncio.ensure_future(worker(name, 20, output)) for name in "abcde"]
     most, before = 0, 0
-    while not all(one.done() for one in workers):
+    while not all(worker.done() for worker in workers):
         await asyncio.sleep(0)
         most, before = max(most, len(output) - before), len(output)
     assert most == 1

@@ -98,9 +98,9 @@ async def test_a_signal_that_interrupts_another_makes_no_step_long() -> None:
                 signal.raise_signal(signal.SIGPROF)
             return 1000.0
 
-    before = sum(sum(one.counts) for one in event_loop_metrics.LONG_STEPS.distributions.values())
+    before = sum(sum(histogram.counts) for histogram in event_loop_metrics.LONG_STEPS.distributions.values())
     end = event_loop_metrics.monitor_long_steps(Interrupted())
     signal.raise_signal(signal.SIGPROF)
     await asyncio.sleep(0.01)
     end()
-    assert sum(sum(one.counts) for one in event_loop_metrics.LONG_STEPS.distributions.values()) == before
+    assert sum(sum(histogram.counts) for histogram in event_loop_metrics.LONG_STEPS.distributions.values()) == before

@@ -1,6 +1,6 @@
 """Autoscalers with their pods and metrics; `autoscaler_facts.yaml` has the decisions of upstream's controller (1.36.2).
 
-The objects work with any apiserver, and `served` answers as metrics servers do.
+The objects work with any apiserver, and `served` responds as metrics servers do.
 """
 
 from __future__ import annotations
@@ -138,9 +138,9 @@ CASES: dict[str, Case] = {
 def objects(name: str, case: Case, now: float) -> list[tuple[str, Obj]]:
     """Pairs of collection and object: the pods, their Deployment and the autoscaler, each with its status."""
     labels = {"app": case.label or name}
-    found: list[tuple[str, Obj]] = []
+    collected: list[tuple[str, Obj]] = []
     for number, pod in enumerate(case.pods):
-        found.append((f"/api/v1/namespaces/{NAMESPACE}/pods", _pod(f"{name}-{number}", pod, labels, now)))
+        collected.append((f"/api/v1/namespaces/{NAMESPACE}/pods", _pod(f"{name}-{number}", pod, labels, now)))
     replicas = len(case.pods) if case.replicas is None else case.replicas
     container = {"name": "app", "image": "none"}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
@@ -151,7 +151,7 @@ def objects(name: str, case: Case, now: float) -> list[tuple[str, Obj]]:
         "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
         "status": {"replicas": len(case.pods)},
     }
-    found.append((f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments", deployment))
+    collected.append((f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments", deployment))
     spec: Obj = {
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name, **case.target},
         "minReplicas": case.least,
@@ -166,8 +166,8 @@ def objects(name: str, case: Case, now: float) -> list[tuple[str, Obj]]:
         "metadata": {"name": name, "namespace": NAMESPACE},
         "spec": spec,
     }
-    found.append((f"/apis/autoscaling/v2/namespaces/{NAMESPACE}/horizontalpodautoscalers", autoscaler))
-    return found
+    collected.append((f"/apis/autoscaling/v2/namespaces/{NAMESPACE}/horizontalpodautoscalers", autoscaler))
+    return collected
 
 
 def _pod(name: str, pod: Pod, labels: Obj, now: float) -> Obj:
@@ -187,7 +187,7 @@ def _pod(name: str, pod: Pod, labels: Obj, now: float) -> Obj:
 
 
 def served(path: str, selector: str, now: float) -> Obj | None:
-    """The answer of the three metrics APIs; `selector` is the query's labelSelector. None means 404."""
+    """The response of the three metrics APIs; `selector` is the query's labelSelector. None means 404."""
     parts = path.strip("/").split("/")[1:]
     stamp = timestamps.format(now)
     chosen = [(name, case) for name, case in CASES.items() if selector == f"app={case.label or name}"]

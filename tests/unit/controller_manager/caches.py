@@ -137,8 +137,8 @@ def status_of(plan: Plan) -> dict[str, Any] | None:
     """The status that the plan writes; None if it writes none."""
     for patch in patches(plan):
         if patch.path.endswith("/status"):
-            found: dict[str, Any] = patch.body["status"]
-            return found
+            current_status: dict[str, Any] = patch.body["status"]
+            return current_status
     return None
 
 

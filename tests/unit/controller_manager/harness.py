@@ -45,8 +45,8 @@ class ControllerHarness:
         return self.all(PODS)
 
     def status(self, collection: str, name: str) -> dict[str, Any]:
-        found: dict[str, Any] = self.objects[collection, name].get("status") or {}
-        return found
+        current_status: dict[str, Any] = self.objects[collection, name].get("status") or {}
+        return current_status
 
     def step(self, key: str) -> Plan:
         plan: Plan = self.controller.reconcile(key, self.now)
@@ -59,7 +59,7 @@ class ControllerHarness:
                 self._carry_out(batches)
 
     def _carry_out(self, batches: Batches) -> bool:
-        """False if an action was refused: then the later ones are left out."""
+        """False if an action was rejected: then the later ones are left out."""
         for action in (action for batch in batches for action in batch):
             if isinstance(action, Event):
                 self.events.append((action.reason, action.message))

@@ -66,17 +66,20 @@ class AttachHarness(ControllerHarness):
     @property
     def attachments(self) -> dict[str, str]:
         """For each node, whether the volume is attached there."""
-        found = self.all(ATTACHMENTS).values()
-        return {one["spec"]["nodeName"]: str((one.get("status") or {}).get("attached", "")) for one in found}
+        attachments = self.all(ATTACHMENTS).values()
+        return {
+            attachment["spec"]["nodeName"]: str((attachment.get("status") or {}).get("attached", ""))
+            for attachment in attachments
+        }
 
     def attach(self, **status: Any) -> None:
         """Does the work of the driver's sidecar."""
-        for one in list(self.all(ATTACHMENTS).values()):
-            self.put(ATTACHMENTS, {**one, "status": status or {"attached": True}})
+        for attachment in list(self.all(ATTACHMENTS).values()):
+            self.put(ATTACHMENTS, {**attachment, "status": status or {"attached": True}})
         self.turn()
 
     def listed(self, node: str) -> list[str]:
-        return [one["name"] for one in self.status(NODES, node).get("volumesAttached") or ()]
+        return [volume["name"] for volume in self.status(NODES, node).get("volumesAttached") or ()]
 
 
 def test_a_volume_follows_its_pod() -> None:
@@ -269,7 +272,7 @@ def test_failed_volume_does_not_block_others() -> None:
     volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "data2"}}]
     world.put(PODS, pod("q", node="a", phase="Pending", spec={"volumes": volumes}))
     created = [creates(Plan(batches)) for batches in world.controller.reconcile("a", NOW).independent]
-    assert [len(one) for one in created if one] == [1, 1]
+    assert [len(batch) for batch in created if batch] == [1, 1]
 
 
 @pytest.mark.parametrize(("state", "nodes"), [("waiting", ["b"]), ("terminated", ["b"]), ("running", ["a"])])
@@ -292,7 +295,7 @@ def test_an_evicted_pod_on_a_lost_node_keeps_its_volume_only_if_a_container_runs
 
 
 def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
-    """As when a backup is restored into another namespace beside the original."""
+    """As when a backup is restored into another namespace alongside the original."""
     world = AttachHarness()
     holder = {"namespace": "x", "name": "copy", "uid": "uid-copy"}
     world.put(

@@ -80,11 +80,11 @@ class Cluster:
         if path == "/apis/custom.metrics.k8s.io":
             return {"versions": [{"version": "v1beta2"}]}
         if ".metrics.k8s.io" in path or "/metrics.k8s.io" in path:
-            found = served(path, selector, NOW)
-            if found is None:
+            response = served(path, selector, NOW)
+            if response is None:
                 metric = path.rpartition("/")[2]
                 raise errors.StatusError(404, "NotFound", f"the server could not find the metric {metric}")
-            return found
+            return response
         if path.endswith("/pods"):
             label = selector.removeprefix("app=")
             pods = [obj for at, obj in self.objects.items() if at.startswith(path)]
@@ -140,7 +140,7 @@ def test_decisions_and_messages_match_upstream(name: str) -> None:
     cluster, facts = decided(), FACTS[name]
     base = f"/apis/autoscaling/v2/namespaces/{NAMESPACE}/horizontalpodautoscalers"
     status = cluster.objects[f"{base}/{name}"]["status"]
-    output = [f"{one['type']}={one['status']} {one['reason']}: {one['message']}" for one in status["conditions"]]
+    output = [f"{cond['type']}={cond['status']} {cond['reason']}: {cond['message']}" for cond in status["conditions"]]
     # Version 1.37 has one condition more after each change.
     is_changed = "SucceededRescale" in facts["conditions"][0]
     assert output == [*facts["conditions"], *([NOT_ZEROED] if is_changed else [])]
@@ -211,7 +211,7 @@ async def test_a_target_is_found_again_when_its_kind_has_another_version(monkeyp
 
 
 async def test_after_many_failures_it_still_looks_once_a_period(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As while a webhook that is down refuses its status."""
+    """As while a webhook that is down rejects its status."""
     cluster, clock = Cluster(), ManualClock(NOW)
     runner = ControllerRunner(cluster.controller, cast(PlanExecutor, None), clock)
     waits: list[float] = []
@@ -263,10 +263,10 @@ async def test_recreated_hpa_drops_old_recommendations() -> None:
 
 
 def sizes(wanted: list[int], behavior: Behavior | None, every: float = 15.0, current: int = 1) -> list[int]:
-    """The size after each sync, when the metrics ask for these sizes one after the other."""
+    """The size after each sync, when the metrics request these sizes one after the other."""
     history, now, found = ScalingHistory([(NOW, current)]), NOW, []
-    for one in wanted:
-        step = normalize_desired_replicas(current, one, ReplicaBounds(1, 100), behavior, 300.0, history, now)
+    for desired in wanted:
+        step = normalize_desired_replicas(current, desired, ReplicaBounds(1, 100), behavior, 300.0, history, now)
         if step.replicas != current and behavior is not None:
             history.record_scale_event(current, step.replicas, now)
         current = step.replicas

@@ -1,4 +1,4 @@
-"""The signing requests that are approved automatically, and those that a signer refuses."""
+"""The signing requests that are approved automatically, and those that a signer rejects."""
 
 import base64
 import ipaddress
@@ -63,14 +63,14 @@ def csr(body: str, signer: str, usages: Sequence[str], username: str = "system:b
 NODE = request("system:node:n1", ["system:nodes"])
 
 
-def asked(found: Any) -> list[str]:
+def requested_names(found: Any) -> list[str]:
     return [subresource for subresource, _ in approval_subresources(found)]
 
 
 def test_node_may_request_and_renew_certificate() -> None:
-    assert asked(csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT)) == ["nodeclient"]
+    assert requested_names(csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT)) == ["nodeclient"]
     renewal = csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT, "system:node:n1")
-    assert asked(renewal) == ["selfnodeclient", "nodeclient"]
+    assert requested_names(renewal) == ["selfnodeclient", "nodeclient"]
 
 
 AGENT = request("system:node-agent:n1", ["system:node-agents"])
@@ -150,8 +150,11 @@ async def test_a_request_that_was_approved_before_a_revocation_is_not_signed(gro
 @pytest.mark.parametrize(("user", "group"), [("node-agent", "node-agents"), ("node-dns", "node-dns")])
 def test_a_node_renews_the_certificate_of_its_own_agents_alone(user: str, group: str) -> None:
     body = request(f"system:{user}:n1", [f"system:{group}"])
-    assert asked(csr(body, approval.CLIENT_SIGNER, CLIENT, "system:node:n1")) == ["selfnodeagent", "nodeagent"]
-    assert asked(csr(body, approval.CLIENT_SIGNER, CLIENT, "system:node:n2")) == ["nodeagent"]
+    assert requested_names(csr(body, approval.CLIENT_SIGNER, CLIENT, "system:node:n1")) == [
+        "selfnodeagent",
+        "nodeagent",
+    ]
+    assert requested_names(csr(body, approval.CLIENT_SIGNER, CLIENT, "system:node:n2")) == ["nodeagent"]
 
 
 @pytest.mark.parametrize(
@@ -179,8 +182,8 @@ def test_a_node_serves_as_itself_alone(name: str, dns: list[str], ips: list[str]
     node = {"metadata": {"name": name}, "status": {"addresses": [{"address": each} for each in reported]}}
     subject = parse_subject(request(f"system:node:{name}", ["system:nodes"], dns, ips))
     assert subject is not None
-    found = names.denial_reason(subject, node)
-    assert found.endswith(sentence) if sentence else not found
+    denial = names.denial_reason(subject, node)
+    assert denial.endswith(sentence) if sentence else not denial
 
 
 @pytest.mark.parametrize(
@@ -205,7 +208,7 @@ def test_a_node_serves_as_itself_alone(name: str, dns: list[str], ips: list[str]
     ],
 )
 def test_other_requesters_get_no_access_review(body: str, signer: str, usages: list[str]) -> None:
-    assert asked(csr(body, signer, usages)) == []
+    assert requested_names(csr(body, signer, usages)) == []
 
 
 def test_a_request_must_be_signed_by_its_own_key() -> None:
@@ -299,7 +302,7 @@ def test_approved_csr_is_kept_for_signing_and_retrieval() -> None:
 async def test_certificate_matches_request_except_uid() -> None:
     """For which anybody could ask, and be taken for somebody else."""
     named = [(NameOID.COUNTRY_NAME, "DE"), (NameOID.ORGANIZATIONAL_UNIT_NAME, "unit"), (NameOID.COMMON_NAME, "ann")]
-    subject = x509.Name([x509.NameAttribute(*one) for one in (*named, (UID_OID, "7"))])
+    subject = x509.Name([x509.NameAttribute(*attribute) for attribute in (*named, (UID_OID, "7"))])
     names = [
         x509.DNSName("a.example"),
         x509.RFC822Name("ann@example.com"),
@@ -317,13 +320,13 @@ async def test_certificate_matches_request_except_uid() -> None:
     informers.informer_for(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", stored))
     await controller.sync("c", 0.0)
     pem = base64.b64decode(api.objects[f"{approval.COLLECTION}/c"]["status"]["certificate"])
-    found = x509.load_pem_x509_certificate(pem)
-    assert found.subject.rfc4514_string() == "CN=ann,OU=unit,C=DE"
-    assert list(found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value) == names
-    usage = found.extensions.get_extension_for_class(x509.KeyUsage).value
+    cert = x509.load_pem_x509_certificate(pem)
+    assert cert.subject.rfc4514_string() == "CN=ann,OU=unit,C=DE"
+    assert list(cert.extensions.get_extension_for_class(x509.SubjectAlternativeName).value) == names
+    usage = cert.extensions.get_extension_for_class(x509.KeyUsage).value
     assert (usage.digital_signature, usage.key_agreement, usage.key_encipherment) == (True, True, False)
-    purposes = found.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    assert [one.dotted_string for one in purposes] == ["1.3.6.1.5.5.7.3.3", "1.3.6.1.5.5.7.3.7"]
+    purposes = cert.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    assert [oid.dotted_string for oid in purposes] == ["1.3.6.1.5.5.7.3.3", "1.3.6.1.5.5.7.3.7"]
 
 
 def test_a_request_with_two_common_names_is_for_nobodys_certificate() -> None:
@@ -332,7 +335,7 @@ def test_a_request_with_two_common_names_is_for_nobodys_certificate() -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     signed = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
     body = base64.b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()
-    assert asked(csr(body, approval.KUBELET_CLIENT_SIGNER, CLIENT)) == []
+    assert requested_names(csr(body, approval.KUBELET_CLIENT_SIGNER, CLIENT)) == []
     assert parse_subject(body) is None
 
 
@@ -382,8 +385,8 @@ async def test_a_serving_request_is_left_to_people_if_its_node_is_missing_but_no
     caches, api = Caches(), MemoryApi()
     controller = ApprovalController(caches.informers, api.client())
     body = request("system:node:n1", ["system:nodes"], ["n1"])
-    found = csr(body, approval.KUBELET_SERVING_SIGNER, SERVING, "system:node:n1")
-    event = WatchEvent("ADDED", msgspec.json.encode(found))
+    signing_request = csr(body, approval.KUBELET_SERVING_SIGNER, SERVING, "system:node:n1")
+    event = WatchEvent("ADDED", msgspec.json.encode(signing_request))
     caches.informers.informer_for(approval.COLLECTION, CertificateSigningRequest).apply(event)
     assert await controller.sync("c", approval.SERVING_TIMEOUT_SECONDS) is None
     api.refuse.append(StatusError(500, "InternalError", "the store does not answer"))
@@ -395,6 +398,10 @@ async def test_a_serving_request_is_left_to_people_if_its_node_is_missing_but_no
 def test_another_spelling_of_a_node_name_is_never_approved(name: str) -> None:
     """No Node has such a name, so it would count as free, while a URL with it can lead to the Node n1."""
     user = f"system:node:{name}"
-    assert not asked(csr(request(user, ["system:nodes"]), approval.KUBELET_CLIENT_SIGNER, CLIENT))
-    assert not asked(csr(request(user, ["system:nodes"], ["n1"]), approval.KUBELET_SERVING_SIGNER, SERVING, user))
-    assert not asked(csr(request(f"system:node-agent:{name}", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT))
+    assert not requested_names(csr(request(user, ["system:nodes"]), approval.KUBELET_CLIENT_SIGNER, CLIENT))
+    assert not requested_names(
+        csr(request(user, ["system:nodes"], ["n1"]), approval.KUBELET_SERVING_SIGNER, SERVING, user)
+    )
+    assert not requested_names(
+        csr(request(f"system:node-agent:{name}", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT)
+    )

@@ -66,8 +66,8 @@ class DaemonSetHarness(ControllerHarness):
 
 def target(pod: dict[str, Any]) -> str:
     affinity = pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
-    found: str = affinity["nodeSelectorTerms"][0]["matchFields"][0]["values"][0]
-    return found
+    node_name: str = affinity["nodeSelectorTerms"][0]["matchFields"][0]["values"][0]
+    return node_name
 
 
 @pytest.fixture
@@ -131,7 +131,7 @@ def test_daemon_pods_always_tolerate_unreachable_nodes() -> None:
     world.settle(KEY)
     (pod,) = world.pods.values()
     tolerated = pod["spec"]["tolerations"]
-    assert [one for one in tolerated if one["key"] == silent["key"]] == [silent]
+    assert [toleration for toleration in tolerated if toleration["key"] == silent["key"]] == [silent]
     assert other in tolerated
 
 
@@ -272,7 +272,7 @@ def test_only_a_node_that_matters_causes_work() -> None:
 def test_added_revision_stays_until_next_sync(daemons: DaemonSetHarness) -> None:
     requested: list[str] = []
     daemons.controller.watch(requested.append)
-    requested.clear()  # it has been told of all that exist
+    requested.clear()  # it has been notified of all that exist
     (revision,) = daemons.all(REVISIONS).values()
     copy = {**revision, "metadata": {**revision["metadata"], "name": "copy", "uid": "copy"}}
     daemons.put(REVISIONS, copy)

@@ -110,8 +110,8 @@ class World:
 
     @property
     def status(self) -> dict[str, Any]:
-        found: dict[str, Any] = self.objects["deployments/web"].get("status") or {}
-        return found
+        current_status: dict[str, Any] = self.objects["deployments/web"].get("status") or {}
+        return current_status
 
     def condition(self, kind: str) -> tuple[str, str]:
         found = next(c for c in self.status["conditions"] if c["type"] == kind)
@@ -133,9 +133,9 @@ def merge(target: Any, change: Any) -> Any:
 
 @pytest.fixture
 def world() -> World:
-    found = World(deployment())
-    found.settle()
-    return found
+    harness = World(deployment())
+    harness.settle()
+    return harness
 
 
 def test_new_deployment_converges(world: World) -> None:
@@ -149,7 +149,7 @@ def test_new_deployment_converges(world: World) -> None:
 
 def test_the_status_is_written_as_upstream_writes_it(world: World) -> None:
     """The condition that changed last comes last. `terminatingReplicas` is 0, not unknown."""
-    assert [one["type"] for one in world.status["conditions"]] == ["Available", "Progressing"]
+    assert [cond["type"] for cond in world.status["conditions"]] == ["Available", "Progressing"]
     assert world.status["terminatingReplicas"] == 0
 
 
@@ -378,9 +378,11 @@ def test_empty_selector_is_rejected_with_event() -> None:
 
 @pytest.mark.parametrize("is_foreign", [False, True])
 def test_a_name_collides_only_when_the_set_that_has_it_is_known(is_foreign: bool) -> None:
-    """If the answer to its creation was lost, the set is the Deployment's own, and the watch may be late."""
+    """If the response to its creation was lost, the set is the Deployment's own, and the watch may be late."""
     world = World(deployment())
-    (created,) = (one.body for one in actions(world.controller.reconcile("x/web", NOW)) if isinstance(one, Create))
+    (created,) = (
+        action.body for action in actions(world.controller.reconcile("x/web", NOW)) if isinstance(action, Create)
+    )
     if is_foreign:
         references = [{**created["metadata"]["ownerReferences"][0], "uid": "earlier"}]
         world.put("replicasets", merge(created, {"metadata": {"ownerReferences": references}}))

@@ -114,7 +114,7 @@ def test_recreated_service_keeps_old_slices() -> None:
     again = service()
     caches.put(SERVICES, {**again, "metadata": {**again["metadata"], "uid": "another"}})
     (changed,) = replaces(controller.reconcile("x/web", NOW))
-    assert [one["uid"] for one in changed.body["metadata"]["ownerReferences"]] == ["another"], (
+    assert [ref["uid"] for ref in changed.body["metadata"]["ownerReferences"]] == ["another"], (
         "or it would be collected"
     )
 
@@ -200,10 +200,10 @@ class Zones(ControllerHarness):
     def hints(self) -> list[str]:
         """The zones that the endpoints are for, "-" for all, after everything is written."""
         self.settle("x/web", run=False)
-        found = [e for one in self.all(SLICES).values() for e in one["endpoints"]]
+        all_endpoints = [e for endpoint_slice in self.all(SLICES).values() for e in endpoint_slice["endpoints"]]
         return [
             ",".join(zone["name"] for zone in (e.get("hints") or {"forZones": [{"name": "-"}]})["forZones"])
-            for e in found
+            for e in all_endpoints
         ]
 
 
@@ -294,7 +294,7 @@ def test_each_port_is_listed_with_all_pods_that_have_it() -> None:
     ports = [{"name": name, "port": 80, "protocol": "TCP", "targetPort": name} for name in ("http", "x")]
     _, _, controller = setting(pod("a", ip="10.0.0.1"), pod("b", ip="10.0.0.2", spec=more), ports=ports)
     (created,) = creates(controller.reconcile("x/web", NOW))
-    listed = {one["ports"][0]["name"]: [a["ip"] for a in one["addresses"]] for one in created.body["subsets"]}
+    listed = {subset["ports"][0]["name"]: [a["ip"] for a in subset["addresses"]] for subset in created.body["subsets"]}
     assert listed == {"http": ["10.0.0.1", "10.0.0.2"], "x": ["10.0.0.2"]}
 
 
@@ -302,7 +302,7 @@ def test_of_too_many_endpoints_the_ready_ones_stay(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("controller_manager.endpointslice.endpoints.MAX_ADDRESSES", 1)
     _, _, controller = setting(pod("a", ip="10.0.0.1", ready=False), pod("b", ip="10.0.0.2"))
     (created,) = creates(controller.reconcile("x/web", NOW))
-    assert [(one.get("notReadyAddresses"), one["addresses"][0]["ip"]) for one in created.body["subsets"]] == [
+    assert [(subset.get("notReadyAddresses"), subset["addresses"][0]["ip"]) for subset in created.body["subsets"]] == [
         (None, "10.0.0.2")
     ]
     assert created.body["metadata"]["annotations"]["endpoints.kubernetes.io/over-capacity"] == "truncated"
@@ -384,12 +384,14 @@ def test_a_service_of_both_ip_families_leads_to_both_addresses_of_a_node() -> No
     caches.put("/api/v1/nodes", node)
     both = {**DNS_SERVICE, "spec": {**DNS_SERVICE["spec"], "ipFamilies": ["IPv6", "IPv4"]}}
     caches.put(SERVICES, both)
-    created = [one.body for one in creates(controller.reconcile("n1/kube-dns", NOW))]
-    assert [(one["addressType"], one["endpoints"][0]["addresses"]) for one in created] == [
+    created = [action.body for action in creates(controller.reconcile("n1/kube-dns", NOW))]
+    assert [
+        (endpoint_slice["addressType"], endpoint_slice["endpoints"][0]["addresses"]) for endpoint_slice in created
+    ] == [
         ("IPv6", ["fd00::1"]),
         ("IPv4", ["10.0.0.1"]),
     ]
-    stored = [caches.put(SLICES, one)["metadata"]["name"] for one in created]
+    stored = [caches.put(SLICES, endpoint_slice)["metadata"]["name"] for endpoint_slice in created]
     assert controller.reconcile("n1/kube-dns", NOW).is_empty
     caches.put(SERVICES, DNS_SERVICE)
     assert deletes(controller.reconcile("n1/kube-dns", NOW)) == stored, "their families cannot change"
@@ -455,7 +457,9 @@ def test_finalizers_and_owners_that_others_have_added_outlast_a_change_of_the_po
         meta = {**created.body["metadata"], "name": "web", "finalizers": ["example.com/mine"], **more}
         caches.put(collection, {**created.body, "metadata": meta})
     caches.put(PODS, pod("b", ip="10.0.0.2"))
-    written = [one.body["metadata"] for each in (older, controller) for one in replaces(each.reconcile("x/web", NOW))]
+    written = [
+        action.body["metadata"] for each in (older, controller) for action in replaces(each.reconcile("x/web", NOW))
+    ]
     assert [list(meta.get("finalizers", ())) for meta in written] == [["example.com/mine"]] * 2
     assert list(written[0]["ownerReferences"]) == owners
 

@@ -310,18 +310,18 @@ async def test_objects_that_own_each_other_in_a_circle_do_not_wait_for_ever() ->
 async def test_owner_waits_for_long_dependent_chain() -> None:
     """As a Deployment for its ReplicaSet, whose pod waits for its claim."""
     world = World()
-    for one in (("a",), ("b", "a"), ("c", "b")):
-        world.graph.observe(SETS, meta(*one, finalizers=[FOREGROUND], deleting=True))
+    for args in (("a",), ("b", "a"), ("c", "b")):
+        world.graph.observe(SETS, meta(*args, finalizers=[FOREGROUND], deleting=True))
     world.graph.observe(PODS, meta("d", "c", deleting=True))
     assert await world.look_at("uid-a", "uid-b", "uid-c", "uid-d") == []
 
 
 async def test_a_circle_is_opened_also_if_all_of_it_was_deleted_at_once() -> None:
     world = World()
-    for one in (("a", "c"), ("b", "a"), ("c", "b")):
-        world.graph.observe(SETS, meta(*one, finalizers=[FOREGROUND], deleting=True))
+    for args in (("a", "c"), ("b", "a"), ("c", "b")):
+        world.graph.observe(SETS, meta(*args, finalizers=[FOREGROUND], deleting=True))
     ((_, _, body),) = await world.look_at("uid-b")
-    assert [one["blockOwnerDeletion"] for one in body["metadata"]["ownerReferences"]] == [False]
+    assert [ref["blockOwnerDeletion"] for ref in body["metadata"]["ownerReferences"]] == [False]
 
 
 async def test_failed_discovery_is_retried() -> None:
@@ -360,11 +360,11 @@ async def learn(world: World, monkeypatch: pytest.MonkeyPatch, *kinds: Resource)
     """Lets the collector find these kinds. Their objects come when the test sends them to the shared informers."""
 
     async def served(*_: object, **__: object) -> list[Resource]:
-        return [dataclasses.replace(one, verbs=("delete", "list", "watch")) for one in kinds]
+        return [dataclasses.replace(resource, verbs=("delete", "list", "watch")) for resource in kinds]
 
     monkeypatch.setattr("kubeclient.discovery.discover_resources", served)
-    for one in kinds:
-        world.collector._shared.informer_for(one.collection, AnyObject)
+    for resource in kinds:
+        world.collector._shared.informer_for(resource.collection, AnyObject)
     following = spawn(world.collector._resync_informers(), "follow")
     await asyncio.sleep(0)
     return following
@@ -373,8 +373,8 @@ async def learn(world: World, monkeypatch: pytest.MonkeyPatch, *kinds: Resource)
 def show(world: World, collection: str, *found: Meta) -> None:
     """Sends the first list of a kind."""
     informer = world.collector._shared.informer_for(collection, AnyObject)
-    for one in found:
-        informer.apply(WatchEvent("ADDED", msgspec.json.encode(AnyObject(one))))
+    for resource in found:
+        informer.apply(WatchEvent("ADDED", msgspec.json.encode(AnyObject(resource))))
     informer.synced.set()
 
 
@@ -433,11 +433,11 @@ async def test_dependents_stay_known_until_their_new_version_is_listed(monkeypat
     world.clock.advance(RESYNC_SECONDS)
     await following
     assert await world.look_at("uid-set") == []
-    for one in (new, old):
-        show(world, one.collection, meta("a", "set"))
+    for resource in (new, old):
+        show(world, resource.collection, meta("a", "set"))
     await (await learn(world, monkeypatch, new, old))
     blocking = world.graph.blocking_dependents(world.graph.vertices["uid-set"])
-    assert [(one.uid, one.collection) for one in blocking] == [("uid-a", new.collection)]
+    assert [(dependent.uid, dependent.collection) for dependent in blocking] == [("uid-a", new.collection)]
     assert list(world.collector._informers) == [new.collection]
 
 
@@ -487,7 +487,9 @@ async def test_gc_uses_shared_informers(monkeypatch: pytest.MonkeyPatch) -> None
     assert len(views) > 20
     without = [path for path, view in views.items() if not issubclass(get_type_hints(view)["metadata"], Meta)]
     assert not without, "these views leave out owners"
-    (collector,) = (one for one in manager._dynamic_controllers if isinstance(one, GarbageCollector))
+    (collector,) = (
+        controller for controller in manager._dynamic_controllers if isinstance(controller, GarbageCollector)
+    )
     assert collector._shared is manager._informers
 
 

@@ -144,7 +144,7 @@ def test_the_most_specific_match_comes_first_and_then_the_oldest_route() -> None
     site.route("new", to("web", path("/a")), to("web", path("/a/b")), age=1)
     site.route("old", to("web", path("/a", headers=[header, {"name": "a", "value": "2"}])), age=2)
     site.route("other", to("web", path("/a", method="GET"), path("/c", "Exact")), to("web", path("/a")), age=3)
-    assert [(one.kind, one.path, one.method, one.headers) for one in site.rules()] == [
+    assert [(rule.kind, rule.path, rule.method, rule.headers) for rule in site.rules()] == [
         ("exact", "/c", "", ()),
         ("prefix", "/a/b", "", ()),
         ("prefix", "/a", "GET", ()),
@@ -212,7 +212,7 @@ def test_unresolved_backend_fails_only_its_requests(ref: dict[str, Any], expecte
     site = GatewayHarness()
     site.route("web", {"backendRefs": [ref, {**WEB, "weight": 3}, {**WEB, "weight": 0}]})
     assert reason(site.parent("web").unresolved) == expected
-    assert [(one.backend.service, one.weight) for one in site.rules()[0].shares] == [("", 1), ("web", 3)]
+    assert [(share.backend.service, share.weight) for share in site.rules()[0].shares] == [("", 1), ("web", 3)]
 
 
 def test_filters_and_timeouts() -> None:
@@ -235,23 +235,23 @@ def test_filters_and_timeouts() -> None:
 def test_methods_of_grpc_are_paths() -> None:
     site = GatewayHarness()
     methods = [{"service": "a.B", "method": "C"}, {"service": "a.B"}, {"method": "C"}]
-    site.route("rpc", to("web", *({"method": one} for one in methods)), kind="GRPCRoute")
-    found = [(one.kind, one.path, one.shares[0].backend.protocol) for one in site.rules()]
-    assert found == [("exact", "/a.B/C", "h2c"), ("prefix", "/a.B", "h2c"), ("regex", "/[^/]+/C", "h2c")]
+    site.route("rpc", to("web", *({"method": method} for method in methods)), kind="GRPCRoute")
+    actual = [(rule.kind, rule.path, rule.shares[0].backend.protocol) for rule in site.rules()]
+    assert actual == [("exact", "/a.B/C", "h2c"), ("prefix", "/a.B", "h2c"), ("regex", "/[^/]+/C", "h2c")]
 
 
 def test_a_service_of_grpc_counts_before_a_method_alone_if_gateways_share_a_host() -> None:
     old, new = GatewayHarness(), GatewayHarness()
     old.route("rpc", to("web", {}, {"method": {"method": "C"}}, {"method": {"service": "a.B"}}), kind="GRPCRoute")
     new.route("rpc", to("web", {"method": {"service": "b"}}), kind="GRPCRoute")
-    (site,) = merge_listeners(RoutesDocument(one.served()) for one in (old, new))[10080][""].sites
-    assert [one.path for one in site.rules] == ["/a.B", "/b", "/[^/]+/C", ""]
+    (site,) = merge_listeners(RoutesDocument(gateway_state.served()) for gateway_state in (old, new))[10080][""].sites
+    assert [rule.path for rule in site.rules] == ["/a.B", "/b", "/[^/]+/C", ""]
 
 
 def test_alternatives_for_a_method_of_grpc_all_belong_to_its_service() -> None:
     site, method = GatewayHarness(), {"type": "RegularExpression", "service": "a|b", "method": "Get|Put"}
     site.route("rpc", to("web", {"method": method}), kind="GRPCRoute")
-    found = [one for one in ("/a/Put", "/b/Get", "/c/Put", "/a") if re.fullmatch(site.rules()[0].path, one)]
+    found = [path for path in ("/a/Put", "/b/Get", "/c/Put", "/a") if re.fullmatch(site.rules()[0].path, path)]
     assert found == ["/a/Put", "/b/Get"]
 
 
@@ -297,8 +297,10 @@ def test_listener_sets_get_their_routes_and_statuses_the_oldest_first() -> None:
 
 
 def conditions(states: Iterable[Any], name: str) -> dict[str, tuple[str, str]]:
-    found = statuses.listener_statuses([one for one in states if one.spec.name == name], {}, 1, NOW)
-    return {one["type"]: (one["status"], one["reason"]) for one in found[0]["conditions"]}
+    listener_status = statuses.listener_statuses(
+        [listener for listener in states if listener.spec.name == name], {}, 1, NOW
+    )
+    return {cond["type"]: (cond["status"], cond["reason"]) for cond in listener_status[0]["conditions"]}
 
 
 def test_the_gateway_has_a_port_before_a_listener_set_and_equals_both_lose() -> None:
@@ -306,12 +308,12 @@ def test_the_gateway_has_a_port_before_a_listener_set_and_equals_both_lose() -> 
     listeners = [{**HTTP, "name": "taken"}, {**HTTP, "name": "own", "hostname": "a.example"}]
     site.sets = [{"metadata": meta("y/more"), "spec": {"parentRef": {"name": "front", "namespace": "x"},
                                                        "listeners": listeners}}]  # fmt: skip
-    found = site.decide().gateways["x/front"].listeners
-    assert conditions(found, "http")["Programmed"] == ("True", "Programmed")
-    assert conditions(found, "own")["Accepted"] == ("True", "Accepted")
-    assert conditions(found, "taken")["Conflicted"] == ("True", "HostnameConflict")
+    listener_states = site.decide().gateways["x/front"].listeners
+    assert conditions(listener_states, "http")["Programmed"] == ("True", "Programmed")
+    assert conditions(listener_states, "own")["Accepted"] == ("True", "Accepted")
+    assert conditions(listener_states, "taken")["Conflicted"] == ("True", "HostnameConflict")
     for name in "ab":
-        assert conditions(found, name)["Accepted"] == ("False", "ProtocolConflict")
+        assert conditions(listener_states, name)["Accepted"] == ("False", "ProtocolConflict")
 
 
 @pytest.mark.parametrize(
@@ -325,7 +327,7 @@ def test_a_listener_needs_a_certificate(refs: list[Any], expected: tuple[str, st
     state = site.decide().gateways["x/front"]
     assert conditions(state.listeners, "tls")["ResolvedRefs"] == expected
     reported = statuses.gateway_status(state, ["192.0.2.1"], None, NOW)
-    reasons = {one["type"]: one["reason"] for one in reported["conditions"]}
+    reasons = {cond["type"]: cond["reason"] for cond in reported["conditions"]}
     assert reasons["Accepted"] == ("Accepted" if expected[0] == "True" else "ListenersNotValid")
     assert reasons["Programmed"] == "Programmed"
 
@@ -341,10 +343,10 @@ def test_oldest_backend_tls_policy_wins() -> None:
     assert tls is not None
     assert (tls.host, tls.authorities) == ("old", AUTHORITY.certificate_pem.decode())
     reported = [
-        statuses.policy_ancestor_statuses(one, site.references.ancestors(one.policy), NOW)
-        for one in site.references.policy_states
+        statuses.policy_ancestor_statuses(policy, site.references.ancestors(policy.policy), NOW)
+        for policy in site.references.policy_states
     ]
-    assert [one[0]["conditions"][0]["reason"] for one in reported] == ["Accepted", "Conflicted"]
+    assert [ancestors[0]["conditions"][0]["reason"] for ancestors in reported] == ["Accepted", "Conflicted"]
     assert reported[0][0]["ancestorRef"]["name"] == "front"
     site.maps.clear()
     assert site.rules()[0].shares[0].backend == INVALID_BACKEND
@@ -357,7 +359,7 @@ def test_a_policy_has_all_its_targets_before_a_younger_one() -> None:
         spec = {"targetRefs": targets, "validation": {"hostname": "a.example"}}
         site.policies.append({"metadata": meta(f"p{age}", age), "spec": spec})
     site.decide()
-    assert [reason(one.rejection) for one in site.references.policy_states] == ["", "Conflicted"]
+    assert [reason(policy.rejection) for policy in site.references.policy_states] == ["", "Conflicted"]
 
 
 @pytest.mark.odd_objects
@@ -370,8 +372,8 @@ def test_malformed_object_does_not_affect_others() -> None:
 
 
 def fronts(site: GatewayHarness, present: dict[str, Service], *, is_shared: bool) -> dict[str, dict[int, int]]:
-    found = addresses.desired_services(site.decide().gateways.values(), present, is_shared)
-    return {one.name: one.ports for mine in found.values() for one in mine}
+    desired = addresses.desired_services(site.decide().gateways.values(), present, is_shared)
+    return {service.name: service.ports for mine in desired.values() for service in mine}
 
 
 def test_gateways_share_the_nodes_addresses_or_have_their_own() -> None:
@@ -385,8 +387,8 @@ def test_gateways_share_the_nodes_addresses_or_have_their_own() -> None:
     assert apart == {one: {80: first, 8080: first + 1}, other: {80: first + 2, 8080: first + 3}}
     body = {"metadata": {"name": other}, "spec": {"ports": [{"port": 80, "targetPort": first + 2}]}}
     site.gateways.reverse()  # what a Service has, it keeps
-    kept = fronts(site, {other: msgspec.convert(body, Service)}, is_shared=False)
-    assert kept == {one: {80: first + 1, 8080: first + 3}, other: {80: first + 2, 8080: first}}
+    retained = fronts(site, {other: msgspec.convert(body, Service)}, is_shared=False)
+    assert retained == {one: {80: first + 1, 8080: first + 3}, other: {80: first + 2, 8080: first}}
 
 
 def test_unavailable_port_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -394,7 +396,7 @@ def test_unavailable_port_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     site = GatewayHarness(HTTP, {**HTTP, "name": "more", "port": 8080})
     (state,) = site.decide().gateways.values()
     (front,) = addresses.desired_services([state], {}, False)["x/front"]
-    assert [one["port"] for one in front.to_manifest()["spec"]["ports"]] == [80]
+    assert [port["port"] for port in front.to_manifest()["spec"]["ports"]] == [80]
     assert reason(addresses.assigned_addresses(state, [front], {})[1]) == "NoResources"
 
 
@@ -431,8 +433,11 @@ def test_weights_decide_how_often_an_endpoint_for_udp_counts() -> None:
 
     def parts(**weights: int) -> list[tuple[int, str]]:
         shares = [WeightedBackend(RouteBackend("x", name, "dns"), weight) for name, weight in weights.items()]
-        found = addresses.udp_slices(addresses.GatewayService("f", udp={53: shares}), pieces.__getitem__)
-        return [(len(one["endpoints"]), one["metadata"]["annotations"][WEIGHT_ANNOTATION]) for one in found]
+        slices = addresses.udp_slices(addresses.GatewayService("f", udp={53: shares}), pieces.__getitem__)
+        return [
+            (len(endpoint_slice["endpoints"]), endpoint_slice["metadata"]["annotations"][WEIGHT_ANNOTATION])
+            for endpoint_slice in slices
+        ]
 
     assert parts(a=7) == [(1, "1")]
     assert parts(b=7) == [(2, "1")]
@@ -446,10 +451,14 @@ def test_a_gateway_cannot_take_a_port_from_others_with_the_same_address() -> Non
     pipes = [{"name": str(port), "port": port, "protocol": "TCP"} for port in (80, 81, 82)]
     site.gateways.append({"metadata": meta("other"), "spec": {"listeners": pipes}})
     for site.is_shared in (False, True):
-        found = site.decide().gateways
-        assert all(one.rejection is None for one in found["x/front"].listeners)
-        refused = [one.spec.port for one in found["x/other"].listeners if reason(one.rejection) == "PortUnavailable"]
-        assert refused == [80, 81] * site.is_shared
+        gateway_states = site.decide().gateways
+        assert all(listener.rejection is None for listener in gateway_states["x/front"].listeners)
+        rejected_ports = [
+            listener.spec.port
+            for listener in gateway_states["x/other"].listeners
+            if reason(listener.rejection) == "PortUnavailable"
+        ]
+        assert rejected_ports == [80, 81] * site.is_shared
 
 
 @pytest.mark.parametrize(("protocol", "mode"), [("HTTPS", "Terminate"), ("TLS", "Passthrough")])
@@ -463,8 +472,10 @@ def test_a_gateway_changes_no_tls_of_others_with_the_same_address(protocol: str,
     plain = {**TLS, "hostname": "a.example", "tls": {"certificateRefs": [{"name": "pair"}]}}
     site.gateways.append({"metadata": meta("other"), "spec": {"listeners": [plain]}})
     for site.is_shared in (False, True):
-        refused = [reason(one.rejection) for state in site.decide().gateways.values() for one in state.listeners]
-        assert refused == (["PortUnavailable", "", "PortUnavailable"] if site.is_shared else ["", "", ""])
+        rejections = [
+            reason(listener.rejection) for state in site.decide().gateways.values() for listener in state.listeners
+        ]
+        assert rejections == (["PortUnavailable", "", "PortUnavailable"] if site.is_shared else ["", "", ""])
 
 
 async def test_nothing_is_withdrawn_before_gateways_and_their_classes_are_known() -> None:
@@ -535,5 +546,5 @@ def test_labels_and_annotations_that_a_gateway_no_longer_gives_leave_its_service
     shown(labels={"a": "1", "b": "1"}, annotations={"a": "1", "b": "1"})
     theirs = {"metadata": {"labels": {"c": "1"}, "annotations": {"c": "1"}}}
     world.put("/api/v1/services", merge(world.objects["/api/v1/services", name], theirs))
-    found = shown(labels={"a": "1"}, annotations={"b": "1"})
-    assert [found[part].keys() & set("abc") for part in ("labels", "annotations")] == [{"a", "c"}, {"b", "c"}]
+    rendered = shown(labels={"a": "1"}, annotations={"b": "1"})
+    assert [rendered[part].keys() & set("abc") for part in ("labels", "annotations")] == [{"a", "c"}, {"b", "c"}]

@@ -110,9 +110,9 @@ def test_routes_name_ports_as_endpoint_slices_do() -> None:
         "foo.com/rpc": "web:rpc",
         "foo.com/A": "web:http",
     }
-    protocols = {rule.shares[0].backend.protocol for one in site.listener("a").sites for rule in one.rules}
+    protocols = {rule.shares[0].backend.protocol for vhost in site.listener("a").sites for rule in vhost.rules}
     assert protocols == {"http", "h2c"}
-    assert all(rule.filters is None for one in site.listener("a").sites for rule in one.rules), "they need no Lua"
+    assert all(rule.filters is None for vhost in site.listener("a").sites for rule in vhost.rules), "they need no Lua"
     assert not site.events
 
 
@@ -225,7 +225,7 @@ def test_an_ingress_that_is_too_large_gets_an_event_and_keeps_its_routes() -> No
     hosts = [f"{name}.com" for name in "abc"]
     site.ingress("a", "foo.com", path("/"), tls=[{"hosts": [host], "secretName": "tls"} for host in hosts])
     assert site.routes("a") == {"foo.com": "web:http"}
-    assert [one.hosts for one in site.listener("a").certificates] == [("a.com",), ("b.com",)]
+    assert [cert.hosts for cert in site.listener("a").certificates] == [("a.com",), ("b.com",)]
     advice = "need more than the 1 MiB that an Ingress can have; divide it into several"
     assert site.events == [("TooLarge", f'the certificates up to that in secret "tls" {advice}')]
     assert not [*validate_secret(site.objects[SECRET, "x.a"])]
@@ -253,8 +253,8 @@ def test_host_certificate_cannot_be_hijacked() -> None:
     site.ingress("b", "foo.com", path("/"), tls=[{"secretName": "old"}])
     site.turn()
     site.ingress("a", tls=[{"secretName": "new"}], defaultBackend=backend("web"))
-    assert [one.hosts for one in site.listener("b").certificates] == [("foo.com",)]
-    assert [one.hosts for one in site.listener("a").certificates] == [("new.foo.com",)], "by the names in it"
+    assert [cert.hosts for cert in site.listener("b").certificates] == [("foo.com",)]
+    assert [cert.hosts for cert in site.listener("a").certificates] == [("new.foo.com",)], "by the names in it"
     assert site.events == [("AlreadyTaken", "the certificate for foo.com is that of Ingress x/b, which is older")]
 
 
@@ -338,7 +338,7 @@ def test_a_certificate_without_other_names_is_for_that_of_its_subject() -> None:
     site.secret("tls", **named("Foo.com"))
     site.secret("nameless", **named("My Company"))
     site.ingress("a", "", path("/"), tls=[{"secretName": "tls"}, {"secretName": "nameless"}])
-    assert [one.hosts for one in site.listener("a").certificates] == [("foo.com",)]
+    assert [cert.hosts for cert in site.listener("a").certificates] == [("foo.com",)]
     text = 'secret "nameless": the certificate is for no host name, and spec.tls lists no hosts'
     assert site.events == [("InvalidCertificate", text)]
 
@@ -424,9 +424,13 @@ def test_the_service_in_front_exists_while_there_are_ingresses_and_gives_its_add
     site.put(SERVICES, {**front, "status": address})
     site.turn()
     assert site.status(INGRESSES, "a") == {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}
-    refused = {"type": "LoadBalancerReady", "status": "False", "message": "port 80/TCP of node a is used by nginx"}
-    refused["reason"] = "SyncLoadBalancerFailed"
-    site.put(SERVICES, {**front, "status": {"conditions": [refused]}})
+    failed_condition = {
+        "type": "LoadBalancerReady",
+        "status": "False",
+        "message": "port 80/TCP of node a is used by nginx",
+    }
+    failed_condition["reason"] = "SyncLoadBalancerFailed"
+    site.put(SERVICES, {**front, "status": {"conditions": [failed_condition]}})
     site.turn()
     assert site.events[-1] == ("AddressNotAvailable", "port 80/TCP of node a is used by nginx")
 
@@ -514,7 +518,9 @@ def test_invalid_annotation_fails_closed(annotation: str, value: str) -> None:
 
 
 def test_public_page_cannot_act_as_auth_url() -> None:
-    """A path with groups may be the one that is asked: what serves the host's other paths would let everybody in."""
+    """A path with groups may be the one that is requested: what serves the host's other paths would let everybody
+    in.
+    """
     site = IngressHarness()
 
     def annotated(name: str, host: str, place: dict[str, Any], **given: str) -> None:

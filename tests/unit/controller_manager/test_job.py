@@ -142,7 +142,7 @@ def test_failed_pod_is_replaced_with_backoff() -> None:
 
 
 def test_a_failure_in_the_second_of_the_last_success_delays_the_next_pod() -> None:
-    """A node that runs short refuses each new pod at once."""
+    """A node that runs short rejects each new pod at once."""
     jobs = JobHarness(completions=2)
     jobs.settle(KEY)
     terminated = {"exitCode": 0, "finishedAt": at(jobs)}

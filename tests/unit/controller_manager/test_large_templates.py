@@ -23,7 +23,7 @@ from tests.unit.controller_manager.harness import ControllerHarness
 def test_pods_of_one_plan_share_their_template(make: Callable[[], ControllerHarness], key: str) -> None:
     world = make()
     for _ in range(3):  # revisions come first
-        pods = [one.body for one in creates(world.step(key)) if one.path.endswith("/pods")]
+        pods = [action.body for action in creates(world.step(key)) if action.path.endswith("/pods")]
         if pods:
             break
     assert len(pods) == 3

@@ -52,16 +52,18 @@ class LoadBalancerHarness(ControllerHarness):
             self.step(SYNC_KEY)
             for name, node in self.all(NODES).items():
                 notes = node["metadata"].get("annotations") or {}
-                found = {key: format_response(self.used.get(f"{name}:{key.removeprefix(PREFIX)}", "")) for key in notes}
-                if notes != found:
-                    self.put(NODES, merge(node, {"metadata": {"annotations": found}}))
+                responses = {
+                    key: format_response(self.used.get(f"{name}:{key.removeprefix(PREFIX)}", "")) for key in notes
+                }
+                if notes != responses:
+                    self.put(NODES, merge(node, {"metadata": {"annotations": responses}}))
         raise AssertionError("it does not come to rest")
 
     def addresses(self, name: str) -> list[str]:
         self.turn()
         balancer = self.status(SERVICES, name).get("loadBalancer") or {}
-        assert all(one["ipMode"] == "VIP" for one in balancer.get("ingress") or ())
-        return [one["ip"] for one in balancer.get("ingress") or ()]
+        assert all(ingress["ipMode"] == "VIP" for ingress in balancer.get("ingress") or ())
+        return [ingress["ip"] for ingress in balancer.get("ingress") or ()]
 
     def notes(self, node: str) -> dict[str, str]:
         return self.objects[NODES, node]["metadata"].get("annotations") or {}
@@ -115,8 +117,8 @@ def test_added_port_waits_for_node_confirmation() -> None:
     ports = [{"port": 80, "protocol": "TCP", "name": "http"}, {"port": 22, "protocol": "TCP", "name": "ssh"}]
     world.put(SERVICES, merge(world.objects[SERVICES, "web"], {"spec": {"ports": ports}}))
     shown = msgspec.convert(world.objects[SERVICES, "web"], views.Service)
-    found = {port.port: build_service_port(shown, port, (), False).load_balancer_ips for port in shown.spec.ports}
-    assert found == {80: ("192.0.2.1",), 22: ()}
+    ips_by_port = {port.port: build_service_port(shown, port, (), False).load_balancer_ips for port in shown.spec.ports}
+    assert ips_by_port == {80: ("192.0.2.1",), 22: ()}
     assert world.addresses("web") == []
     world.used.clear()
     world.put(
@@ -291,8 +293,8 @@ def test_a_pool_has_an_address_for_each_service() -> None:
     world = LoadBalancerHarness("192.0.2.1-192.0.2.3", "198.51.100.0/30")
     for name in ("p", "q", "r"):
         world.service(name)
-    found = {name: world.addresses(name) for name in "pqr"}
-    assert sorted(one for addresses in found.values() for one in addresses) == [
+    ips_by_name = {name: world.addresses(name) for name in "pqr"}
+    assert sorted(ip for addresses in ips_by_name.values() for ip in addresses) == [
         "192.0.2.3",
         "198.51.100.1",
         "198.51.100.2",
@@ -302,7 +304,7 @@ def test_a_pool_has_an_address_for_each_service() -> None:
     assert world.addresses("late") == []
     assert world.events[-1][1].endswith("all 5 addresses of the cluster's pool are in use")
     world.drop(SERVICES, "q")
-    assert world.addresses("late") == found["q"]
+    assert world.addresses("late") == ips_by_name["q"]
 
 
 def test_a_pool_of_both_families_has_an_address_of_each() -> None:

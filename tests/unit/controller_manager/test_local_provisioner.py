@@ -1,4 +1,4 @@
-"""The provisioner of the class `standard`, together with the binder and a kubelet that answers."""
+"""The provisioner of the class `standard`, together with the binder and a kubelet that responds."""
 
 from __future__ import annotations
 

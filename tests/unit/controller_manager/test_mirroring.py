@@ -64,8 +64,11 @@ def test_ports_of_the_same_addresses_share_a_slice() -> None:
     assert [[port["name"] for port in created["ports"]] for created in mirror.slices] == [["metrics", "web"]]
     mirror.write({"addresses": there, "ports": PORTS}, {"notReadyAddresses": here, "ports": [*PORTS, *other]})
     mirror.settle(KEY)
-    found = {created["ports"][0]["name"]: created["endpoints"] for created in mirror.slices}
-    ready = {name: {one["addresses"][0]: one["conditions"]["ready"] for one in found[name]} for name in found}
+    endpoints_by_port = {created["ports"][0]["name"]: created["endpoints"] for created in mirror.slices}
+    ready = {
+        name: {endpoint["addresses"][0]: endpoint["conditions"]["ready"] for endpoint in endpoints_by_port[name]}
+        for name in endpoints_by_port
+    }
     assert ready == {"metrics": {"192.0.2.1": False}, "web": {"192.0.2.1": False, "192.0.2.2": True}}
 
 

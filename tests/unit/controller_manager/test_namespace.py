@@ -67,8 +67,8 @@ class Server(httpx.AsyncBaseTransport):
 
     def _delete(self, plural: str, name: str | None) -> None:
         if plural not in self.sticky:
-            kept = [o for o in self.objects.get(plural, []) if name is not None and o["metadata"]["name"] != name]
-            self.objects[plural] = kept
+            retained = [o for o in self.objects.get(plural, []) if name is not None and o["metadata"]["name"] != name]
+            self.objects[plural] = retained
 
 
 def controller(server: Server, deleting: bool = True) -> NamespaceController:
@@ -184,7 +184,7 @@ async def test_empty_namespace_with_finalizers_reports_no_content(of_spec: list[
     server.objects, server.reported = {}, {}
     assert await emptying.sync("x", NOW) is None
     assert server.finalized["spec"]["finalizers"] == of_spec
-    assert [one["status"] for one in server.reported.get("conditions", ())] == ["False"] * 5 * len(
+    assert [cond["status"] for cond in server.reported.get("conditions", ())] == ["False"] * 5 * len(
         of_spec + of_metadata
     )
 
@@ -231,13 +231,13 @@ async def test_a_namespace_that_is_not_being_deleted_is_left_alone() -> None:
     ],
 )
 def test_conditions_report_deletion_blockers(remains: RemainingContent, kind_of: str, text: str) -> None:
-    found = {c["type"]: c for c in deletion_conditions(remains)}
-    assert (found[kind_of]["status"], found[kind_of]["message"]) == ("True", text)
-    assert sum(c["status"] == "True" for c in found.values()) >= 1
+    by_type = {c["type"]: c for c in deletion_conditions(remains)}
+    assert (by_type[kind_of]["status"], by_type[kind_of]["message"]) == ("True", text)
+    assert sum(c["status"] == "True" for c in by_type.values()) >= 1
 
 
 def test_changed_error_message_does_not_skip_backoff() -> None:
-    """A webhook's refusal may have a time or the id of its request in it, so that each round writes another."""
+    """A webhook's rejection may have a time or the id of its request in it, so that each round writes another."""
     emptying, keys = controller(Server()), list[str]()
     emptying.watch(keys.append)
 

@@ -56,8 +56,8 @@ def test_node_gets_lowest_free_pod_cidr() -> None:
     caches.put(NODES, node("a", podCIDR="10.244.0.0/24"))
     caches.put(NODES, node("b"))
     caches.put(NODES, node("c"))
-    given = [patches(controller.reconcile(name, NOW))[0].body["spec"] for name in ("b", "c")]
-    assert given == [
+    patched_specs = [patches(controller.reconcile(name, NOW))[0].body["spec"] for name in ("b", "c")]
+    assert patched_specs == [
         {"podCIDR": "10.244.1.0/24", "podCIDRs": ["10.244.1.0/24"]},
         {"podCIDR": "10.244.2.0/24", "podCIDRs": ["10.244.2.0/24"]},
     ], "also before the watch shows the first"
@@ -69,8 +69,8 @@ def test_dual_stack_node_gets_both_pod_cidrs() -> None:
     controller = NodeIpamController(caches.informers, "fd00::/56,10.244.0.0/16", {4: 24, 6: 64})
     caches.put(NODES, node("a", podCIDR="fd00::/64", podCIDRs=["fd00::/64", "10.244.0.0/24"]))
     caches.put(NODES, node("b"))
-    given = patches(controller.reconcile("b", NOW))[0].body["spec"]
-    assert given == {"podCIDR": "fd00:0:0:1::/64", "podCIDRs": ["fd00:0:0:1::/64", "10.244.1.0/24"]}
+    patched_spec = patches(controller.reconcile("b", NOW))[0].body["spec"]
+    assert patched_spec == {"podCIDR": "fd00:0:0:1::/64", "podCIDRs": ["fd00:0:0:1::/64", "10.244.1.0/24"]}
 
 
 def test_pod_cidrs_do_not_overlap_after_mask_change() -> None:
@@ -231,13 +231,13 @@ def test_a_silent_node_becomes_unknown_tainted_and_its_pods_unready() -> None:
 
 @pytest.mark.parametrize(("kind", "is_lost"), [("KernelDeadlock", True), ("DiskPressure", True), ("Ready", False)])
 def test_only_heartbeats_of_ready_are_signs_of_life(kind: str, is_lost: bool) -> None:
-    """A node problem detector goes on reporting when the kubelet beside it has died."""
+    """A node problem detector goes on reporting when the kubelet next to it has died."""
     life = NodeLifecycleHarness()
     for second in range(2):
         life.plan()
         life.caches.clock.advance(30)
         body = node()
-        others = [one for one in body["status"]["conditions"] if one["type"] != kind]
+        others = [cond for cond in body["status"]["conditions"] if cond["type"] != kind]
         beat = {**condition(kind, str(kind == "Ready")), "lastHeartbeatTime": f"2026-01-01T00:00:0{second}Z"}
         life.caches.put(NODES, {**body, "status": {"conditions": [*others, beat]}})
     assert [reason for reason, _ in events(life.plan())] == ["NodeNotReady"] * is_lost
@@ -252,7 +252,7 @@ def test_the_conditions_of_a_silent_node_keep_their_order() -> None:
     (patch,), info = patches(life.plan()), find_kind("", "v1", "Node")
     assert info is not None
     after = strategic.apply(body, patch.body, info)
-    assert [one["type"] for one in after["status"]["conditions"]] == [*kinds, "DiskPressure", "PIDPressure"]
+    assert [cond["type"] for cond in after["status"]["conditions"]] == [*kinds, "DiskPressure", "PIDPressure"]
 
 
 def test_a_taint_that_is_added_while_a_node_falls_silent_stays() -> None:
@@ -265,7 +265,7 @@ def test_a_taint_that_is_added_while_a_node_falls_silent_stays() -> None:
     world.change(NODES, "n1", taints=[{"key": "mine", "effect": "NoSchedule"}])
     world.carry_out(plan)
     world.settle("n1")
-    assert {one["key"] for one in world.objects[NODES, "n1"]["spec"]["taints"]} == {"mine", UNREACHABLE.key}
+    assert {taint["key"] for taint in world.objects[NODES, "n1"]["spec"]["taints"]} == {"mine", UNREACHABLE.key}
 
 
 def test_not_ready_node_reports_own_pod_readiness() -> None:
@@ -433,7 +433,7 @@ def test_pods_of_a_node_that_is_gone_are_removed_after_a_while() -> None:
     assert deletes(plan) == ["web"]
     status = patches(plan)[0].body["status"]
     assert (status["phase"], status["observedGeneration"]) == ("Failed", 3)
-    assert [one["type"] for one in status["$setElementOrder/conditions"]] == ["Ready", "DisruptionTarget"]
+    assert [cond["type"] for cond in status["$setElementOrder/conditions"]] == ["Ready", "DisruptionTarget"]
     assert status["conditions"][0]["observedGeneration"] == 3
 
 
@@ -564,8 +564,8 @@ def test_large_cluster_raises_node_cache_ttl() -> None:
 
     def seconds() -> str:
         (patch,) = patches(controller.reconcile("n0", NOW))
-        given: str = patch.body["metadata"]["annotations"][TTL_ANNOTATION]
-        return given
+        ttl_value: str = patch.body["metadata"]["annotations"][TTL_ANNOTATION]
+        return ttl_value
 
     nodes = [caches.put(NODES, node(f"n{number}")) for number in range(100)]
     assert seconds() == "0"

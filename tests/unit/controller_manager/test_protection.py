@@ -81,8 +81,8 @@ def test_pod_deletion_requeues_its_pvcs() -> None:
 
 def test_pvc_reports_unused_since() -> None:
     def told(*pods: dict[str, Any], **status: Any) -> list[str]:
-        found = patches(after({**HELD, "status": {"phase": "Bound", **status}}, *pods))
-        return [patch.body["status"]["conditions"][0]["status"] for patch in found]
+        patch_actions = patches(after({**HELD, "status": {"phase": "Bound", **status}}, *pods))
+        return [patch.body["status"]["conditions"][0]["status"] for patch in patch_actions]
 
     assert told() == ["True"]
     assert told(user(phase="Succeeded")) == ["True"]

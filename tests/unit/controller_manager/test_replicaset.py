@@ -73,7 +73,7 @@ def test_much_younger_pods_are_deleted_first() -> None:
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": f"2027-01-15T07:59:{second}Z"}
         caches.put(PODS, {**pod(name, OWNER, meta={"uid": uid}), "status": {"phase": "Running", "conditions": [ready]}})
     pods = caches.informers.find(PODS).values()  # type: ignore[union-attr]
-    assert [one.metadata.name for one in pods_to_delete(pods, pods, 2, NOW)] == ["c", "a"]
+    assert [victim.metadata.name for victim in pods_to_delete(pods, pods, 2, NOW)] == ["c", "a"]
 
 
 def test_crowded_nodes_are_thinned_first() -> None:
@@ -92,12 +92,12 @@ def test_terminated_and_terminating_pods_are_not_counted() -> None:
 def test_orphans_are_adopted_and_mismatches_released() -> None:
     controller = make(Caches(), 2, pod("orphan"), pod("moved", OWNER, labels={"app": "other"}))
     plan = controller.reconcile("x/web", NOW)
-    found = {
+    mapping = {
         p.path.rpartition("/")[2]: p.body["metadata"]["ownerReferences"] for p in patches(plan) if "/pods/" in p.path
     }
     assert not creates(plan), "how many are missing is known once the orphan counts"
-    assert found["orphan"] == [OWNER]
-    assert found["moved"] == [{"$patch": "delete", "uid": "uid-web"}]
+    assert mapping["orphan"] == [OWNER]
+    assert mapping["moved"] == [{"$patch": "delete", "uid": "uid-web"}]
 
 
 def test_pods_of_another_owner_are_left_alone() -> None:

@@ -1,4 +1,4 @@
-"""The metrics API: rates between two readings of the kubelets, and the answers for kubectl and autoscalers."""
+"""The metrics API: rates between two readings of the kubelets, and the responses for kubectl and autoscalers."""
 
 from __future__ import annotations
 
@@ -84,9 +84,9 @@ def kubelets(machines: Machines, clock: Impatient) -> KubeletScraper:
 
 
 def test_parses_kubelet_metrics() -> None:
-    found = parse_resource_metrics(exposition(START + 20, 5.0), 0.0)
-    assert found.node == MetricsPoint(START + 20, 10.0, 1 << 30)
-    assert found.pods == {("x", "web"): {"app": MetricsPoint(START + 20, 5.0, 64 << 20, START)}}
+    sample = parse_resource_metrics(exposition(START + 20, 5.0), 0.0)
+    assert sample.node == MetricsPoint(START + 20, 10.0, 1 << 30)
+    assert sample.pods == {("x", "web"): {"app": MetricsPoint(START + 20, 5.0, 64 << 20, START)}}
 
 
 @pytest.mark.parametrize(
@@ -107,8 +107,8 @@ def test_parses_kubelet_metrics() -> None:
     ],
 )
 def test_rates(before: MetricsPoint | None, now: MetricsPoint, cores: float | None) -> None:
-    found = compute_usage(before, now)
-    assert (found.cpu if found else None) == cores
+    usage = compute_usage(before, now)
+    assert (usage.cpu if usage else None) == cores
 
 
 def test_a_pod_counts_whole_or_not_at_all() -> None:
@@ -141,9 +141,9 @@ async def test_kubelets_that_measure_seldom(kubelets: KubeletScraper, machines: 
     machines.period = 10.0
     assert (await kubelets.get_usage({"n1": "a"}))["n1"].node is None, "not known yet"
     clock.advance(12.0)
-    found = (await kubelets.get_usage({"n1": "a"}))["n1"].node
-    assert found is not None
-    assert found.window == 10.0
+    node_usage = (await kubelets.get_usage({"n1": "a"}))["n1"].node
+    assert node_usage is not None
+    assert node_usage.window == 10.0
 
 
 async def test_a_clock_that_is_set_back_stops_no_metrics(kubelets: KubeletScraper, clock: Impatient) -> None:
@@ -151,9 +151,9 @@ async def test_a_clock_that_is_set_back_stops_no_metrics(kubelets: KubeletScrape
     clock.set(clock.now() - 300)
     for _ in range(3):
         clock.advance(15.0)
-        found = (await kubelets.get_usage({"n": "https://n"}))["n"].node
-    assert found is not None
-    assert found.timestamp == clock.now()
+        node_usage = (await kubelets.get_usage({"n": "https://n"}))["n"].node
+    assert node_usage is not None
+    assert node_usage.timestamp == clock.now()
 
 
 async def test_a_dead_node_is_left_out(kubelets: KubeletScraper, machines: Machines) -> None:
@@ -184,14 +184,14 @@ async def test_metrics_api_responses(kubelets: KubeletScraper, machines: Machine
     async def ask(path: str, accept: str = "", method: str = "GET", **query: str) -> Any:
         return await api.handle(method, base + path, query, accept)
 
-    assert [one["name"] for one in (await ask(""))["resources"]] == ["nodes", "pods"]
+    assert [resource["name"] for resource in (await ask(""))["resources"]] == ["nodes", "pods"]
     (node,) = (await ask("/nodes"))["items"]
     assert machines.asked == ["https://10.0.0.1:10250"] * 2
     assert (node["metadata"]["labels"], node["window"]) == ({"a": "b"}, "1.2s")
     assert node["usage"] == {"cpu": "500m", "memory": "1Gi"}
     pods = await ask("/pods")
     assert (pods["apiVersion"], pods["kind"]) == (f"metrics.k8s.io/{version}", "PodMetricsList")
-    assert [(one["metadata"]["name"], one["containers"]) for one in pods["items"]] == [
+    assert [(item["metadata"]["name"], item["containers"]) for item in pods["items"]] == [
         ("web", [{"name": "app", "usage": {"cpu": "250m", "memory": "64Mi"}}])
     ], "what is not measured yet is left out"
     assert (await ask("/pods", "application/json;as=Table"))["rows"][0]["cells"] == ["web", "250m", "65536Ki", "1.2s"]

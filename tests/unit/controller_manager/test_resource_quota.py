@@ -112,7 +112,7 @@ def test_devices_by_class() -> None:
 
 @pytest.mark.parametrize(
     ("named", "expected"),
-    # The pod counts its two devices by the name that it asks for, and they count here by the other one. What only looks
+    # The pod counts its two devices by the name that it requests, and they count here by the other one. What only looks
     # like the pod's claim counts by both.
     [("", ("2", "4")), ("first", ("2", "4")), ("second", ("2", "4")), ("other", ("4", "4"))],
 )
@@ -137,8 +137,8 @@ def test_devices_count_once_for_pod_and_generated_claim(named: str, expected: tu
     names = ("requests.a.com/gpu", "requests.deviceclass.resource.kubernetes.io/gpus")
     claims = claim("second", 11), claim("first", 10)
     around = quota.ResourceClaimContext([GPUS], {"p": user}.get, lambda: claims)
-    found = counted(dict.fromkeys(names, "9"), "resourceclaims", *claims, group="resource.k8s.io", around=around)
-    assert found == dict(zip(names, expected, strict=True))
+    usage = counted(dict.fromkeys(names, "9"), "resourceclaims", *claims, group="resource.k8s.io", around=around)
+    assert usage == dict(zip(names, expected, strict=True))
 
 
 @pytest.mark.parametrize(
@@ -154,8 +154,8 @@ def test_claims_by_the_class_of_their_attributes(operator: str, values: list[str
     claims = [claim(None, None), claim("gold", None), claim("silver", "gold"), claim("silver", "silver")]
     scope = {"scopeName": "VolumeAttributesClass", "operator": operator, "values": values}
     hard = {"persistentvolumeclaims": "9"}
-    found = counted(hard, "persistentvolumeclaims", *claims, scopeSelector={"matchExpressions": [scope]})
-    assert found == {"persistentvolumeclaims": expected}
+    usage = counted(hard, "persistentvolumeclaims", *claims, scopeSelector={"matchExpressions": [scope]})
+    assert usage == {"persistentvolumeclaims": expected}
 
 
 RESIZED = {"metadata": {"generation": 2}}
@@ -168,7 +168,7 @@ LONGER = {"metadata": {"generation": 2}, "status": {"containerStatuses": [{"name
         (PODS, [{"status": {"phase": "Running"}}], 0),
         (PODS, [{"status": {"phase": "Succeeded"}}], 1),
         (PODS, [{"metadata": {"generation": 2}, "spec": {"nodeName": "n1"}}], 0),
-        (PODS, [RESIZED, LONGER], 2),  # asked for less, and got it
+        (PODS, [RESIZED, LONGER], 2),  # requested less, and got it
         (SERVICES, [{"spec": {"type": "LoadBalancer"}}, {"spec": {"type": "ClusterIP"}}], 2),
         (SERVICES, [{"metadata": {"labels": {"a": "b"}}}], 0),
         (CLAIMS, [{"spec": {"volumeAttributesClassName": "gold"}}], 1),
@@ -196,10 +196,10 @@ async def test_deleting_watched_object_frees_quota() -> None:
     api, caches, requested = QuotaApi(), Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, api.client())
     controller.watch(requested.append)
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/deployments.apps": "1"}}}
-    api.put("/api/v1/namespaces/x/resourcequotas/q", found, new=True)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/deployments.apps": "1"}}}
+    api.put("/api/v1/namespaces/x/resourcequotas/q", quota_obj, new=True)
     api.put("/apis/apps/v1/namespaces/x/deployments", {"metadata": {"name": ""}, "items": []}, new=True)
-    caches.put("/api/v1/resourcequotas", found)
+    caches.put("/api/v1/resourcequotas", quota_obj)
     body = {"metadata": {"name": "web", "namespace": "x"}, "spec": {"selector": {}}}
     stored = caches.put("/apis/apps/v1/deployments", body)
     await controller.sync("x/q", NOW)
@@ -212,9 +212,9 @@ async def test_deleting_gc_watched_object_frees_quota() -> None:
     api, caches, requested = QuotaApi(), Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, api.client())
     controller.watch(requested.append)
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/configmaps": "1"}}}
-    api.put("/api/v1/namespaces/x/resourcequotas/q", found, new=True)
-    caches.put("/api/v1/resourcequotas", found)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/configmaps": "1"}}}
+    api.put("/api/v1/namespaces/x/resourcequotas/q", quota_obj, new=True)
+    caches.put("/api/v1/resourcequotas", quota_obj)
     maps = Informer(api.client(), "/api/v1/configmaps", AnyObject, ManualClock())
     caches.informers.gc_informers[maps.path] = maps
     await controller.sync("x/q", NOW)
@@ -235,12 +235,12 @@ async def test_kinds_that_the_apiserver_does_not_serve_do_not_stop_the_count() -
     api, caches = QuotaApi(), Caches()
     controller = ResourceQuotaController(caches.informers, api.client())
     path = "/api/v1/namespaces/x/resourcequotas/q"
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"requests.example.com/gpu": "4"}}}
-    api.put(path, found, new=True)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"requests.example.com/gpu": "4"}}}
+    api.put(path, quota_obj, new=True)
     amounts = {"example.com/gpu": "3"}
     one = pod("a") | {"spec": {"containers": [{"name": "c", "resources": {"requests": amounts, "limits": amounts}}]}}
     api.put("/api/v1/namespaces/x/pods", {"metadata": {"name": ""}, "items": [one]}, new=True)
-    caches.put("/api/v1/resourcequotas", found)
+    caches.put("/api/v1/resourcequotas", quota_obj)
     await controller.sync("x/q", NOW)
     assert api.objects[f"{path}/status"]["status"]["used"] == {"requests.example.com/gpu": "3"}
 
@@ -254,9 +254,9 @@ async def test_unlistable_crd_does_not_block_usage_count(
     client, path = api.client(), "/api/v1/namespaces/x/resourcequotas/q"
     controller = ResourceQuotaController(caches.informers, client)
     hard = {"pods": "1", "count/crontabs.example.com": "5"}
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": hard}}
-    api.put(path, {**found, "status": {"hard": hard, "used": {"pods": "1", **before}}})
-    caches.put("/api/v1/resourcequotas", found)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": hard}}
+    api.put(path, {**quota_obj, "status": {"hard": hard, "used": {"pods": "1", **before}}})
+    caches.put("/api/v1/resourcequotas", quota_obj)
     crontabs = {"resource": "crontabs", "scope": "Namespaced", "responseKind": {"kind": "CronTab"}}
     group = {"metadata": {"name": "example.com"}, "versions": [{"version": "v1", "resources": [crontabs]}]}
     for at, groups in (("/api", []), ("/apis", [group])):
@@ -276,9 +276,9 @@ async def test_unlistable_crd_does_not_block_usage_count(
 async def test_a_kind_that_is_not_served_yet_is_counted_as_often_as_others() -> None:
     api, caches = QuotaApi(), Caches()
     controller = ResourceQuotaController(caches.informers, api.client())
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/crontabs.example.com": "5"}}}
-    api.put("/api/v1/namespaces/x/resourcequotas/q", found)
-    caches.put("/api/v1/resourcequotas", found)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/crontabs.example.com": "5"}}}
+    api.put("/api/v1/namespaces/x/resourcequotas/q", quota_obj)
+    caches.put("/api/v1/resourcequotas", quota_obj)
     for at in ("/api", "/apis"):
         api.put(at, {"metadata": {}, "items": []})
     assert await controller.sync("x/q", NOW) == 30.0
@@ -287,9 +287,9 @@ async def test_a_kind_that_is_not_served_yet_is_counted_as_often_as_others() -> 
 async def test_objects_outside_of_all_namespaces_use_no_quota() -> None:
     api, caches, path = QuotaApi(), Caches(), "/api/v1/namespaces/x/resourcequotas/q"
     controller = ResourceQuotaController(caches.informers, api.client())
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/dbs.a.io": "5"}}}
-    api.put(path, found)
-    caches.put("/api/v1/resourcequotas", found)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/dbs.a.io": "5"}}}
+    api.put(path, quota_obj)
+    caches.put("/api/v1/resourcequotas", quota_obj)
     dbs = {"resource": "dbs", "scope": "Cluster", "responseKind": {"kind": "Db"}}
     group = {"metadata": {"name": "a.io"}, "versions": [{"version": "v1", "resources": [dbs]}]}
     for at, items in (("/api", []), ("/apis", [group]), ("/apis/a.io/v1/dbs", [{"metadata": {"name": "a"}}])):
@@ -338,9 +338,9 @@ async def test_a_pod_counts_that_is_let_in_while_new_limits_come_into_force(
 ) -> None:
     """Either just before that, without a charge; or just after it, and it is not stored yet."""
     api, caches, path = QuotaApi(), Caches(), "/api/v1/namespaces/x/resourcequotas/q"
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"pods": "1"}}}
-    api.put(path, found, new=True)
-    caches.put("/api/v1/resourcequotas", found)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"pods": "1"}}}
+    api.put(path, quota_obj, new=True)
+    caches.put("/api/v1/resourcequotas", quota_obj)
 
     async def write_status(_: str, body: dict[str, Any]) -> None:
         if "status" not in api.objects[path]:
@@ -358,12 +358,12 @@ async def test_only_changed_pods_are_reevaluated(monkeypatch: pytest.MonkeyPatch
     api, caches, path = QuotaApi(), Caches(), "/api/v1/namespaces/x/resourcequotas/q"
     controller = ResourceQuotaController(caches.informers, api.client())
     monkeypatch.setattr(quota, "usage", judge := Mock(wraps=quota.usage))
-    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"cpu": "900"}}}
-    api.put(path, found)
-    caches.put("/api/v1/resourcequotas", found)
+    quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"cpu": "900"}}}
+    api.put(path, quota_obj)
+    caches.put("/api/v1/resourcequotas", quota_obj)
     ending = pod("ending", deletionTimestamp="2023-11-14T22:13:20Z", deletionGracePeriodSeconds=30)
-    for one in (ending, *(pod(f"p{number}") for number in range(THROTTLE_THRESHOLD))):
-        api.put(f"/api/v1/namespaces/x/pods/{one['metadata']['name']}", one)
+    for pod_obj in (ending, *(pod(f"p{number}") for number in range(THROTTLE_THRESHOLD))):
+        api.put(f"/api/v1/namespaces/x/pods/{pod_obj['metadata']['name']}", pod_obj)
 
     async def used(after: float) -> Any:
         judge.reset_mock()
@@ -377,7 +377,7 @@ async def test_only_changed_pods_are_reevaluated(monkeypatch: pytest.MonkeyPatch
     assert await controller.sync("x/q", NOW) == pytest.approx(0.1, abs=0.01), "it rests"
     assert (await used(1), judge.call_count) == ({"cpu": str(THROTTLE_THRESHOLD)}, 2)
     assert await used(31) == {"cpu": str(THROTTLE_THRESHOLD - 1)}
-    caches.put("/api/v1/resourcequotas", api.put(path, {**found, "spec": {"hard": {"pods": "900"}}}))
+    caches.put("/api/v1/resourcequotas", api.put(path, {**quota_obj, "spec": {"hard": {"pods": "900"}}}))
     assert await used(31) == {"pods": str(THROTTLE_THRESHOLD - 1)}, "new limits end the rest"
 
 
@@ -389,8 +389,12 @@ class Busy:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.api, self.charges, caches = MemoryApi(), 0, Caches()
         client, spec = self.api.client(), {"hard": {"pods": "900"}}
-        found = {"metadata": {"name": "q", "namespace": "x"}, "spec": spec, "status": {**spec, "used": {"pods": "3"}}}
-        caches.put("/api/v1/resourcequotas", self.api.put(self.PATH, found))
+        quota_obj = {
+            "metadata": {"name": "q", "namespace": "x"},
+            "spec": spec,
+            "status": {**spec, "used": {"pods": "3"}},
+        }
+        caches.put("/api/v1/resourcequotas", self.api.put(self.PATH, quota_obj))
         monkeypatch.setattr(client, "get", self._read)
         monkeypatch.setattr(client, "replace", lambda path, body, real=client.replace: real(self.PATH, body))
         self.client, self.controller = client, ResourceQuotaController(caches.informers, client)
@@ -401,12 +405,12 @@ class Busy:
         self.api.put(f"/api/v1/namespaces/x/pods/{name}", pod(name, uid=name, **more))
 
     async def _read(self, path: str) -> dict[str, Any]:
-        found = self.api.objects[path]
+        stored = self.api.objects[path]
         if self.charges:
             self.charges -= 1
-            used = {"pods": str(int(found["status"]["used"]["pods"]) + 1)}
-            self.api.put(path, {**found, "status": {**found["status"], "used": used}})
-        return found
+            used = {"pods": str(int(stored["status"]["used"]["pods"]) + 1)}
+            self.api.put(path, {**stored, "status": {**stored["status"], "used": used}})
+        return stored
 
     async def used(self, charges: int) -> int:
         self.charges = charges

@@ -1,4 +1,4 @@
-"""When the clock was set, all controllers begin anew."""
+"""When the clock was set, all controllers restart."""
 
 import asyncio
 from collections import Counter

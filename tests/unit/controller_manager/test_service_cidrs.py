@@ -39,7 +39,9 @@ class ServiceCidrHarness:
 
 
 def removes_finalizer(plan: Plan) -> bool:
-    return [one.body["metadata"].get("$deleteFromPrimitiveList/finalizers") for one in patches(plan)] == [[FINALIZER]]
+    return [action.body["metadata"].get("$deleteFromPrimitiveList/finalizers") for action in patches(plan)] == [
+        [FINALIZER]
+    ]
 
 
 async def test_new_service_cidr_gets_finalizer_and_ready() -> None:
@@ -95,7 +97,7 @@ async def test_addresses_are_followed_only_during_a_deletion() -> None:
     ranges = ServiceCidrHarness()
     body = ranges.put("a", "10.1.0.0/24", **LEAVING)
     await ranges.plan("a")
-    (task,) = [one for one in asyncio.all_tasks() if one.get_name() == "watch Service IPAddresses"]
+    (task,) = [candidate for candidate in asyncio.all_tasks() if candidate.get_name() == "watch Service IPAddresses"]
     ranges.caches.drop(SERVICE_CIDRS, body)
     await ranges.plan("a")
     await asyncio.wait([task])

@@ -1,4 +1,4 @@
-"""A busy apiserver takes a second for an answer: many requests must be under way then, but not any number."""
+"""A busy apiserver takes a second for a response: many requests must be under way then, but not any number."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -23,7 +23,7 @@ from tests.unit.kubeclient.test_runner import settle
 
 
 class SlowApi(MemoryApi):
-    """Answers only so many writes, apart from events."""
+    """Responds to only so many writes, apart from events."""
 
     def __init__(self, answers: int = 0) -> None:
         super().__init__()
@@ -59,14 +59,16 @@ async def test_nodes_and_pods_do_not_wait_for_each_other(name: str, writes: int)
     api = SlowApi()
     template = {"metadata": {"name": "t", "namespace": "x"}, "spec": {"spec": {}}}
     api.put("/apis/resource.k8s.io/v1/resourceclaimtemplates/t", template)
-    for one in map("n{}".format, range(40)):
-        api.put(f"{NODES}/{one}", node(one, unschedulable=True, taints=[{"key": "a", "effect": "NoExecute"}]))
-        user = pod(one, node=one, meta={"namespace": "x"})
+    for node_name in map("n{}".format, range(40)):
+        api.put(
+            f"{NODES}/{node_name}", node(node_name, unschedulable=True, taints=[{"key": "a", "effect": "NoExecute"}])
+        )
+        user = pod(node_name, node=node_name, meta={"namespace": "x"})
         user["spec"]["resourceClaims"] = [{"name": "c", "resourceClaimTemplateName": "t"}]
-        api.put(f"{PODS}/{one}", user)
-    found = await api.under_way(api.manager(name).run())
-    assert len(found) == writes
-    assert name != "node-ipam" or len(set(found)) == writes, "each gets another range"
+        api.put(f"{PODS}/{node_name}", user)
+    in_flight = await api.under_way(api.manager(name).run())
+    assert len(in_flight) == writes
+    assert name != "node-ipam" or len(set(in_flight)) == writes, "each gets another range"
 
 
 async def test_without_keys_there_are_no_workers() -> None:

@@ -63,9 +63,9 @@ class StatefulSetHarness(ControllerHarness):
 
 @pytest.fixture
 def stateful() -> StatefulSetHarness:
-    found = StatefulSetHarness()
-    found.settle(KEY)
-    return found
+    harness = StatefulSetHarness()
+    harness.settle(KEY)
+    return harness
 
 
 def test_huge_replica_count_is_created_in_batches() -> None:
@@ -278,7 +278,7 @@ def test_scale_up_while_pod_is_terminating(management: str, owner: str) -> None:
     assert world.pods["db-1"]["metadata"]["deletionTimestamp"]
     world.change(SETS, "db", replicas=2)
     world.step(KEY)
-    assert [one["kind"] for one in world.all(CLAIMS)["data-db-1"]["metadata"]["ownerReferences"]] == [owner]
+    assert [ref["kind"] for ref in world.all(CLAIMS)["data-db-1"]["metadata"]["ownerReferences"]] == [owner]
 
 
 def test_pvcs_of_condemned_pods_wait_for_availability() -> None:

@@ -27,7 +27,7 @@ def ips(count: int) -> list[str]:
 
 
 def on_all_nodes(count: int) -> Service:
-    status = ServiceStatus(LoadBalancerStatus([LoadBalancerIngress(one) for one in ips(count)]))
+    status = ServiceStatus(LoadBalancerStatus([LoadBalancerIngress(ip) for ip in ips(count)]))
     return Service(Meta(name="front"), ServiceSpec(ports=[ServicePort(port=80)]), status)
 
 
@@ -44,8 +44,8 @@ def new_balancers_with_external_addresses(count: int) -> Work:
 
 
 def a_new_port_on_all_nodes(count: int) -> Work:
-    wish = LoadBalancerHarness().controller._address_request(on_all_nodes(count))
-    return lambda: assign_node_ips(wish, [Host(one, one) for one in ips(count)], PortOwners())
+    address_request = LoadBalancerHarness().controller._address_request(on_all_nodes(count))
+    return lambda: assign_node_ips(address_request, [Host(ip, ip) for ip in ips(count)], PortOwners())
 
 
 def ingresses_of_one_host_that_ask_another(count: int) -> Work:
@@ -98,7 +98,7 @@ def test_most_node_removals_do_not_rewrite_ingresses() -> None:
     site.turn()
     seen = []
     for nodes in (ips(100), ips(100)[:50] + ips(100)[51:]):
-        status = {"loadBalancer": {"ingress": [{"ip": one} for one in nodes]}}
+        status = {"loadBalancer": {"ingress": [{"ip": ip} for ip in nodes]}}
         site.put(SERVICES, {**site.objects[SERVICES, SERVICE], "status": status})
         site.turn()
         seen.append(site.objects[INGRESSES, "web"])

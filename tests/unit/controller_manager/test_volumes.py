@@ -40,14 +40,14 @@ class Storage(ControllerHarness):
 
     def bound(self, claim: str = "data") -> str:
         """The volume of a claim, if both objects name each other and both are bound."""
-        found = self.objects[CLAIMS, claim]
-        name = str(found["spec"].get("volumeName", ""))
+        stored = self.objects[CLAIMS, claim]
+        name = str(stored["spec"].get("volumeName", ""))
         if not name or self.status(CLAIMS, claim).get("phase") != "Bound":
             return ""
         volume = self.objects[VOLUMES, name]
-        assert volume["spec"]["claimRef"]["uid"] == found["metadata"]["uid"]
+        assert volume["spec"]["claimRef"]["uid"] == stored["metadata"]["uid"]
         assert volume["status"]["phase"] == "Bound"
-        assert found["status"]["capacity"] == volume["spec"]["capacity"]
+        assert stored["status"]["capacity"] == volume["spec"]["capacity"]
         return name
 
     def until_quiet(self, key: str) -> None:

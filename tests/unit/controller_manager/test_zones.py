@@ -6,7 +6,7 @@ from controller_manager.node.eviction_rate import EXCLUDE_DISRUPTION_LABEL, Evic
 
 
 def waits(ready: int, silent: int, others: int = 0, large: int = 50) -> list[float | None]:
-    """The rate for the first three silent nodes, beside a zone with `others`, whose nodes are all ready."""
+    """The rate for the first three silent nodes, alongside a zone with `others`, whose nodes are all ready."""
     evictions = ZoneEvictionLimiter(EvictionRates(large_zone_size=large))
     for number in range(others):
         evictions.observe(f"o{number}", {"topology.kubernetes.io/zone": "other"}, True, 0.0)

@@ -50,11 +50,11 @@ class Containerd:
 
 async def test_incomplete_containers_are_removed_after_kill(tmp_path: Path) -> None:
     containerd: Any = Containerd()
-    kept = ContainerdRecords(containerd, str(tmp_path))
-    assert await kept.load() == []
+    record_store = ContainerdRecords(containerd, str(tmp_path))
+    assert await record_store.load() == []
     record = ContainerRecord(id="whole", sandbox_id="s", config=b"")
     containerd.add("whole")
-    await kept.save(record)
+    await record_store.save(record)
     containerd.add("half")
     containerd.snapshots |= {"without a container": LABELS, "of an image": {}}
     assert await ContainerdRecords(containerd, str(tmp_path)).load() == [record]
@@ -63,9 +63,9 @@ async def test_incomplete_containers_are_removed_after_kill(tmp_path: Path) -> N
 
 async def test_incomplete_container_image_volumes_are_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     containerd: Any = Containerd()
-    kept = ContainerdRecords(containerd, str(tmp_path))
-    await kept.load()
-    await kept.save(ContainerRecord(id="whole", sandbox_id="s", config=b""))
+    record_store = ContainerdRecords(containerd, str(tmp_path))
+    await record_store.load()
+    await record_store.save(ContainerRecord(id="whole", sandbox_id="s", config=b""))
     monkeypatch.setattr(mounting, "mount", lambda *_: None)
 
     async def find(_: str) -> SimpleNamespace:

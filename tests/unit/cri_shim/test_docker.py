@@ -1,4 +1,4 @@
-"""How pods are told to Docker, and what is read from its answers."""
+"""How pods are described to Docker, and what is read from its responses."""
 
 from __future__ import annotations
 
@@ -124,8 +124,8 @@ def test_the_log_of_a_terminal_is_cut_where_docker_has_cut_it() -> None:
     long = STAMP + b"x" * MAX_PART
     data = STAMP + b"one\r\n" + long + STAMP + b"rest\r\n" + STAMP + b"\n"
     pieces = [data[start : start + 1000] for start in range(0, len(data), 1000)]
-    found = [part for piece in pieces for part in parts.feed(piece)]
-    assert [split_timestamp(entry)[1] for _, entry in found] == [b"one\r\n", b"x" * MAX_PART, b"rest\r\n", b"\n"]
+    frames = [part for piece in pieces for part in parts.feed(piece)]
+    assert [split_timestamp(entry)[1] for _, entry in frames] == [b"one\r\n", b"x" * MAX_PART, b"rest\r\n", b"\n"]
 
 
 def test_timestamps() -> None:
@@ -182,7 +182,7 @@ async def test_records_survive_and_containers_without_one_are_removed(tmp_path: 
 
 @pytest.mark.parametrize("forgotten", [True, False])
 async def test_container_name_conflict(tmp_path: Path, forgotten: bool) -> None:
-    """Either the kubelet asks again after a cancelled creation, or the pod has another sandbox."""
+    """Either the kubelet retries after a cancelled creation, or the pod has another sandbox."""
     there = {"k8s_x"}
 
     async def call(method: str, path: str, parameters: Any = None, **_: object) -> Any:
@@ -319,7 +319,7 @@ async def test_records_that_cannot_be_written_are_an_error_that_callers_expect(t
 
 @pytest.mark.parametrize("ends", [False, True])
 async def test_delayed_output_is_not_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ends: bool) -> None:
-    """While following its log, Docker says the first line and then nothing more, or ends its answer."""
+    """While following its log, Docker says the first line and then nothing more, or ends its response."""
     monkeypatch.setattr(output, "QUIET_SECONDS", 0.01)
     said = [STAMP.replace(b"05.", b"%02d." % second) + b"%d\n" % second for second in (5, 6, 7)]
 

@@ -99,17 +99,17 @@ async def test_slow_client_gets_all_output_after_exit(
 ) -> None:
     """Only a background process that keeps the output open is not waited for."""
     monkeypatch.setattr(f"cri_shim.{backend}.exec_attach.DRAIN_SECONDS", 0.001)
-    heard = bytearray()
+    received = bytearray()
 
     async def slowly(data: bytes) -> None:
         await asyncio.sleep(0.05)
-        heard.extend(data)
+        received.extend(data)
 
     commands = commands_on(backend, tmp_path, bytes(200_000), stays_open=stays_open)
     record = ContainerRecord(id="c", sandbox_id="s", config=b"")
     async with asyncio.timeout(10):
         assert await commands.execute(record, ["cat"], CommandChannels(stdout=slowly), tty=True) == 0
-    assert len(heard) == 200_000
+    assert len(received) == 200_000
 
 
 def attach_to(directory: Path, containerd: Any, channels: CommandChannels) -> tuple[ContainerIO, asyncio.Task[None]]:

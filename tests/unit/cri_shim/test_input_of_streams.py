@@ -23,12 +23,12 @@ def one_by_one(*items: Any) -> Callable[..., Awaitable[Any]]:
 
 
 async def all_of(read: Callable[[], Awaitable[bytes]]) -> list[bytes]:
-    found = []
+    collected = []
     async with asyncio.timeout(10):
         while data := await read():
-            found.append(data)
+            collected.append(data)
         assert await read() == b""
-    return found
+    return collected
 
 
 @pytest.mark.parametrize("resets", [False, True])

@@ -56,8 +56,8 @@ async def test_lines_of_both_streams_reach_the_log(io: ContainerIO, tmp_path: Pa
     os.write(writers.stderr, b"bad\n")
     writers.close()
     await io.wait_drained(30)
-    found = texts(tmp_path / "logs" / "c.log")
-    assert sorted(found) == ["stderr F bad", "stdout F one", "stdout P two"]
+    log_lines = texts(tmp_path / "logs" / "c.log")
+    assert sorted(log_lines) == ["stderr F bad", "stdout F one", "stdout P two"]
 
 
 async def test_after_reopening_the_old_file_is_left_alone(io: ContainerIO, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""At start, the shim removes the folders of pods that no longer exist, and nothing else."""
+"""At start, the shim removes the directories of pods that no longer exist, and nothing else."""
 
 from __future__ import annotations
 

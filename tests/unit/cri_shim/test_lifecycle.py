@@ -302,7 +302,7 @@ async def test_no_signal_meets_a_task_that_is_being_deleted() -> None:
     await asyncio.sleep(0.05)
     deleted.set()
     await asyncio.gather(stop, exited)
-    assert [one.args for one in backend.signal.call_args_list] == [("c", signal.SIGTERM)]
+    assert [call.args for call in backend.signal.call_args_list] == [("c", signal.SIGTERM)]
 
 
 async def test_a_start_that_fails_after_its_caller_has_left_is_recorded_and_not_logged(

@@ -25,7 +25,7 @@ MANIFEST = json.dumps({"schemaVersion": 2, "config": {}, "layers": []}).encode()
 
 
 class SmallServer:
-    """Answers GET requests by a function of path and headers, and records them."""
+    """Responds to GET requests by a function of path and headers, and records them."""
 
     def __init__(self) -> None:
         self.handler: Handler = lambda path, headers: (404, {}, b"")

@@ -116,7 +116,7 @@ def test_a_number_is_an_id_and_never_a_name() -> None:
 
 @pytest.mark.parametrize("user", [str(2**32), "9" * 5000, "\N{ARABIC-INDIC DIGIT ZERO}", "\N{SUPERSCRIPT ONE}"])
 def test_non_numeric_id_is_a_name(user: str) -> None:
-    """Also for the kubelet, which does not know who that is and refuses it under `runAsNonRoot`."""
+    """Also for the kubelet, which does not know who that is and rejects it under `runAsNonRoot`."""
     seen = to_cri_image(ImageInfo("sha256:1", {"config": {"User": user}}, "", 0))
     assert (seen.HasField("uid"), seen.username) == (False, user)
     with pytest.raises(ValueError, match="not in the image's /etc/passwd"):
@@ -305,8 +305,8 @@ def record(**changes: object) -> ContainerRecord:
     config = cri.ContainerConfig()
     config.metadata.name = "main"
     config.labels["app"] = "x"
-    given: dict[str, object] = {"id": "abc", "sandbox_id": "s1", "config": config.SerializeToString(), "created_at": 1}
-    return ContainerRecord(**{**given, **changes})  # type: ignore[arg-type]
+    fields: dict[str, object] = {"id": "abc", "sandbox_id": "s1", "config": config.SerializeToString(), "created_at": 1}
+    return ContainerRecord(**{**fields, **changes})  # type: ignore[arg-type]
 
 
 def test_states_and_reasons() -> None:
@@ -365,8 +365,8 @@ def test_no_layer_writes_through_a_link_of_another_one(tmp_path: Path) -> None:
     mount = pb.Mount(type="overlay", options=[f"lowerdir={high}:{low}"])
     (bind,) = image_volumes(str(tmp_path / "own"), {"Volumes": {"/data": {}}}, cri.ContainerConfig(), [mount])
     created = Path(bind.source)
-    found = {str(path.relative_to(created)): path.read_text() for path in created.rglob("*") if path.is_file()}
-    assert found == {"kept": "low", "changed": "high", "folder/file": "high"}
+    contents = {str(path.relative_to(created)): path.read_text() for path in created.rglob("*") if path.is_file()}
+    assert contents == {"kept": "low", "changed": "high", "folder/file": "high"}
     assert list(host.iterdir()) == []
 
 
@@ -465,8 +465,8 @@ def test_the_images_that_a_dockerfile_needs() -> None:
 
 
 def test_builds_use_the_nodes_mirrors(tmp_path: Path) -> None:
-    given = {"docker.io": "http://mirror.example:5000/hub/", "quay.io": "https://q.example"}
-    written = tomllib.loads(registries_conf(RegistryHosts(given, directory=tmp_path)))
+    mirror_urls = {"docker.io": "http://mirror.example:5000/hub/", "quay.io": "https://q.example"}
+    written = tomllib.loads(registries_conf(RegistryHosts(mirror_urls, directory=tmp_path)))
     assert written["unqualified-search-registries"] == ["docker.io"]
     assert [(entry["prefix"], entry["location"], entry["mirror"]) for entry in written["registry"]] == [
         ("docker.io", "docker.io", [{"location": "mirror.example:5000/hub", "insecure": True}]),

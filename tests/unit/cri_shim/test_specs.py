@@ -43,7 +43,7 @@ def pod_config() -> cri.PodSandboxConfig:
 
 
 def inputs(config: cri.ContainerConfig, **changes: Any) -> ContainerInputs:
-    given = ContainerInputs(
+    container_inputs = ContainerInputs(
         container_id="c1",
         sandbox=SandboxRecord(id="s1", config=b"", pid=42, netns="/run/netns/n1"),
         config=config,
@@ -51,7 +51,7 @@ def inputs(config: cri.ContainerConfig, **changes: Any) -> ContainerInputs:
         image_config={"Entrypoint": ["/entry"], "Cmd": ["arg"], "Env": ["A=image", "B=image"]},
         user=ResolvedUser(),
     )
-    return replace(given, **changes)
+    return replace(container_inputs, **changes)
 
 
 def spec_of(config: cri.ContainerConfig, traits: HostTraits = V1, **changes: Any) -> dict[str, Any]:
@@ -292,17 +292,17 @@ def test_recursive_read_only_needs_read_only() -> None:
 def test_process_namespaces(mode: cri.NamespaceMode) -> None:
     config = cri.ContainerConfig()
     config.linux.security_context.namespace_options.pid = mode
-    found = namespaces(spec_of(config, target_pid=77))
+    by_type = namespaces(spec_of(config, target_pid=77))
     expected = {cri.CONTAINER: "", cri.NODE: None, cri.TARGET: "/proc/77/ns/pid"}
-    assert found.get("pid") == expected[mode]
+    assert by_type.get("pid") == expected[mode]
 
 
 def test_host_network_shares_hostname() -> None:
     config = cri.ContainerConfig()
     config.linux.security_context.namespace_options.network = cri.NODE
-    found = namespaces(spec_of(config))
-    assert "network" not in found
-    assert "uts" not in found
+    by_type = namespaces(spec_of(config))
+    assert "network" not in by_type
+    assert "uts" not in by_type
 
 
 def test_a_sandbox_runs_pause_and_nothing_else() -> None:
@@ -330,8 +330,8 @@ def test_without_a_pause_container_a_pods_namespaces_are_files() -> None:
     config.linux.security_context.namespace_options.pid = cri.CONTAINER
     sandbox = SandboxRecord(id="s1", config=b"", pinned=pinned, netns="/run/netns/n1")
     spec = spec_of(config, sandbox=sandbox)
-    found = namespaces(spec)
-    assert (found["uts"], found["ipc"]) == ("/run/shim/sandboxes/s1/uts", "/run/shim/sandboxes/s1/ipc")
+    by_type = namespaces(spec)
+    assert (by_type["uts"], by_type["ipc"]) == ("/run/shim/sandboxes/s1/uts", "/run/shim/sandboxes/s1/ipc")
     assert spec["annotations"]["io.containerd.runc.v2.group"] == "c1", "it may outlive the pod's first container"
     assert "io.containerd.runc.v2.group" not in spec_of(config)["annotations"]
     config.linux.security_context.namespace_options.pid = cri.POD
@@ -349,9 +349,9 @@ def test_only_what_the_host_has_is_left_on_its_namespaces() -> None:
 
 def test_sysctls_never_change_the_host() -> None:
     everything = ("net", "uts", "ipc")
-    given = {"net.core.somaxconn": "1", "kernel/shmmax": "2", "fs.mqueue.msg_max": "3"}
+    sysctls = {"net.core.somaxconn": "1", "kernel/shmmax": "2", "fs.mqueue.msg_max": "3"}
     expected = {"net/core/somaxconn": "1", "kernel/shmmax": "2", "fs/mqueue/msg_max": "3"}
-    assert sysctl_files(given, everything) == expected
+    assert sysctl_files(sysctls, everything) == expected
     for name, kinds in (("vm.swappiness", everything), ("net.core.somaxconn", ("ipc",)), ("kernel.sem", ("net",))):
         with pytest.raises(ValueError, match="not in a separate kernel namespace"):
             sysctl_files({name: "1"}, kinds)

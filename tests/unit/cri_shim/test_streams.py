@@ -295,7 +295,7 @@ class NoBackend:
         raise AssertionError
 
 
-async def ask(url: str, headers: str = "") -> bytes:
+async def send_request(url: str, headers: str = "") -> bytes:
     host, _, path = url.removeprefix("http://").partition("/")
     reader, writer = await asyncio.open_connection(*host.split(":"))
     writer.write(f"GET /{path} HTTP/1.1\r\nHost: x\r\n{headers}\r\n".encode())
@@ -309,18 +309,18 @@ async def test_tokens_are_for_one_use_one_kind_and_one_minute() -> None:
     server = StreamingServer(NoBackend(), clock)
     base = await server.start("127.0.0.1", 0)
     expected = RequestedStreams(False, True, False, False)
-    assert b" 404 " in await ask(f"{base}/exec/guess")
+    assert b" 404 " in await send_request(f"{base}/exec/guess")
     url = server.issue_url("exec", "c", expected, ["true"])
-    assert b" 404 " in await ask(url.replace("/exec/", "/attach/"))
+    assert b" 404 " in await send_request(url.replace("/exec/", "/attach/"))
     url = server.issue_url("exec", "c", expected, ["true"])
-    assert b" 400 " in await ask(url)
-    assert b" 404 " in await ask(url)
+    assert b" 400 " in await send_request(url)
+    assert b" 404 " in await send_request(url)
     url = server.issue_url("exec", "c", expected, ["true"])
     clock.advance(TOKEN_LIFETIME)
-    assert b" 404 " in await ask(url)
+    assert b" 404 " in await send_request(url)
     url = server.issue_url("exec", "c", expected, ["true"])
     unknown = "Connection: Upgrade\r\nUpgrade: SPDY/3.1\r\nX-Stream-Protocol-Version: v99\r\n"
-    assert b" 403 " in await ask(url, unknown)
+    assert b" 403 " in await send_request(url, unknown)
     await server.stop()
 
 

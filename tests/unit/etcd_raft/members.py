@@ -22,7 +22,7 @@ CLUSTER = 0xC
 
 
 class Journal:
-    """The simplest state machine: remembers the applied entries and answers with their number."""
+    """The simplest state machine: remembers the applied entries and responds with their number."""
 
     def __init__(self) -> None:
         self.applied_index = 0

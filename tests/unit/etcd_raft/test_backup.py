@@ -112,18 +112,18 @@ def test_the_state_comes_back_whole(compacted: int) -> None:
     if compacted:
         store.compact(compacted)
     machine = store.machine
-    found = load(Reader(saved(machine)[:-32]), 9)
-    assert (found.keyspace.revision, found.keyspace.compacted) == (machine.keyspace.revision, compacted)
-    assert found.keyspace.records(b"", b"") == machine.keyspace.records(b"", b"")
+    loaded = load(Reader(saved(machine)[:-32]), 9)
+    assert (loaded.keyspace.revision, loaded.keyspace.compacted) == (machine.keyspace.revision, compacted)
+    assert loaded.keyspace.records(b"", b"") == machine.keyspace.records(b"", b"")
     for revision in range(max(2, compacted), machine.keyspace.revision + 1):
         for key in {record.key for record in machine.keyspace.changes_since(0)}:
-            assert found.keyspace.get_at(key, revision) == machine.keyspace.get_at(key, revision), (key, revision)
-    assert found.keyspace.history(max(2, compacted), 99) == machine.keyspace.history(max(2, compacted), 99)
-    assert list(hash_steps(found.keyspace, 34))[-1] == list(hash_steps(machine.keyspace, 34))[-1]
-    assert found.leases.rows() == machine.leases.rows()
-    assert found.leases.leases[7].keys == machine.leases.leases[7].keys
-    assert (found.alarms, found.accounts.dump()) == (machine.alarms, machine.accounts.dump())
-    assert found.applied_index == 9
+            assert loaded.keyspace.get_at(key, revision) == machine.keyspace.get_at(key, revision), (key, revision)
+    assert loaded.keyspace.history(max(2, compacted), 99) == machine.keyspace.history(max(2, compacted), 99)
+    assert list(hash_steps(loaded.keyspace, 34))[-1] == list(hash_steps(machine.keyspace, 34))[-1]
+    assert loaded.leases.rows() == machine.leases.rows()
+    assert loaded.leases.leases[7].keys == machine.leases.leases[7].keys
+    assert (loaded.alarms, loaded.accounts.dump()) == (machine.alarms, machine.accounts.dump())
+    assert loaded.applied_index == 9
 
 
 def test_writes_and_compaction_meanwhile_are_not_in_it() -> None:
@@ -141,9 +141,9 @@ def test_writes_and_compaction_meanwhile_are_not_in_it() -> None:
     store.delete(b"k", b"l")
     data = first + b"".join(chunks)
     image.close()
-    found = load(Reader(data), 1)
-    assert (found.keyspace.revision, found.keyspace.compacted) == (revision, 20)
-    assert found.keyspace.records(b"", b"") == records
+    loaded = load(Reader(data), 1)
+    assert (loaded.keyspace.revision, loaded.keyspace.compacted) == (revision, 20)
+    assert loaded.keyspace.records(b"", b"") == records
     store.put(b"k", b"v")
     store.machine.keyspace.prune(1000)
     assert not store.machine.keyspace.must_prune, "history goes again once the image is closed"

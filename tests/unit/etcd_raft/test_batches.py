@@ -18,10 +18,10 @@ def found_in(entries: list[tuple[bytes, EntryKind]]) -> list[Batch]:
 
 @given(REQUESTS)
 def test_requests_come_out_as_they_went_in(waiting: list[tuple[int, bytes]]) -> None:
-    found = found_in(pack_entries(MEMBER, waiting))
-    assert [pair for batch in found for pair in zip(batch.requests, batch.datas, strict=True)] == waiting
-    assert all(batch.member == MEMBER for batch in found)
-    assert len(found) == bool(waiting), "small ones share one entry"
+    unpacked = found_in(pack_entries(MEMBER, waiting))
+    assert [pair for batch in unpacked for pair in zip(batch.requests, batch.datas, strict=True)] == waiting
+    assert all(batch.member == MEMBER for batch in unpacked)
+    assert len(unpacked) == bool(waiting), "small ones share one entry"
 
 
 def test_entry_size_is_bounded() -> None:

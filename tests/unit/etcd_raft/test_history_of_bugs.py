@@ -35,7 +35,7 @@ def test_etcd_13766_a_crash_between_applying_and_saving_leaves_members_alike() -
 
 
 async def test_etcd_14370_single_member_acks_only_durable_writes() -> None:
-    """With a single member, the answer was sent before the sync, and a power cut lost the write."""
+    """With a single member, the response was sent before the sync, and a power cut lost the write."""
     async with MemberGroup(1) as crew:
         syncs = crew.disks[1].syncs
         await crew.leader.propose(b"kept")
@@ -62,7 +62,7 @@ def test_etcd_15271_a_watch_does_not_travel_back_in_time_when_a_snapshot_is_inst
 
 
 def test_etcd_17529_a_starved_stream_loses_no_event() -> None:
-    """Events that a full stream had refused were lost if more changes came before it caught up."""
+    """Events that a full stream had rejected were lost if more changes came before it caught up."""
     client = StoreClient()
     reader = Reader(client.store, room=2)
     reader.watch(b"k", PREFIX_END)

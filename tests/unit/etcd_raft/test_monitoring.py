@@ -113,8 +113,8 @@ async def test_a_corrupt_member_is_not_ready(source: Source) -> None:
 async def test_debug_endpoints(source: Source) -> None:
     host, port = await served(source)
     before = [gauge.counts[()] for gauge in (HEALTHY, UNHEALTHY)]
-    found = json.loads((await get(port, "GET /debug/vars"))[1])
-    assert found["raft.status"] == {
+    debug_vars = json.loads((await get(port, "GET /debug/vars"))[1])
+    assert debug_vars["raft.status"] == {
         "id": "ff",
         "term": 3,
         "commit": 8,

@@ -1,4 +1,4 @@
-"""The member in its event loop: answers, group commit, refusals with etcd's messages, membership, snapshots."""
+"""The member in its event loop: responses, group commit, rejections with etcd's messages, membership, snapshots."""
 
 from __future__ import annotations
 
@@ -124,9 +124,9 @@ async def test_leader_without_quorum_rejects_immediately() -> None:
         await crew.pass_time(0.4)
         requested += [asyncio.ensure_future(alone.propose(b"y")), asyncio.ensure_future(alone.read_index())]
         await crew.pass_time(0.1)
-        for one in requested:
+        for request in requested:
             with pytest.raises(EtcdError, match="possibly due to connection lost"):
-                await one
+                await request
         assert not alone.is_leader
         crew.wires.cut = set()
         await crew.pass_time(3.0)
@@ -189,7 +189,7 @@ async def test_stale_forwarded_proposal_is_dropped() -> None:
 
 
 async def test_lost_proposal_fails_after_new_election() -> None:
-    """Before the time-out of a request has passed, since the client may ask again at once."""
+    """Before the time-out of a request has passed, since the client may retry at once."""
     async with MemberGroup(3) as crew:
         follower = crew.follower()
         crew.wires.cut = {crew.leader.member_id}
@@ -393,14 +393,14 @@ def _note(heard: list[tuple[int, bool, int]], member: int, leads: bool, term: in
 
 async def test_leadership_is_announced_with_everything_applied() -> None:
     async with MemberGroup(3) as crew:
-        heard: list[tuple[int, bool, int]] = []
+        received: list[tuple[int, bool, int]] = []
         for node in crew.wires.nodes.values():
-            node.on_leadership(partial(_note, heard, node.member_id))
+            node.on_leadership(partial(_note, received, node.member_id))
         old = crew.leader
         await crew.stop(old.member_id)
         await crew.pass_time(4.0)
         new = crew.leader
-        assert heard[-1] == (new.member_id, True, new.term)
+        assert received[-1] == (new.member_id, True, new.term)
 
 
 async def test_a_member_is_added_as_learner_promoted_and_removed() -> None:
@@ -473,7 +473,7 @@ async def test_removed_member_exits_with_error() -> None:
 
 
 async def test_while_a_member_is_down_only_that_one_can_be_replaced() -> None:
-    """If two of three members answer, the cluster cannot afford a fourth that does not, nor the loss of one of the
+    """If two of three members respond, the cluster cannot afford a fourth that does not, nor the loss of one of the
     two.
     """
     async with MemberGroup(3) as crew:

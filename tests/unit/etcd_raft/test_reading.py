@@ -1,4 +1,4 @@
-"""ReadIndex (thesis 6.4): a read is answered only after a majority has confirmed the leader since the read arrived."""
+"""ReadIndex (thesis 6.4): a read is served only after a majority has confirmed the leader since the read arrived."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A follower goes on answering while it takes over a large snapshot."""
+"""A follower goes on responding while it takes over a large snapshot."""
 
 import random
 import sys

@@ -1,4 +1,4 @@
-"""The list of members, the messages for refused changes, and when a snapshot is due."""
+"""The list of members, the messages for rejected changes, and when a snapshot is due."""
 
 from __future__ import annotations
 

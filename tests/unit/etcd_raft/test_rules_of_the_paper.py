@@ -7,7 +7,7 @@ from etcd_raft.raft.messages import HardState, LogEntry, Message, MessageType, R
 from tests.unit.etcd_raft.network import Network, founded, trio
 
 
-def answer(net: Network, kind: MessageType) -> Message:
+def get_response(net: Network, kind: MessageType) -> Message:
     return next(message for message in reversed(net.sent) if message.kind is kind)
 
 
@@ -21,7 +21,7 @@ def test_figure_2_append_entries_1_rejects_older_term() -> None:
     node.step(append(4, 1, 1, LogEntry(2, 4, b"x")))
     net.settle()
     assert node.log.last_index == 1
-    assert answer(net, MessageType.APPEND_RESPONSE).term == 5
+    assert get_response(net, MessageType.APPEND_RESPONSE).term == 5
 
 
 def test_figure_2_append_entries_2_rejects_log_mismatch() -> None:
@@ -29,7 +29,7 @@ def test_figure_2_append_entries_2_rejects_log_mismatch() -> None:
     net = Network(node)
     node.step(append(2, 7, 2, LogEntry(8, 2, b"x")))
     net.settle()
-    assert answer(net, MessageType.APPEND_RESPONSE).reject
+    assert get_response(net, MessageType.APPEND_RESPONSE).reject
     assert node.log.last_index == 1
 
 

@@ -1,4 +1,4 @@
-"""Snapshots on their way to a follower: refused, damaged, or overtaken by newer ones."""
+"""Snapshots on their way to a follower: rejected, damaged, or overtaken by newer ones."""
 
 from __future__ import annotations
 

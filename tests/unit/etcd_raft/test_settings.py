@@ -28,19 +28,19 @@ def test_peers_get_a_thread_if_there_are_cores_for_it(cores: int, monkeypatch: p
 
 
 def test_the_defaults_are_etcds() -> None:
-    found = settings.parse([])
-    assert found.name == "default"
-    assert found.data_dir == Path("default.etcd")
-    assert [str(a) for a in found.listen_client] == ["http://localhost:2379"]
-    assert found.initial_cluster == {"default": ("http://localhost:2380",)}
-    assert (found.heartbeat_seconds, found.election_ticks) == (0.1, 10)
-    assert found.request_seconds == 7.0
+    parsed = settings.parse([])
+    assert parsed.name == "default"
+    assert parsed.data_dir == Path("default.etcd")
+    assert [str(a) for a in parsed.listen_client] == ["http://localhost:2379"]
+    assert parsed.initial_cluster == {"default": ("http://localhost:2380",)}
+    assert (parsed.heartbeat_seconds, parsed.election_ticks) == (0.1, 10)
+    assert parsed.request_seconds == 7.0
 
 
 def test_flags_passed_by_skiff(tmp_path: Path) -> None:
     for name in ("server.crt", "server.key", "ca.crt", "peer.crt", "peer.key"):
         (tmp_path / name).write_text("x")
-    found = settings.parse(
+    parsed = settings.parse(
         [
             "--name=node-1",
             f"--data-dir={tmp_path / 'etcd'}",
@@ -60,18 +60,18 @@ def test_flags_passed_by_skiff(tmp_path: Path) -> None:
             "--listen-metrics-urls=http://127.0.0.1:2381",
         ]
     )
-    assert found.client_tls is not None
-    assert found.client_tls.require_client_certificate
-    assert found.peer_client_tls is not None
-    assert [one.target for one in found.listen_client] == ["unix:///run/etcd.sock", "127.0.0.1:2379", "10.0.0.1:2379"]
+    assert parsed.client_tls is not None
+    assert parsed.client_tls.require_client_certificate
+    assert parsed.peer_client_tls is not None
+    assert [url.target for url in parsed.listen_client] == ["unix:///run/etcd.sock", "127.0.0.1:2379", "10.0.0.1:2379"]
 
 
 def test_trusted_ca_requires_client_certificates(tmp_path: Path) -> None:
     flags = [f"--{flag}-file={tmp_path / 'any'}" for flag in ("cert", "key", "trusted-ca")]
     (tmp_path / "any").write_text("x")
-    found = settings.parse(["--listen-client-urls=https://127.0.0.1:2379", *flags])
-    assert found.client_tls is not None
-    assert found.client_tls.require_client_certificate
+    parsed = settings.parse(["--listen-client-urls=https://127.0.0.1:2379", *flags])
+    assert parsed.client_tls is not None
+    assert parsed.client_tls.require_client_certificate
 
 
 @pytest.mark.parametrize(
@@ -119,15 +119,15 @@ def test_invalid_flags(arguments: list[str], sentence: str, capsys: pytest.Captu
 
 
 def test_remote_plaintext_requires_opt_in() -> None:
-    found = settings.parse(["--listen-client-urls=http://0.0.0.0:2379", "--allow-plaintext"])
-    assert found.listen_client[0].host == "0.0.0.0"
+    parsed = settings.parse(["--listen-client-urls=http://0.0.0.0:2379", "--allow-plaintext"])
+    assert parsed.listen_client[0].host == "0.0.0.0"
 
 
 def test_the_environment_fills_in_for_flags(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ETCD_NAME", "from-environment")
     monkeypatch.setenv("ETCD_SNAPSHOT_COUNT", "77")
-    found = settings.parse(["--snapshot-count=78"])
-    assert (found.name, found.values["snapshot-count"]) == ("from-environment", 78)
+    parsed = settings.parse(["--snapshot-count=78"])
+    assert (parsed.name, parsed.values["snapshot-count"]) == ("from-environment", 78)
 
 
 def test_founders_compute_the_same_ids_whatever_the_order() -> None:
@@ -149,10 +149,10 @@ def test_addresses() -> None:
 
 def test_keepalive_has_etcds_defaults_and_a_zero_means_grpcs() -> None:
     assert settings.parse([]).client_keepalive == Keepalive(7200.0, 20.0, min_ping_seconds=5.0)
-    found = settings.parse(["--grpc-keepalive-min-time=0s", "--grpc-keepalive-interval=0s"]).client_keepalive
-    assert found == Keepalive(7200.0, 20.0, min_ping_seconds=300.0)
-    found = settings.parse(["--grpc-keepalive-interval=10s", "--grpc-keepalive-timeout=3s"]).client_keepalive
-    assert (found.ping_seconds, found.pong_seconds) == (10.0, 3.0)
+    keepalive = settings.parse(["--grpc-keepalive-min-time=0s", "--grpc-keepalive-interval=0s"]).client_keepalive
+    assert keepalive == Keepalive(7200.0, 20.0, min_ping_seconds=300.0)
+    keepalive = settings.parse(["--grpc-keepalive-interval=10s", "--grpc-keepalive-timeout=3s"]).client_keepalive
+    assert (keepalive.ping_seconds, keepalive.pong_seconds) == (10.0, 3.0)
 
 
 def test_retention_by_revisions_and_by_time() -> None:
@@ -166,7 +166,7 @@ def test_retention_by_revisions_and_by_time() -> None:
 
 
 def test_flags_of_etcds_deployments_are_accepted() -> None:
-    found = settings.parse(
+    parsed = settings.parse(
         [
             "--experimental-initial-corrupt-check=true",
             "--experimental-corrupt-check-time=4h",
@@ -185,15 +185,15 @@ def test_flags_of_etcds_deployments_are_accepted() -> None:
             "--debug",
         ]
     )
-    assert found.verbosity == 4
-    assert [str(address) for address in found.listen_metrics] == ["http://localhost:2378"]
-    assert (found.initial_corrupt_check, found.corruption_check_seconds) == (True, 4 * 3600.0)
-    assert (found.progress_notify_seconds, found.values["max-txn-ops"]) == (5.0, 10_000)
+    assert parsed.verbosity == 4
+    assert [str(address) for address in parsed.listen_metrics] == ["http://localhost:2378"]
+    assert (parsed.initial_corrupt_check, parsed.corruption_check_seconds) == (True, 4 * 3600.0)
+    assert (parsed.progress_notify_seconds, parsed.values["max-txn-ops"]) == (5.0, 10_000)
 
 
 def test_the_flags_that_kubeadm_gives_to_etcd_3_6() -> None:
-    found = settings.parse(["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"])
-    assert (found.initial_corrupt_check, found.progress_notify_seconds) == (True, 5.0)
+    parsed = settings.parse(["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"])
+    assert (parsed.initial_corrupt_check, parsed.progress_notify_seconds) == (True, 5.0)
     assert not settings.parse(["--feature-gates=InitialCorruptCheck=false,LeaseCheckpoint=true"]).initial_corrupt_check
 
 
@@ -203,15 +203,15 @@ def test_versions_and_ciphers_of_tls(tmp_path: Path) -> None:
     served = [f"--cert-file={tmp_path / 'crt'}", f"--key-file={tmp_path / 'key'}"]
     served.append("--listen-client-urls=https://localhost:2379")
     suites = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_AES_128_GCM_SHA256"
-    found = settings.parse([*served, f"--cipher-suites={suites}", "--tls-max-version=TLS1.2"]).client_tls
-    assert found is not None
-    context = server_context(found)
+    tls = settings.parse([*served, f"--cipher-suites={suites}", "--tls-max-version=TLS1.2"]).client_tls
+    assert tls is not None
+    context = server_context(tls)
     assert context.maximum_version is ssl.TLSVersion.TLSv1_2
     names = [cipher["name"] for cipher in context.get_ciphers() if cipher["protocol"] != "TLSv1.3"]
     assert names == ["ECDHE-ECDSA-CHACHA20-POLY1305", "ECDHE-RSA-AES256-GCM-SHA384"]
-    found = settings.parse([*served, "--tls-min-version=TLS1.3"]).client_tls
-    assert found is not None
-    assert server_context(found).minimum_version is ssl.TLSVersion.TLSv1_3
+    tls = settings.parse([*served, "--tls-min-version=TLS1.3"]).client_tls
+    assert tls is not None
+    assert server_context(tls).minimum_version is ssl.TLSVersion.TLSv1_3
 
 
 def test_names_that_certificates_must_have() -> None:

@@ -31,7 +31,7 @@ async def crew() -> AsyncIterator[MemberGroup]:
         yield one
 
 
-def beside_writes(crew: MemberGroup, logged: int, rests: Rests) -> Snapshotter:
+def snapshotter_during_writes(crew: MemberGroup, logged: int, rests: Rests) -> Snapshotter:
     """The log grows by so many bytes during each slice."""
     replica = crew.leader._replica
 
@@ -46,13 +46,13 @@ def beside_writes(crew: MemberGroup, logged: int, rests: Rests) -> Snapshotter:
 
 @pytest.mark.parametrize(("logged", "count"), [(0, 0), (1, SLICES - BURST), (SLICE_BYTES // MIN_SPEED_FACTOR, 0)])
 async def test_snapshot_is_throttled_but_outpaces_log(crew: MemberGroup, logged: int, count: int) -> None:
-    assert await beside_writes(crew, logged, rests := Rests()).write() == ""
+    assert await snapshotter_during_writes(crew, logged, rests := Rests()).write() == ""
     assert rests.count == count
 
 
 @pytest.mark.parametrize("reason", ["a client waits", "a follower waits", "the leader sent a newer one"])
 async def test_snapshot_throttling_stops(crew: MemberGroup, reason: str) -> None:
-    replica, snapshotter = crew.leader._replica, beside_writes(crew, 1, rests := Rests())
+    replica, snapshotter = crew.leader._replica, snapshotter_during_writes(crew, 1, rests := Rests())
     writing = asyncio.ensure_future(snapshotter.write())
     async with asyncio.timeout(60):
         await rests.begun.wait()
@@ -67,7 +67,7 @@ async def test_snapshot_throttling_stops(crew: MemberGroup, reason: str) -> None
 
 
 async def test_throttling_resumes_after_defragment(crew: MemberGroup) -> None:
-    snapshotter = beside_writes(crew, 1, rests := Rests())
+    snapshotter = snapshotter_during_writes(crew, 1, rests := Rests())
     await snapshotter.write(is_awaited=True)
     assert rests.count == 0
     await crew.leader.propose(b"more")

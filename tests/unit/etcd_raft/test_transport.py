@@ -296,7 +296,7 @@ async def test_missing_receipt_triggers_tcp_liveness_check(monkeypatch: pytest.M
     monkeypatch.setattr("etcd_raft.transport.receiving.RECEIPT_SECONDS", float("inf"))
     async with Pair(silence=600.0) as pair:
         monkeypatch.setattr(
-            "etcd_raft.transport.outgoing.is_peer_unreachable", lambda one: one.getpeername()[1] == pair.port
+            "etcd_raft.transport.outgoing.is_peer_unreachable", lambda conn: conn.getpeername()[1] == pair.port
         )
         await until(lambda: pair.transport.is_reachable(2))
         await until(lambda: pair.transport.is_host_down(2))

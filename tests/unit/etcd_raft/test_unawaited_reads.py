@@ -1,6 +1,6 @@
 """The reads in a transaction that writes are only done for its client.
 
-Their answer may be many times as large as the store. If it did not fit into memory, and everybody computed it, all
+Their response may be many times as large as the store. If it did not fit into memory, and everybody computed it, all
 members would end, and again at each start, since the request is in the log.
 """
 
@@ -24,11 +24,11 @@ def real_stores(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def states(crew: members.MemberGroup) -> dict[int, tuple[list[bytes], int]]:
     """The keys of each member, and how many ranges it has read."""
-    found = {}
+    results = {}
     for member, machine in dict[int, object](crew.machines).items():
         assert isinstance(machine, StoreMachine)
-        found[member] = (sorted(machine.keyspace.live), machine.keyspace.ranges)
-    return found
+        results[member] = (sorted(machine.keyspace.live), machine.keyspace.ranges)
+    return results
 
 
 async def test_only_receiving_member_executes_read() -> None:

@@ -176,11 +176,11 @@ def test_corrupt_or_missing_old_segment_is_rejected() -> None:
     for n in range(1, 30):
         log.append(None, [entry(n, data=bytes(60))])
     names = disk.list("/wal")
-    kept = bytes(disk.names["/wal/" + names[1]].now)
+    saved = bytes(disk.names["/wal/" + names[1]].now)
     disk.names["/wal/" + names[1]].now[-40:] = b"\xff" * 40
     with pytest.raises(CorruptionError):
         WriteAheadLog.open(disk, "/wal", 512)
-    disk.names["/wal/" + names[1]].now[:] = kept
+    disk.names["/wal/" + names[1]].now[:] = saved
     WriteAheadLog.open(disk, "/wal", 512)
     disk.remove("/wal/" + names[1])
     with pytest.raises(CorruptionError, match="missing"):
@@ -228,7 +228,7 @@ def test_acknowledged_entries_survive_any_crash(seed: int, appends: list[int]) -
     log, found = WriteAheadLog.open(disk, "/wal", 1024)
     expected = [entry(i, data=bytes([i]) * s) for i, s in enumerate(appends, 1)]
     assert len(found.entries) >= acknowledged
-    bare = [one for one in found.entries if one.index <= found.last_stub_index]
+    bare = [entry for entry in found.entries if entry.index <= found.last_stub_index]
     assert [*log.reread(bare), *found.entries[len(bare) :]] == expected[: len(found.entries)]
     log.append(HardState(9, 0, 0), [entry(len(found.entries) + 1, 9)])
     assert WriteAheadLog.open(disk, "/wal", 1024)[1].entries[-1].term == 9

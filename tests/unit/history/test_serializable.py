@@ -1,4 +1,4 @@
-"""The checker of histories refuses wrong ones and accepts right ones, compared with a search through all orders."""
+"""The checker of histories rejects wrong ones and accepts right ones, compared with a search through all orders."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _header(revision: int) -> rpc_pb2.ResponseHeader:
     return rpc_pb2.ResponseHeader(revision=revision)
 
 
-def told(*changes: Sequence[Change] | Change) -> CommitLog:
+def make_commit_log(*changes: Sequence[Change] | Change) -> CommitLog:
     chronicle = CommitLog()
     for number, change in enumerate(changes, start=2):
         chronicle.tell("m", number, [change] if isinstance(change, Change) else change)
@@ -53,27 +53,27 @@ def test_sequential_history_is_valid() -> None:
             get(b"a", (b"1", 2, 2, 1), 3, 4, 2),
             get(b"a", (b"2", 2, 3, 2), 5, 7, 3),
         ],
-        told(A1, A2),
+        make_commit_log(A1, A2),
     )
 
 
 def test_unacknowledged_write_has_either_outcome() -> None:
-    check([put(b"a", b"1", 0, None), put(b"b", b"x", 0, None)], told(A1))
+    check([put(b"a", b"1", 0, None), put(b"b", b"x", 0, None)], make_commit_log(A1))
 
 
 @pytest.mark.parametrize(
     ("operations", "chronicle", "complaint"),
     [
-        ([put(b"a", b"1", 0, 1, 2)], told(), "never committed"),
-        ([put(b"a", b"1", 0, 1, 2)], told(A2), "nobody can have written"),
-        ([put(b"a", b"1", 0, 1, 2), put(b"a", b"1", 0, 1, 2)], told(A1), "answers two writes"),
-        ([put(b"a", b"1", 0, 1, 2)], told(A1, A1), "nobody can have written revision 3"),
-        ([put(b"a", b"1", 0, None)], told(A1, A1), "nobody can have written revision 3"),
-        ([put(b"a", b"1", 0, 1, 2), get(b"a", None, 2, 3, 1)], told(A1), "before its call"),
-        ([put(b"a", b"1", 0, 1, 2), get(b"a", (b"0", 2, 2, 1), 2, 3, 2)], told(A1), "instead of"),
-        ([put(b"a", b"1", 0, 1, 3), put(b"a", b"2", 2, 3, 2)], told(A2, A1), "before its call"),
-        ([put(b"a", b"1", 5, None), get(b"a", (b"1", 2, 2, 1), 0, 1, 2)], told(A1), "before its call"),
-        ([put(b"a", b"1", 0, 1, 2, lease=7)], told(A1), "nobody can have written"),
+        ([put(b"a", b"1", 0, 1, 2)], make_commit_log(), "never committed"),
+        ([put(b"a", b"1", 0, 1, 2)], make_commit_log(A2), "nobody can have written"),
+        ([put(b"a", b"1", 0, 1, 2), put(b"a", b"1", 0, 1, 2)], make_commit_log(A1), "answers two writes"),
+        ([put(b"a", b"1", 0, 1, 2)], make_commit_log(A1, A1), "nobody can have written revision 3"),
+        ([put(b"a", b"1", 0, None)], make_commit_log(A1, A1), "nobody can have written revision 3"),
+        ([put(b"a", b"1", 0, 1, 2), get(b"a", None, 2, 3, 1)], make_commit_log(A1), "before its call"),
+        ([put(b"a", b"1", 0, 1, 2), get(b"a", (b"0", 2, 2, 1), 2, 3, 2)], make_commit_log(A1), "instead of"),
+        ([put(b"a", b"1", 0, 1, 3), put(b"a", b"2", 2, 3, 2)], make_commit_log(A2, A1), "before its call"),
+        ([put(b"a", b"1", 5, None), get(b"a", (b"1", 2, 2, 1), 0, 1, 2)], make_commit_log(A1), "before its call"),
+        ([put(b"a", b"1", 0, 1, 2, lease=7)], make_commit_log(A1), "nobody can have written"),
     ],
     ids=[
         "acknowledged and lost",
@@ -100,28 +100,28 @@ def test_wrong_transaction_branch_is_rejected() -> None:
     response = rpc_pb2.TxnResponse(header=_header(3), succeeded=True)
     response.responses.add().response_put.SetInParent()
     with pytest.raises(Violation, match="nobody can have written revision 3"):
-        check([put(b"a", b"1", 0, 1, 2), Operation("c", request, 2, 3, response)], told(A1, A2))
+        check([put(b"a", b"1", 0, 1, 2), Operation("c", request, 2, 3, response)], make_commit_log(A1, A2))
 
 
 def test_lease_expiry_deletes_all_keys_and_needs_cause() -> None:
     first, second, gone = Change(b"a", b"1", 7), Change(b"b", b"1", 7), [Change(b"a", None), Change(b"b", None)]
     puts = [put(b"a", b"1", 0, 1, 2, lease=7), put(b"b", b"1", 2, 3, 3, lease=7)]
-    check(puts, told(first, second, gone))
+    check(puts, make_commit_log(first, second, gone))
     with pytest.raises(Violation, match="in part only"):
-        check(puts, told(first, second, gone[:1]))
+        check(puts, make_commit_log(first, second, gone[:1]))
     with pytest.raises(Violation, match="too early"):
-        check(puts, told(first, second, gone), lambda revision, lease: f"lease {lease} too early")
+        check(puts, make_commit_log(first, second, gone), lambda revision, lease: f"lease {lease} too early")
 
 
 def test_members_must_report_same_history() -> None:
-    chronicle = told(A1)
+    chronicle = make_commit_log(A1)
     with pytest.raises(Violation, match="m2 has another revision 2"):
         chronicle.tell("m2", 2, [A2])
     with pytest.raises(Violation, match="jumps to revision 4"):
         chronicle.tell("m2", 4, [A2])
 
 
-# The reference: is there an order of the operations that respects real time and gives these answers?
+# The reference: is there an order of the operations that respects real time and gives these responses?
 
 
 def some_order_explains(operations: Sequence[Operation], chronicle: CommitLog) -> bool:
@@ -162,7 +162,7 @@ def _same(response: Any, expected: Any) -> bool:
 
 @st.composite
 def histories(draw: st.DrawFn) -> tuple[list[Operation], CommitLog]:
-    """A few operations executed in some order; some have wrong times or wrong answers."""
+    """A few operations executed in some order; some have wrong times or wrong responses."""
     model, chronicle, operations = Model(), CommitLog(), []
     for number in range(draw(st.integers(1, 4))):
         request: Any

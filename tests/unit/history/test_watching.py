@@ -15,10 +15,10 @@ STORY = [[A], [B, C], [Change(b"a", b"2")], [Change(b"a", None)]]
 
 @pytest.fixture
 def chronicle() -> CommitLog:
-    found = CommitLog()
+    commit_log = CommitLog()
     for number, changes in enumerate(STORY, start=2):
-        found.tell("m", number, changes)
-    return found
+        commit_log.tell("m", number, changes)
+    return commit_log
 
 
 def created(revision: int = 1) -> rpc_pb2.WatchResponse:

@@ -1,4 +1,4 @@
-"""What version 1 of an autoscaler has in annotations is decoded, completed and judged like the fields of version 2."""
+"""What version 1 of an autoscaler has in annotations is decoded, completed and checked like the fields of version 2."""
 
 import json
 from typing import Any
@@ -60,7 +60,7 @@ def test_undecodable_annotation_is_not_stored(name: str, value: Any) -> None:
     ],
 )
 def test_incomplete_annotation_is_rejected(name: str, value: Any, path: str) -> None:
-    assert [one.path for one in validation.validate_create(V1, sent(name, value))] == [path]
+    assert [error.path for error in validation.validate_create(V1, sent(name, value))] == [path]
 
 
 def test_an_external_metric_allows_scaling_to_zero() -> None:

@@ -77,7 +77,7 @@ METRICS: list[dict[str, Any]] = [
 ]
 
 
-@pytest.mark.parametrize("metric", METRICS, ids=lambda one: str(one["type"]))
+@pytest.mark.parametrize("metric", METRICS, ids=lambda metric: str(metric["type"]))
 def test_every_metric_survives_the_old_version(metric: dict[str, Any]) -> None:
     obj = hpa(metric, cpu(50))
     old = HPA_V2.convert(obj, "autoscaling/v1")

@@ -100,5 +100,5 @@ def test_status_is_validated_by_field_rules_only() -> None:
 def test_immutable_field_reports_only_change() -> None:
     info = require("scheduling.k8s.io/v1", "priorityclasses")
     old = {"metadata": {"name": "a", "resourceVersion": "1"}, "value": 1, "preemptionPolicy": "Never"}
-    found = validation.validate_update(info, {**old, "preemptionPolicy": "x"}, old)
-    assert [str(error) for error in found] == ['preemptionPolicy: Invalid value: "x": field is immutable']
+    errors = validation.validate_update(info, {**old, "preemptionPolicy": "x"}, old)
+    assert [str(error) for error in errors] == ['preemptionPolicy: Invalid value: "x": field is immutable']

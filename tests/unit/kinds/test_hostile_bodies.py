@@ -204,8 +204,8 @@ def many_duplicate_keys() -> None:
 
 def many_owners() -> None:
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "o", "uid": "u", "controller": True}
-    found = validation.validate_create(CONFIG_MAPS, big("ConfigMap", {}, ownerReferences=[owner] * MANY, uid="u"))
-    assert sum("Only one reference" in str(error) for error in found) == 1
+    errors = validation.validate_create(CONFIG_MAPS, big("ConfigMap", {}, ownerReferences=[owner] * MANY, uid="u"))
+    assert sum("Only one reference" in str(error) for error in errors) == 1
     several = big("ConfigMap", {}, ownerReferences=[{**owner, "uid": f"{n // 2}"} for n in range(2 * MANY)])
     warnings: list[str] = []
     dedupe_owner_references(several, warnings)
@@ -227,7 +227,7 @@ def many_merged_elements() -> None:
     containers = [{"name": f"c{n}", "image": "i"} for n in range(MANY)]
     patch = {"spec": {"containers": [{"name": f"c{n}", "image": "j"} for n in range(MANY)]}}
     created = strategic.apply(big("Pod", {"containers": containers}), patch, PODS)
-    assert {one["image"] for one in created["spec"]["containers"]} == {"j"}
+    assert {container["image"] for container in created["spec"]["containers"]} == {"j"}
     deleting = {"spec": {"containers": [{"name": f"c{n}", "$patch": "delete"} for n in range(1, MANY)]}}
     assert strategic.apply(created, deleting, PODS)["spec"]["containers"] == [{"name": "c0", "image": "j"}]
 
@@ -259,10 +259,10 @@ def many_tolerations() -> None:
 
 def many_conditions() -> None:
     conditions = [f"c{n}" for n in range(4 * MANY)]
-    other = [f"x{one}" for one in conditions]
+    other = [f"x{cond}" for cond in conditions]
     device = {"name": "d", "bindingConditions": conditions, "bindingFailureConditions": other}
-    found = TypeValidator("resource.v1.Device", PARTS)(device, Path("d"))
-    assert ["must have at most 4 items" in str(one) for one in found] == [True, True]
+    errors = TypeValidator("resource.v1.Device", PARTS)(device, Path("d"))
+    assert ["must have at most 4 items" in str(error) for error in errors] == [True, True]
 
 
 def many_spaces() -> None:

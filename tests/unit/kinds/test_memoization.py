@@ -159,10 +159,10 @@ def decoded(spec: dict[str, Any]) -> decode.Decoded:
 
 
 def test_cached_spec_is_equal_but_not_shared() -> None:
-    given = {"containers": [{"name": "c", "image": "i", "resources": {"limits": {"cpu": "1000m"}}}]}
-    first = decoded(given)
+    submitted = {"containers": [{"name": "c", "image": "i", "resources": {"limits": {"cpu": "1000m"}}}]}
+    first = decoded(submitted)
     first.obj["spec"]["containers"][0]["name"] = "changed"
-    again = decoded(given)
+    again = decoded(submitted)
     assert again.obj["spec"]["containers"][0] == {"name": "c", "image": "i", "resources": {"limits": {"cpu": "1"}}}
     assert again.strict_errors == []
 

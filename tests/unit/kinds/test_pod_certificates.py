@@ -27,7 +27,7 @@ FORGED = base64.b64encode(_RIGHT[:-9] + bytes([_RIGHT[-9] ^ 1]) + _RIGHT[-8:]).d
 ALONE = LEAF["certificateChain"].removesuffix(TRUST)
 
 
-def asked(**spec: object) -> Obj:
+def make_request(**spec: object) -> Obj:
     uids = {"podUID": "1", "nodeUID": "2", "serviceAccountUID": "3"}
     names = {"podName": "p", "nodeName": "n", "serviceAccountName": "default", "signerName": NAME}
     return {"spec": {**uids, **names, "stubPKCS10Request": stub(), **spec}}
@@ -50,17 +50,17 @@ def asked(**spec: object) -> Obj:
     ],
 )
 def test_bundles(name: str, signer: str, text: str, complaints: list[str]) -> None:
-    found = created(BUNDLES, {"metadata": {"name": name}, "spec": {"signerName": signer, "trustBundle": text}})
-    assert len(found) == len(complaints)
-    assert all(complaint in one for complaint, one in zip(complaints, found, strict=True))
+    errors = created(BUNDLES, {"metadata": {"name": name}, "spec": {"signerName": signer, "trustBundle": text}})
+    assert len(errors) == len(complaints)
+    assert all(complaint in one for complaint, one in zip(complaints, errors, strict=True))
 
 
 def test_bundle_signer_is_immutable_and_content_ratcheted() -> None:
     body = {"metadata": {"name": "any"}, "spec": {"trustBundle": "from an older server"}}
     assert updated(BUNDLES, body, {"metadata": {"labels": {"a": "b"}}}) == []
     assert len(updated(BUNDLES, body, {"spec": {"trustBundle": "new"}})) == 1
-    found = updated(BUNDLES, body, {"spec": {"signerName": NAME}})
-    assert found[-1] == f'spec.signerName: Invalid value: "{NAME}": field is immutable'
+    errors = updated(BUNDLES, body, {"spec": {"signerName": NAME}})
+    assert errors[-1] == f'spec.signerName: Invalid value: "{NAME}": field is immutable'
 
 
 @pytest.mark.parametrize(
@@ -84,21 +84,21 @@ def test_bundle_signer_is_immutable_and_content_ratcheted() -> None:
     ],
 )
 def test_requests(spec: Obj, complaint: str) -> None:
-    found = created(REQUESTS, asked(**spec))
-    assert len(found) == bool(complaint)
-    assert all(complaint in one for one in found)
+    errors = created(REQUESTS, make_request(**spec))
+    assert len(errors) == bool(complaint)
+    assert all(complaint in error for error in errors)
 
 
 def test_request_defaults_to_one_day_and_is_immutable() -> None:
-    assert new(REQUESTS, asked())["spec"]["maxExpirationSeconds"] == 86400
-    assert updated(REQUESTS, asked(), {"metadata": {"labels": {"a": "b"}}}) == []
-    assert "field is immutable" in updated(REQUESTS, asked(), {"spec": {"podUID": "9"}})[0]
+    assert new(REQUESTS, make_request())["spec"]["maxExpirationSeconds"] == 86400
+    assert updated(REQUESTS, make_request(), {"metadata": {"labels": {"a": "b"}}}) == []
+    assert "field is immutable" in updated(REQUESTS, make_request(), {"spec": {"podUID": "9"}})[0]
 
 
-def answered(old: Obj, status: Obj) -> list[str]:
+def status_update_errors(old: Obj, status: Obj) -> list[str]:
     obj = merged(copy.deepcopy(old), {"status": status})
     write_strategy.prepare_subresource_update(REQUESTS, "status", obj, old, NOW)
-    return [str(one) for one in validation.validate_subresource_update(REQUESTS, "status", obj, old)]
+    return [str(error) for error in validation.validate_subresource_update(REQUESTS, "status", obj, old)]
 
 
 @pytest.mark.parametrize(
@@ -116,41 +116,41 @@ def answered(old: Obj, status: Obj) -> list[str]:
     ],
 )
 def test_certificates(change: Obj, complaint: str) -> None:
-    old = new(REQUESTS, asked())
+    old = new(REQUESTS, make_request())
     old["metadata"]["resourceVersion"] = "1"
-    found = answered(old, {**SIGNER.status(old, NOW), **change})
-    assert len(found) == bool(complaint), found
-    assert all(complaint in one for one in found)
+    errors = status_update_errors(old, {**SIGNER.status(old, NOW), **change})
+    assert len(errors) == bool(complaint), errors
+    assert all(complaint in error for error in errors)
 
 
 @pytest.mark.parametrize(("seconds", "complaint"), [(3599, "must be >= 1 hour"), (86401, "must be <= spec.max")])
 def test_certificate_lifetime_matches_request(seconds: int, complaint: str) -> None:
-    old = new(REQUESTS, asked())
+    old = new(REQUESTS, make_request())
     old["metadata"]["resourceVersion"] = "1"
-    (found,) = answered(old, SIGNER.status(old, NOW, seconds))
+    (found,) = status_update_errors(old, SIGNER.status(old, NOW, seconds))
     assert complaint in found
 
 
 def test_issued_status_is_final() -> None:
-    old = new(REQUESTS, asked())
+    old = new(REQUESTS, make_request())
     old["metadata"]["resourceVersion"] = "1"
     issued = SIGNER.status(old, NOW)
     denied = {"conditions": [{**issued["conditions"][0], "type": "Denied"}]}
-    assert answered(old, denied) == []
-    assert "must be empty when denying" in answered(old, {**issued, **denied})[0]
-    assert answered(old, {"conditions": [{"type": "Approved"}]})[0].startswith(
+    assert status_update_errors(old, denied) == []
+    assert "must be empty when denying" in status_update_errors(old, {**issued, **denied})[0]
+    assert status_update_errors(old, {"conditions": [{"type": "Approved"}]})[0].startswith(
         'status.conditions.[0].type: Unsupported value: "Approved"'
     )
     both = [*issued["conditions"], *denied["conditions"]]
-    assert "There may be at most one condition" in answered(old, {**issued, "conditions": both})[0]
-    assert "immutable after" in answered({**old, "status": denied}, issued)[0]
+    assert "There may be at most one condition" in status_update_errors(old, {**issued, "conditions": both})[0]
+    assert "immutable after" in status_update_errors({**old, "status": denied}, issued)[0]
 
 
 def test_table_columns() -> None:
-    obj = new(REQUESTS, asked(unverifiedUserAnnotations={"example.com/a": "b"}))
+    obj = new(REQUESTS, make_request(unverifiedUserAnnotations={"example.com/a": "b"}))
     assert table.row(REQUESTS, obj, NOW) == ["x", "p", "default", "n", NAME, "Pending", "example.com/a=b"]
     assert table.row(REQUESTS, {**obj, "status": SIGNER.status(obj, NOW)}, NOW)[5] == "Issued"
-    assert [table.row(BUNDLES, one, NOW) for one in (obj, {"metadata": {"name": "b"}})] == [
+    assert [table.row(BUNDLES, item, NOW) for item in (obj, {"metadata": {"name": "b"}})] == [
         ["x", NAME],
         ["b", "<none>"],
     ]

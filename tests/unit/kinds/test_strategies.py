@@ -53,7 +53,7 @@ def test_profiles_in_annotations_are_put_where_kubelets_look() -> None:
     pod = {"metadata": {"annotations": annotations}, "spec": {"containers": containers, "securityContext": shared}}
     warnings = write_strategy.prepare_create(POD, pod)
     tight = {"appArmorProfile": {"type": "Localhost", "localhostProfile": "tight"}}
-    assert [one.get("securityContext") for one in containers] == [tight, None, own]
+    assert [container.get("securityContext") for container in containers] == [tight, None, own]
     assert warnings == [
         f'metadata.annotations[{prefix}a]: deprecated since v1.30; use the "appArmorProfile" field instead'
     ]
@@ -178,7 +178,7 @@ def test_crd_tracks_stored_versions() -> None:
 def test_a_local_api_service_is_available_at_once() -> None:
     info = require("apiregistration.k8s.io/v1", "apiservices")
     local = new(info, {"spec": {"group": "apps", "version": "v1"}})
-    assert [one["reason"] for one in local["status"]["conditions"]] == ["Local"]
+    assert [cond["reason"] for cond in local["status"]["conditions"]] == ["Local"]
     remote = new(info, {"spec": {"group": "a.b", "version": "v1", "service": {"name": "s", "namespace": "n"}}})
     assert not remote["status"].get("conditions")
 

@@ -54,7 +54,7 @@ def test_only_the_newest_of_several_default_storage_classes_is_marked() -> None:
     marked = {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
     ages = {"old": 9, "b": 5, "a": 5}
     listed = [{"metadata": {"name": name, "creationTimestamp": ago(age), **marked}} for name, age in ages.items()]
-    rows = [(one, table.row(info, one, NOW)) for one in listed]
+    rows = [(item, table.row(info, item, NOW)) for item in listed]
     assert [cells[0] for _, cells in rows] == ["old (default)", "b (default)", "a (default)"]
     assert info.strategy.adjust_rows is not None
     info.strategy.adjust_rows(rows)

@@ -1,4 +1,4 @@
-"""Differences that `make compare` has found: each case has the answer of upstream's apiserver."""
+"""Differences that `make compare` has found: each case has the response of upstream's apiserver."""
 
 from __future__ import annotations
 
@@ -88,8 +88,8 @@ def test_some_fields_of_schemas_are_forbidden_even_when_empty(schema: Obj, compl
     decoded = decode_value(info, {"metadata": {"name": "things.a.example"}, "spec": spec})
     assert not decoded.unknown
     write_strategy.apply_defaults(info, decoded.obj)
-    found = [str(error).partition("properties[a].")[2] for error in validation.validate_create(info, decoded.obj)]
-    assert found == [complaint] * bool(complaint)
+    errors = [str(error).partition("properties[a].")[2] for error in validation.validate_create(info, decoded.obj)]
+    assert errors == [complaint] * bool(complaint)
 
 
 def test_a_driver_of_attributes_is_named_like_a_provisioner() -> None:
@@ -119,13 +119,13 @@ def test_an_emptied_part_of_a_custom_object_is_a_change() -> None:
 def test_generate_name_is_validated_on_update(plural: str) -> None:
     old: Obj = {"metadata": {"name": "a", "resourceVersion": "1"}}
     new: Obj = {"metadata": old["metadata"] | {"generateName": "A_b"}}
-    found = validation.validate_update(require("v1", plural), new, old)
-    assert {error.path for error in found} == {"metadata.generateName"}
+    errors = validation.validate_update(require("v1", plural), new, old)
+    assert {error.path for error in errors} == {"metadata.generateName"}
 
 
 def test_a_template_sets_no_grace_period_not_even_of_0() -> None:
-    found = validate_template_meta({"labels": {"a": "b"}, "deletionGracePeriodSeconds": 0}, Path("metadata"))
-    assert [str(error) for error in found] == ["metadata.deletionGracePeriodSeconds: Forbidden: cannot be set"]
+    errors = validate_template_meta({"labels": {"a": "b"}, "deletionGracePeriodSeconds": 0}, Path("metadata"))
+    assert [str(error) for error in errors] == ["metadata.deletionGracePeriodSeconds: Forbidden: cannot be set"]
 
 
 def test_crd_status_update_includes_labels() -> None:
@@ -147,8 +147,8 @@ def test_event_labels_are_validated_on_update() -> None:
 def test_counts_of_a_status_may_be_left_out() -> None:
     info = require("v1", "replicationcontrollers")
     obj = {"metadata": {"name": "a", "namespace": "b", "resourceVersion": "1"}, "status": {"replicas": -1}}
-    found = validation.validate_subresource_update(info, "status", obj, {**obj, "status": {"replicas": 0}})
-    assert "status.readyReplicas: Invalid value: 0: cannot be greater than status.replicas" in map(str, found)
+    errors = validation.validate_subresource_update(info, "status", obj, {**obj, "status": {"replicas": 0}})
+    assert "status.readyReplicas: Invalid value: 0: cannot be greater than status.replicas" in map(str, errors)
 
 
 def test_the_creator_of_a_binding_owns_its_role() -> None:
@@ -164,8 +164,8 @@ def test_the_creator_of_a_binding_owns_its_role() -> None:
 @pytest.mark.parametrize(("sent", "kept"), [(1.0, "1"), (-3.0, "-3"), (1.5, "1.5"), (1e300, "1e+300"), (7, "7")])
 def test_whole_numbers_of_custom_kinds_have_no_fraction(sent: float, kept: str) -> None:
     schema = Schema({"type": "object", "properties": {"a": {"type": "number"}}})
-    for one in (schema, Schema({"type": "object", "x-kubernetes-preserve-unknown-fields": True})):
-        assert repr(prune_unknown_fields({"a": sent}, one, DecodeReport())["a"]) == kept
+    for variant in (schema, Schema({"type": "object", "x-kubernetes-preserve-unknown-fields": True})):
+        assert repr(prune_unknown_fields({"a": sent}, variant, DecodeReport())["a"]) == kept
 
 
 def definition(schema: Obj) -> Obj:
@@ -199,16 +199,16 @@ def definition(schema: Obj) -> Obj:
 )  # fmt: skip
 def test_forbidden_schema_parts_are_validated(schema: Obj, complaints: set[str]) -> None:
     info = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
-    found = validation.validate_create(info, definition({"type": "object", **schema}))
-    assert {str(one).removeprefix("spec.validation.openAPIV3Schema.") for one in found} == complaints
+    errors = validation.validate_create(info, definition({"type": "object", **schema}))
+    assert {str(error).removeprefix("spec.validation.openAPIV3Schema.") for error in errors} == complaints
 
 
 def test_rule_is_validated_despite_schema_errors() -> None:
     info = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
     ruled = {"type": "string", "x-kubernetes-validations": [{"rule": "nope"}]}
     unique = {"type": "array", "items": {"type": "string"}, "uniqueItems": True}
-    found = validation.validate_create(info, definition({"type": "object", "properties": {"a": ruled, "b": unique}}))
-    assert [one.path.partition("properties")[2] for one in found] == [
+    errors = validation.validate_create(info, definition({"type": "object", "properties": {"a": ruled, "b": unique}}))
+    assert [error.path.partition("properties")[2] for error in errors] == [
         "[b].uniqueItems",
         "[a].x-kubernetes-validations[0].rule",
     ]
@@ -241,8 +241,8 @@ def test_a_pods_claims_are_those_that_it_names() -> None:
     pod: Obj = {"metadata": {"name": "a", "resourceVersion": "1"}, "spec": {"resourceClaims": [{"name": "gpu"}]}}
     listed = [{"name": "gpu"}, {"name": "gpu", "resourceClaimName": "A"}, {"name": "other"}]
     new = pod | {"status": {"resourceClaimStatuses": listed}}
-    found = validation.validate_subresource_update(require("v1", "pods"), "status", new, pod)
-    assert [error.path.removeprefix("status.resourceClaimStatuses") for error in found] == [
+    errors = validation.validate_subresource_update(require("v1", "pods"), "status", new, pod)
+    assert [error.path.removeprefix("status.resourceClaimStatuses") for error in errors] == [
         "[1].name",
         "[1].resourceClaimName",
         "[2].name",
@@ -253,8 +253,8 @@ def test_a_pods_claims_are_those_that_it_names() -> None:
 def test_invalid_ip_has_no_family(field: str) -> None:
     pod: Obj = {"metadata": {"name": "a", "resourceVersion": "1"}, "spec": {}}
     new = pod | {"status": {field: [{"ip": "10.0.0.1"}, {"ip": "x"}]}}
-    found = [str(error) for error in validation.validate_subresource_update(require("v1", "pods"), "status", new, pod)]
-    assert f"status.{field}: Internal error: failed to check for dual stack with error:invalid IP[1]: x" in found
+    errors = [str(error) for error in validation.validate_subresource_update(require("v1", "pods"), "status", new, pod)]
+    assert f"status.{field}: Internal error: failed to check for dual stack with error:invalid IP[1]: x" in errors
 
 
 SCALED_TO_ZERO: Obj = {
@@ -284,23 +284,23 @@ JOB: Obj = {"template": {"spec": {"containers": [{"name": "c", "image": "i"}], "
     ],
 )  # fmt: skip
 def test_create_validation_errors(api_version: str, plural: str, obj: Obj, fields: set[str]) -> None:
-    found = written.created(require(api_version, plural), obj)
-    assert {one.partition(": ")[0] for one in found} == fields
+    errors = written.created(require(api_version, plural), obj)
+    assert {error.partition(": ")[0] for error in errors} == fields
 
 
 def test_a_changed_job_still_needs_its_own_labels() -> None:
-    found = written.updated(require("batch/v1", "jobs"), {"spec": JOB}, {"spec": {"template": {"metadata": None}}})
+    errors = written.updated(require("batch/v1", "jobs"), {"spec": JOB}, {"spec": {"template": {"metadata": None}}})
     expected = {f"spec.template.metadata.labels[{name}]: Required value: must be '{value}'" for name, value in (
         ("controller-uid", "u-1"), ("batch.kubernetes.io/controller-uid", "u-1"),
         ("job-name", "x"), ("batch.kubernetes.io/job-name", "x"),
     )}  # fmt: skip
-    assert expected <= set(found)
+    assert expected <= set(errors)
 
 
 def test_an_attached_volume_without_a_name_is_missing_and_invalid() -> None:
     spec = {"attacher": "a", "nodeName": "n", "source": {"persistentVolumeName": ""}}
-    found = written.created(require("storage.k8s.io/v1", "volumeattachments"), {"spec": spec})
-    assert [one.split(": ")[1] for one in found] == ["Invalid value", "Required value"]
+    errors = written.created(require("storage.k8s.io/v1", "volumeattachments"), {"spec": spec})
+    assert [error.split(": ")[1] for error in errors] == ["Invalid value", "Required value"]
 
 
 def test_a_status_is_written_without_the_link_of_its_object() -> None:
@@ -340,8 +340,8 @@ def test_selectable_fields_need_a_schema_that_can_be_read(schema: Obj, wrong: st
         "versions": [{"name": "v1", "served": True, "storage": True, "selectableFields": [{"jsonPath": ".a"}]}]
     }
     spec["versions"][0]["schema"] = {"openAPIV3Schema": {"type": "object", **schema}}
-    found = written.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), {"spec": spec})
-    assert f'spec.schema.openAPIV3Schema: Invalid value: "": {wrong}' in found
+    errors = written.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), {"spec": spec})
+    assert f'spec.schema.openAPIV3Schema: Invalid value: "": {wrong}' in errors
 
 
 @pytest.mark.parametrize(
@@ -366,8 +366,8 @@ def test_selectable_fields_need_a_schema_that_can_be_read(schema: Obj, wrong: st
 def test_a_volume_that_an_attachment_describes_itself(inline: Obj, fields: list[str]) -> None:
     info, place = require("storage.k8s.io/v1", "volumeattachments"), "spec.source.inlineVolumeSpec"
     spec = {"attacher": "a", "nodeName": "n", "source": {"inlineVolumeSpec": inline}}
-    found = [one.path for one in validation.validate_create(info, written.new(info, {"spec": spec}))]
-    assert found == [f"{place}.{field}" if field else place for field in fields]
+    error_paths = [error.path for error in validation.validate_create(info, written.new(info, {"spec": spec}))]
+    assert error_paths == [f"{place}.{field}" if field else place for field in fields]
 
 
 @pytest.mark.parametrize(
@@ -379,8 +379,8 @@ def test_a_volume_that_an_attachment_describes_itself(inline: Obj, fields: list[
     ],
 )
 def test_generate_name_is_validated_for_most_kinds(api_version: str, plural: str, is_judged: bool) -> None:
-    found = written.created(require(api_version, plural), {"metadata": {"generateName": "TCP"}})
-    assert any(one.startswith("metadata.generateName") for one in found) is is_judged
+    errors = written.created(require(api_version, plural), {"metadata": {"generateName": "TCP"}})
+    assert any(error.startswith("metadata.generateName") for error in errors) is is_judged
 
 
 @pytest.mark.parametrize(
@@ -394,8 +394,8 @@ def test_the_fixed_affinity_of_a_volume_may_name_the_new_label(key: str, is_refu
 
     spec = {"capacity": {"storage": "1"}, "accessModes": ["ReadWriteOnce"], "local": {"path": "/a"}}
     body = {"spec": spec | affinity("failure-domain.beta.kubernetes.io/zone")}
-    found = written.updated(require("v1", "persistentvolumes"), body, {"spec": affinity(key)})
-    assert [one.partition(":")[0] for one in found] == ["nodeAffinity"] * is_refused
+    errors = written.updated(require("v1", "persistentvolumes"), body, {"spec": affinity(key)})
+    assert [error.partition(":")[0] for error in errors] == ["nodeAffinity"] * is_refused
 
 
 def test_changed_pvc_data_source_is_validated() -> None:
@@ -405,28 +405,28 @@ def test_changed_pvc_data_source_is_validated() -> None:
     old = written.new(info, {"spec": {**spec, "dataSource": {"kind": "PersistentVolumeClaim", "name": "old"}}})
     new = {**copy.deepcopy(old), "spec": {**spec, "dataSource": bucket}}
     write_strategy.prepare_update(info, new, old)
-    found = {one.path for one in validation.validate_update(info, new, old)}
-    assert {"spec.dataSource", "spec.dataSourceRef"} <= found
+    error_paths = {error.path for error in validation.validate_update(info, new, old)}
+    assert {"spec.dataSource", "spec.dataSourceRef"} <= error_paths
     new["spec"] = {**spec, "dataSourceRef": {**bucket, "namespace": "A"}}
     write_strategy.prepare_update(info, new, old)
-    found = {one.path for one in validation.validate_update(info, new, old)}
-    assert {"spec.dataSourceRef", "spec.dataSourceRef.namespace", "spec"} <= found
+    error_paths = {error.path for error in validation.validate_update(info, new, old)}
+    assert {"spec.dataSourceRef", "spec.dataSourceRef.namespace", "spec"} <= error_paths
 
 
 @pytest.mark.parametrize(("policies", "complaints"), [([], 1), (None, 0)])
 def test_no_policies_for_scaling_are_a_mistake_and_absent_ones_are_not(policies: Any, complaints: int) -> None:
     info = require("autoscaling/v2", "horizontalpodautoscalers")
     spec = {"maxReplicas": 2, "scaleTargetRef": SCALED, "behavior": {"scaleUp": {"policies": policies}}}
-    found = written.created(info, decode_value(info, {"spec": spec}).obj)
-    assert found == ["spec.behavior.scaleUp.policies: Required value: must specify at least one Policy"] * complaints
+    errors = written.created(info, decode_value(info, {"spec": spec}).obj)
+    assert errors == ["spec.behavior.scaleUp.policies: Required value: must specify at least one Policy"] * complaints
 
 
 def test_an_ephemeral_container_has_no_lifecycle_not_even_an_empty_one() -> None:
     listed = [{"name": "a", "image": "i", "lifecycle": {}, "resources": {}}]
     spec = {"containers": [{"name": "c", "image": "i"}], "ephemeralContainers": listed}
-    found = written.created(require("v1", "podtemplates"), {"template": {"spec": spec}})
+    errors = written.created(require("v1", "podtemplates"), {"template": {"spec": spec}})
     place = "template.spec.ephemeralContainers[0].lifecycle"
-    assert f"{place}: Forbidden: cannot be set for an Ephemeral Container" in found
+    assert f"{place}: Forbidden: cannot be set for an Ephemeral Container" in errors
 
 
 def test_a_daemon_sets_status_is_written_without_its_templates_generation() -> None:
@@ -485,8 +485,8 @@ def test_empty_forbidden_ephemeral_container_fields_are_rejected(field: str) -> 
 def test_the_prefix_of_a_name_can_stand_in_a_path(api_version: str, plural: str, prefix: str, complaint: str) -> None:
     pod = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
     spec = {"spec": {"selector": {"a": "b"}, "template": pod}} if plural == "replicationcontrollers" else {}
-    found = written.created(require(api_version, plural), {"metadata": {"generateName": prefix}, **spec})
-    assert found == [f'metadata.generateName: Invalid value: "{prefix}": {complaint}'] * bool(complaint)
+    errors = written.created(require(api_version, plural), {"metadata": {"generateName": prefix}, **spec})
+    assert errors == [f'metadata.generateName: Invalid value: "{prefix}": {complaint}'] * bool(complaint)
 
 
 def test_invalid_role_selector_is_reported_twice() -> None:
@@ -502,9 +502,9 @@ def test_invalid_role_selector_is_reported_twice() -> None:
 @pytest.mark.parametrize(("path", "complaints"), [("/a", 0), ("é", 2), ("/", 0), ("//", 1), ("*", 2), ("Ab", 1)])
 def test_the_path_of_a_webhook(path: str, complaints: int) -> None:
     service = {"name": "a", "namespace": "b", "path": path, "port": 443}
-    found = [*validate_webhook_service(service, Path("service"))]
-    assert len(found) == complaints
-    assert any("segment[0] may not be empty" in str(one) for one in found) == (path in ("//", "*"))
+    errors = [*validate_webhook_service(service, Path("service"))]
+    assert len(errors) == complaints
+    assert any("segment[0] may not be empty" in str(error) for error in errors) == (path in ("//", "*"))
 
 
 @pytest.mark.parametrize("schema", [{"type": "integer", "default": 1}, {"type": "integer"}])
@@ -514,9 +514,9 @@ def test_crd_cannot_preserve_unknown_fields_with_defaults(schema: Obj) -> None:
     names = {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "ThingList"}
     spec = {"group": "a.example", "scope": "Namespaced", "names": names, "versions": [version]}
     body = {"metadata": {"name": "things.a.example"}, "spec": {**spec, "preserveUnknownFields": True}}
-    found = written.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), body)
+    errors = written.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), body)
     wrong = "spec.preserveUnknownFields: Invalid value: true: must be false in order to use defaults in the schema"
-    assert found.count(wrong) == int("default" in schema)
+    assert errors.count(wrong) == int("default" in schema)
 
 
 def test_a_null_in_the_parameters_of_a_driver_is_a_change() -> None:
@@ -535,8 +535,8 @@ def test_init_container_restart_rules_are_validated_with_policy() -> None:
     for policy in ({}, {"restartPolicy": "Never"}):
         first = {**container, "name": "i", "restartPolicyRules": [{"action": "x"}], **policy}
         spec = {"containers": [container], "initContainers": [first]}
-        found = written.created(info, decode_value(info, {"template": {"metadata": {}, "spec": spec}}).obj)
-        complaints.append([one.removeprefix(place).partition(": ")[0] for one in found])
+        errors = written.created(info, decode_value(info, {"template": {"metadata": {}, "spec": spec}}).obj)
+        complaints.append([error.removeprefix(place).partition(": ")[0] for error in errors])
     assert complaints == [[".restartPolicy"], [".restartPolicyRules[0].action", ".restartPolicyRules[0].exitCodes"]]
 
 
@@ -551,13 +551,13 @@ def test_init_container_restart_rules_are_validated_with_policy() -> None:
     ],
 )  # fmt: skip
 def test_follow_on_errors_are_suppressed(api_version: str, plural: str, spec: Obj, fields: list[str]) -> None:
-    found = written.created(require(api_version, plural), {"spec": spec})
-    assert [one.partition(": ")[0] for one in found] == [f"spec.{field}" for field in fields]
+    errors = written.created(require(api_version, plural), {"spec": spec})
+    assert [error.partition(": ")[0] for error in errors] == [f"spec.{field}" for field in fields]
 
 
 def test_taint_error_is_reported_once_under_metadata() -> None:
-    found = written.created(require("v1", "nodes"), {"spec": {"taints": [{"key": "a", "effect": "x"}]}})
-    assert [one.partition(": ")[0] for one in found] == ["metadata.taints[0].effect"]
+    errors = written.created(require("v1", "nodes"), {"spec": {"taints": [{"key": "a", "effect": "x"}]}})
+    assert [error.partition(": ")[0] for error in errors] == ["metadata.taints[0].effect"]
 
 
 def test_claim_templates_are_validated_only_when_new() -> None:

@@ -1,4 +1,4 @@
-"""What a status may not say, with the answers of upstream's apiserver to the same requests."""
+"""What a status may not say, with the responses of upstream's apiserver to the same requests."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def _users(**linux: Any) -> Obj:
 
 
 def _mappings(*requests: str) -> Obj:
-    given = {"containerName": "c", "resourceName": "example.org/gpu"}
-    return {"requestMappings": [{**given, "requestName": request} for request in requests], "resourceClaimName": "a"}
+    mapping = {"containerName": "c", "resourceName": "example.org/gpu"}
+    return {"requestMappings": [{**mapping, "requestName": request} for request in requests], "resourceClaimName": "a"}
 
 
 def _devices(name: str, *devices: Obj) -> Obj:
@@ -125,9 +125,9 @@ def test_non_load_balancer_service_skips_ingress_status_checks() -> None:
 
 @pytest.mark.parametrize(("capacity", "is_refused"), [(-1, True), (0, True), (1, False)])
 def test_swap_of_a_new_node(capacity: int, is_refused: bool) -> None:
-    found = written.created(require("v1", "nodes"), {"status": {"nodeInfo": {"swap": {"capacity": capacity}}}})
+    errors = written.created(require("v1", "nodes"), {"status": {"nodeInfo": {"swap": {"capacity": capacity}}}})
     wrong = f"metadata.nodeSwapStatus.capacity: Invalid value: {capacity}: must be greater than zero"
-    assert found == [wrong] * is_refused
+    assert errors == [wrong] * is_refused
 
 
 @pytest.mark.parametrize(
@@ -177,5 +177,5 @@ def test_allocatable_defaults_to_capacity_after_validation() -> None:
 @pytest.mark.parametrize("field", ["capacity", "allocatedResources"])
 def test_amounts_of_a_claims_status(field: str) -> None:
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    found = _with_status("v1", "persistentvolumeclaims", {"spec": spec}, {field: {"storage": "-1"}})[1]
-    assert found == [f'status.{field}[storage]: Invalid value: "-1": must be a valid resource quantity']
+    errors = _with_status("v1", "persistentvolumeclaims", {"spec": spec}, {field: {"storage": "-1"}})[1]
+    assert errors == [f'status.{field}[storage]: Invalid value: "-1": must be a valid resource quantity']

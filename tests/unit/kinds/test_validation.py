@@ -1,4 +1,4 @@
-"""Invalid objects are refused with upstream's messages, and valid ones are accepted."""
+"""Invalid objects are rejected with upstream's messages, and valid ones are accepted."""
 
 from __future__ import annotations
 
@@ -558,13 +558,13 @@ def test_rejects_invalid_deployments(spec: Obj, complaints: list[str]) -> None:
     ],
 )
 def test_bindings_name_a_node(target: Obj, complaint: str) -> None:
-    found = created(require("v1", "bindings"), {"target": target})
-    assert [one.startswith(complaint) for one in found] == ([True] if complaint else [])
+    errors = created(require("v1", "bindings"), {"target": target})
+    assert [error.startswith(complaint) for error in errors] == ([True] if complaint else [])
 
 
 def test_bindings_give_pods_no_labels_that_pods_cannot_have() -> None:
     body = {"target": {"name": "n"}, "metadata": {"labels": {"a b": "c"}}}
-    assert any("metadata.labels" in one for one in created(require("v1", "bindings"), body))
+    assert any("metadata.labels" in error for error in created(require("v1", "bindings"), body))
 
 
 def test_the_template_of_a_suspended_job_may_change_when_its_pods_are_gone() -> None:

@@ -1,4 +1,4 @@
-"""The kinds of resource.k8s.io: valid objects are accepted, invalid ones refused with upstream's messages."""
+"""The kinds of resource.k8s.io: valid objects are accepted, invalid ones rejected with upstream's messages."""
 
 from __future__ import annotations
 
@@ -174,8 +174,8 @@ def test_allocations_name_requests_and_reports_name_allocated_devices() -> None:
 
     def complaints(**status: Any) -> list[str]:
         return [
-            str(one)
-            for one in validation.validate_subresource_update(
+            str(error)
+            for error in validation.validate_subresource_update(
                 CLAIMS, "status", merged(copy.deepcopy(old), {"status": status}), old
             )
         ]
@@ -225,7 +225,7 @@ def test_ranges_of_shared_capacity(default: str, span: Obj, complaints: list[str
         "capacity": {"c": {"value": "20E", "requestPolicy": policy}},
     }
     place = "spec.devices[0].capacity[c].requestPolicy.validRange."
-    assert created(SLICES, offered(devices=[device])) == [place + one for one in complaints]
+    assert created(SLICES, offered(devices=[device])) == [place + error for error in complaints]
 
 
 @pytest.mark.parametrize(

@@ -131,14 +131,14 @@ _AT_ROOT = "fields are allowed at the root of the schema if the status subresour
     ],
 )
 def test_allowed_root_keywords_with_status(field: str, value: Any, is_refused: bool) -> None:
-    """Upstream tells an empty list from none, while the definition is judged."""
+    """Upstream tells an empty list from none, while the definition is validated."""
     choices: tuple[Obj, ...] = ({}, {"status": {}})
     for subresources in choices:
         body = definition(subresources=subresources)
         body["spec"]["versions"][0]["schema"]["openAPIV3Schema"][field] = value
         sent = decode_value(CRD, body).obj
-        found = created(CRD, sent)
-        assert [one.endswith(_AT_ROOT) for one in found] == ([True] if is_refused and subresources else [])
+        errors = created(CRD, sent)
+        assert [error.endswith(_AT_ROOT) for error in errors] == ([True] if is_refused and subresources else [])
         write_strategy.finish(CRD, sent, is_new=True)
         assert sent["spec"]["versions"][0]["schema"]["openAPIV3Schema"].get(field) in (
             None,
@@ -205,8 +205,8 @@ def test_versions_with_schemas_of_their_own_are_named() -> None:
     ],
 )
 def test_rejects_invalid_crds(change: Obj, complaint: str) -> None:
-    found = created(CRD, merged(definition(), change))
-    assert any(one.startswith(complaint) for one in found)
+    errors = created(CRD, merged(definition(), change))
+    assert any(error.startswith(complaint) for error in errors)
 
 
 def test_rejects_invalid_columns_and_paths() -> None:
@@ -247,12 +247,12 @@ def test_protected_groups_need_approval() -> None:
 
 def test_a_stored_version_has_to_stay() -> None:
     second = {**definition()["spec"]["versions"][0], "name": "v2"}
-    found = updated(CRD, definition(), {"spec": {"versions": [second]}})
-    assert len(found) == 1
-    assert found[0].startswith('status.storedVersions[0]: Invalid value: "v1": missing from spec.versions; v1 was')
+    errors = updated(CRD, definition(), {"spec": {"versions": [second]}})
+    assert len(errors) == 1
+    assert errors[0].startswith('status.storedVersions[0]: Invalid value: "v1": missing from spec.versions; v1 was')
     first = definition()["spec"]["versions"][0]
-    found = updated(CRD, definition(), {"spec": {"versions": [{**first, "storage": False}, first]}})
-    assert 'status.storedVersions: Invalid value: ["v1"]: must have the storage version v1' in found, (
+    errors = updated(CRD, definition(), {"spec": {"versions": [{**first, "storage": False}, first]}})
+    assert 'status.storedVersions: Invalid value: ["v1"]: must have the storage version v1' in errors, (
         "of two, the first"
     )
 
@@ -264,8 +264,8 @@ def test_established_crd_scope_is_immutable() -> None:
     changed["spec"]["scope"] = "Cluster"
     assert validation.validate_update(CRD, changed, old) == []
     old["status"]["conditions"] = [{"type": "Established", "status": "True"}]
-    found = validation.validate_update(CRD, changed, old)
-    assert [str(one) for one in found] == ['spec.scope: Invalid value: "Cluster": field is immutable']
+    errors = validation.validate_update(CRD, changed, old)
+    assert [str(error) for error in errors] == ['spec.scope: Invalid value: "Cluster": field is immutable']
 
 
 RULE = {"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]}
@@ -343,7 +343,7 @@ def test_accepts_webhooks() -> None:
     ],
 )
 def test_rejects_invalid_webhooks(fields: Obj, complaints: list[str]) -> None:
-    assert created(VALIDATING, hook(**fields)) == [f"webhooks[0].{one}" for one in complaints]
+    assert created(VALIDATING, hook(**fields)) == [f"webhooks[0].{error}" for error in complaints]
 
 
 def test_expressions_have_to_parse() -> None:
@@ -464,17 +464,17 @@ def test_signing_requests_are_approved_once_and_through_their_subresource() -> N
     approved = {"type": "Approved", "status": "True"}
     after = merged(copy.deepcopy(old), {"status": {"conditions": [approved]}})
     assert validation.validate_subresource_update(CSR, "approval", after, old) == []
-    found = validation.validate_subresource_update(CSR, "status", after, old)
-    assert [str(one) for one in found] == [
+    errors = validation.validate_subresource_update(CSR, "status", after, old)
+    assert [str(error) for error in errors] == [
         'status.conditions: Forbidden: updates may not add a condition of type "Approved"'
     ]
-    found = validation.validate_subresource_update(CSR, "approval", old, after)
-    assert [str(one) for one in found] == [
+    errors = validation.validate_subresource_update(CSR, "approval", old, after)
+    assert [str(error) for error in errors] == [
         'status.conditions: Forbidden: updates may not remove a condition of type "Approved"'
     ]
     both = merged(copy.deepcopy(old), {"status": {"conditions": [approved, {"type": "Denied", "status": "True"}]}})
-    found = validation.validate_subresource_update(CSR, "approval", both, old)
-    assert [str(one) for one in found] == [
+    errors = validation.validate_subresource_update(CSR, "approval", both, old)
+    assert [str(error) for error in errors] == [
         'status.conditions: Invalid value: "Denied": Approved and Denied conditions are mutually exclusive'
     ]
 
@@ -529,6 +529,6 @@ def test_migrations() -> None:
     over = {"lastTransitionTime": "2026-01-01T00:00:00Z", "reason": "R", "status": "True", "message": ""}
     done = {**migration, "status": {"resourceVersion": "7", "conditions": [{**over, "type": "Succeeded"}]}}
     assert not validation.validate_subresource_update(info, "status", done, migration)
-    found = [str(error) for error in validation.validate_subresource_update(info, "status", migration, done)]
-    assert any("field is immutable" in one for one in found)
-    assert any("Success condition cannot be set to false once it is true" in one for one in found)
+    errors = [str(error) for error in validation.validate_subresource_update(info, "status", migration, done)]
+    assert any("field is immutable" in error for error in errors)
+    assert any("Success condition cannot be set to false once it is true" in error for error in errors)

@@ -1,4 +1,4 @@
-"""Kinds besides pods, Services and workloads: valid ones are accepted, others refused with upstream's messages."""
+"""Kinds besides pods, Services and workloads: valid ones are accepted, others rejected with upstream's messages."""
 
 from __future__ import annotations
 
@@ -345,5 +345,5 @@ def test_flow_control_finalizers_must_be_qualified(plural: str) -> None:
 )
 def test_specs_that_the_server_restores_cannot_change(kind: str, name: str, change: Obj, complaints: int) -> None:
     info = require("flowcontrol.apiserver.k8s.io/v1", f"{kind.lower()}s")
-    found = updated(info, built_in(kind)[name], {"spec": change})
-    assert ["must equal the fixed value" in one for one in found] == [True] * complaints
+    errors = updated(info, built_in(kind)[name], {"spec": change})
+    assert ["must equal the fixed value" in error for error in errors] == [True] * complaints

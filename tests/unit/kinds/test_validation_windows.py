@@ -31,7 +31,11 @@ def pod(*of_containers: bool | None, of_pod: bool | None = None, host_network: b
     def context(value: bool | None) -> Obj:
         return {} if value is None else {"securityContext": {"windowsOptions": {"hostProcess": value}}}
 
-    return {**context(of_pod), "hostNetwork": host_network, "containers": [context(one) for one in of_containers]}
+    return {
+        **context(of_pod),
+        "hostNetwork": host_network,
+        "containers": [context(options) for options in of_containers],
+    }
 
 
 @pytest.mark.parametrize(
@@ -45,7 +49,7 @@ def pod(*of_containers: bool | None, of_pod: bool | None = None, host_network: b
     ],
 )
 def test_all_containers_run_on_the_host_or_none(spec: Obj, fields: list[str]) -> None:
-    assert [one.path for one in windows.validate_host_process(spec, each_container(spec, SPEC), SPEC)] == fields
+    assert [error.path for error in windows.validate_host_process(spec, each_container(spec, SPEC), SPEC)] == fields
 
 
 @pytest.mark.parametrize(
@@ -70,8 +74,8 @@ def test_all_containers_run_on_the_host_or_none(spec: Obj, fields: list[str]) ->
     ],
 )  # fmt: skip
 def test_volumes_of_systems_that_are_gone(kind: str, source: Obj, fields: list[str]) -> None:
-    found = _of_volumes({kind: source, "accessModes": ["ReadWriteOnce"]}, SPEC)
-    assert [one.path.removeprefix(f"spec.{kind}").removeprefix(".") for one in found] == fields
+    errors = _of_volumes({kind: source, "accessModes": ["ReadWriteOnce"]}, SPEC)
+    assert [error.path.removeprefix(f"spec.{kind}").removeprefix(".") for error in errors] == fields
 
 
 def test_the_secret_of_a_pods_volume_is_in_its_own_namespace() -> None:

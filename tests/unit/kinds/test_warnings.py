@@ -24,18 +24,18 @@ def definition(*formats: str) -> dict[str, Any]:
 
 
 def test_unrecognized_formats_warn_once() -> None:
-    given = definition("ipv4", "int32", "made-up", "int32")
-    assert api_warnings(DEFINITIONS, given) == ['unrecognized format "int32"', 'unrecognized format "made-up"']
-    assert api_warnings(DEFINITIONS, given, definition("int32")) == ['unrecognized format "made-up"']
+    submitted = definition("ipv4", "int32", "made-up", "int32")
+    assert api_warnings(DEFINITIONS, submitted) == ['unrecognized format "int32"', 'unrecognized format "made-up"']
+    assert api_warnings(DEFINITIONS, submitted, definition("int32")) == ['unrecognized format "made-up"']
 
 
 def test_sets_of_objects_cannot_be_merged() -> None:
     tags = {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "object"}}
     schema = {"type": "object", "properties": {"tags": tags, "names": {**tags, "items": {"type": "string"}}}}
-    given = {"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}}
-    (found,) = api_warnings(DEFINITIONS, given)
+    submitted = {"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}}
+    (found,) = api_warnings(DEFINITIONS, submitted)
     assert found.startswith('x-kubernetes-list-type: set for items of type "object" is not supported by server-side')
-    assert api_warnings(DEFINITIONS, given, given) == []
+    assert api_warnings(DEFINITIONS, submitted, submitted) == []
 
 
 def test_most_kinds_have_no_warnings() -> None:
@@ -199,7 +199,7 @@ def test_new_objects(version: str, plural: str, body: dict[str, Any], want: list
 
 
 def test_a_tls_key_is_compared_without_a_search_for_primes() -> None:
-    """Which would keep the apiserver waiting, and refuse this key."""
+    """Which would keep the apiserver waiting, and reject this key."""
     key = pem(A * B, C)
     public = load_key(key).public_key()
     assert isinstance(public, RSAPublicKey)

@@ -1,4 +1,4 @@
-"""Objects as the server prepares them for the store, and the errors of validation."""
+"""Objects as the server prepares them for the datastore, and the errors of validation."""
 
 from __future__ import annotations
 

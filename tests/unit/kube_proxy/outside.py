@@ -42,9 +42,9 @@ SLICES = "/apis/discovery.k8s.io/v1/endpointslices"
 
 
 class Server:
-    """Answers with its name and the request it got.
+    """Responds with its name and the request it got.
 
-    The query can ask it to fail: `status` for the first `fails` requests with this `id` (0: no answer), after `delay`
+    The query can ask it to fail: `status` for the first `fails` requests with this `id` (0: no response), after `delay`
     seconds.
     """
 
@@ -55,7 +55,7 @@ class Server:
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
-            wbufsize = 65536  # an answer is sent whole or not at all
+            wbufsize = 65536  # a response is sent whole or not at all
 
             def answer(self) -> None:
                 headers = {key.lower(): value for key, value in self.headers.items()}
@@ -173,7 +173,7 @@ class Outside:
                     await asyncio.sleep(0.01)
 
     async def stream(self, host: str, method: str, size: int) -> int:
-        """The status for a body whose length is not told, over HTTP/2; 0 if there is none."""
+        """The status for a body whose length is not declared, over HTTP/2; 0 if there is none."""
 
         async def body() -> AsyncIterator[bytes]:
             yield b"x" * size
@@ -186,7 +186,7 @@ class Outside:
                 return 0
 
     async def until(self, host: str, name: str) -> None:
-        """Waits until this server answers: open connections end with one more answer of the old worker."""
+        """Waits until this server responds: open connections end with one more response from the old worker."""
         async with asyncio.timeout(SECONDS):
             while await self.who(host) != name:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)

@@ -31,10 +31,10 @@ class Place:
         """A UDP socket on all addresses of one family in this namespace."""
 
         def bound() -> socket.socket:
-            found = socket.socket(socket.AF_INET6 if v6 else socket.AF_INET, socket.SOCK_DGRAM)
-            found.settimeout(30)
-            found.bind(("", port))
-            return found
+            sock = socket.socket(socket.AF_INET6 if v6 else socket.AF_INET, socket.SOCK_DGRAM)
+            sock.settimeout(30)
+            sock.bind(("", port))
+            return sock
 
         return self.do(bound)
 

@@ -88,9 +88,9 @@ def verdict(rules: Ruleset, chain: str, packet: Packet) -> str:
             continue
         kind, _, target = action.partition(" ")
         if kind in ("jump", "goto"):
-            found = verdict(rules, target, packet)
-            if found or kind == "goto":
-                return found
+            decision = verdict(rules, target, packet)
+            if decision or kind == "goto":
+                return decision
         elif kind in ("accept", "drop"):
             return kind
         else:
@@ -128,8 +128,8 @@ def _address(text: str) -> int:
 
 
 def _within(spans: str, value: int, read: Any) -> bool:
-    for one in spans.split(", "):
-        first, _, last = one.partition("-")
+    for span in spans.split(", "):
+        first, _, last = span.partition("-")
         if read(first) <= value <= read(last or first):
             return True
     return False

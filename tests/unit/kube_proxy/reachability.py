@@ -404,14 +404,14 @@ CASES = [
 def reachable(case: Case, exceptions: str) -> dict[tuple[str, str], bool]:
     """For all pairs of different pods: a pod always reaches itself."""
     pods = case.pods.split()
-    found = {(one, other): True for one in pods for other in pods if one != other}
+    reachable = {(source, other): True for source in pods for other in pods if source != other}
     for exception in filter(None, exceptions.split(", ")):
         ends, _, verdict = exception.partition(": ")
         source, _, target = ends.partition(" > ")
-        for pair in found:
+        for pair in reachable:
             if _is(source, pair[0]) and _is(target, pair[1]):
-                found[pair] = verdict == "yes"
-    return found
+                reachable[pair] = verdict == "yes"
+    return reachable
 
 
 def _is(pattern: str, pod_name: str) -> bool:

@@ -177,8 +177,12 @@ class Tenants(ControllerHarness):
         for number, secret in enumerate(self.published().values()):
             document = routes.unpack(secret["data"])
             listeners = tuple(
-                replace(one, port=outside.https if one.tls else outside.http, tls_port=one.tls_port and outside.https)
-                for one in document.listeners
+                replace(
+                    listener,
+                    port=outside.https if listener.tls else outside.http,
+                    tls_port=listener.tls_port and outside.https,
+                )
+                for listener in document.listeners
             )
             data = routes.pack(replace(document, listeners=listeners))
             outside.apply(outside.secrets, {"metadata": {"name": f"{number:03}", "namespace": "n"}, "data": data})

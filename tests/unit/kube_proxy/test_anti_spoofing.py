@@ -31,21 +31,21 @@ OTHER = bytes.fromhex("020000000009")
 @pytest.fixture
 def places() -> Iterator[dict[str, Place]]:
     """A node with a bridge, and two pods at it."""
-    found = {address: Place(f"senders-{address}-{os.getpid()}") for address in (NODE, A, B)}
-    node = found[NODE]
+    by_address = {address: Place(f"senders-{address}-{os.getpid()}") for address in (NODE, A, B)}
+    node = by_address[NODE]
     try:
         node.run("ip", "link", "add", "cbr0", "type", "bridge")
         node.run("ip", "address", "add", f"{NODE}/24", "dev", "cbr0")
         node.run("ip", "link", "set", "cbr0", "up")
         for number, (address, mac) in enumerate(MACS.items()):
-            end = ("peer", "name", "eth0", "address", mac.hex(":"), "netns", found[address].name)
+            end = ("peer", "name", "eth0", "address", mac.hex(":"), "netns", by_address[address].name)
             node.run("ip", "link", "add", f"veth{number}", "type", "veth", *end)
             node.run("ip", "link", "set", f"veth{number}", "master", "cbr0", "up")
-            found[address].run("ip", "address", "add", f"{address}/24", "dev", "eth0")
-            found[address].run("ip", "link", "set", "eth0", "up")
-        yield found
+            by_address[address].run("ip", "address", "add", f"{address}/24", "dev", "eth0")
+            by_address[address].run("ip", "link", "set", "eth0", "up")
+        yield by_address
     finally:
-        for place in found.values():
+        for place in by_address.values():
             place.close()
 
 
@@ -59,17 +59,17 @@ def datagram(mac: bytes, source: str, text: bytes) -> bytes:
     return MACS[B] + mac + b"\x08\x00" + head[:10] + struct.pack("!H", check) + head[12:] + udp
 
 
-def asks(mac: bytes, source: str) -> bytes:
+def make_request_frame(mac: bytes, source: str) -> bytes:
     """An ARP request for B."""
     body = struct.pack("!HHBBH", 1, 0x0800, 6, 4, 1) + MACS[A] + socket.inet_aton(source)
     return b"\xff" * 6 + mac + b"\x08\x06" + body + bytes(6) + socket.inet_aton(B)
 
 
 def packets(place: Place) -> socket.socket:
-    found = place.do(lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)))
-    found.bind(("eth0", 0))
-    found.settimeout(30)
-    return found
+    sock = place.do(lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)))
+    sock.bind(("eth0", 0))
+    sock.settimeout(30)
+    return sock
 
 
 def arriving(places: dict[str, Place], frames: dict[str, bytes]) -> set[str]:
@@ -95,9 +95,9 @@ def test_frames_with_addresses_of_others_are_dropped(places: dict[str, Place]) -
         "another address": datagram(MACS[A], "10.244.1.7", b"x"),
         "another card": datagram(OTHER, A, b"x"),
         "by IPv6": MACS[B] + MACS[A] + b"\x86\xdd" + IPV6,
-        "own question": asks(MACS[A], A),
-        "probe": asks(MACS[A], "0.0.0.0"),
-        "another's question": asks(MACS[A], "10.244.1.7"),
+        "own question": make_request_frame(MACS[A], A),
+        "probe": make_request_frame(MACS[A], "0.0.0.0"),
+        "another's question": make_request_frame(MACS[A], "10.244.1.7"),
     }
 
     assert arriving(places, frames) == {*frames}
@@ -147,10 +147,10 @@ def test_pod_exit_leaves_other_pods_guarded(places: dict[str, Place], monkeypatc
     node.run("ip", "netns", "set", node.name, "auto")  # as after its first pod; or it would get the number of B
 
     def listed_before_the_end(kernel: socket.socket, bridge: str) -> list[tuple[str, Attributes]]:
-        found = list(devices(kernel, bridge))
+        links = list(devices(kernel, bridge))
         places.pop(B).close()
         eventually(lambda: "veth1" not in dict(devices(kernel, bridge)))
-        return found
+        return links
 
     monkeypatch.setattr(senders, "_bridge_ports", listed_before_the_end)
     node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}).sync()))

@@ -48,7 +48,7 @@ def test_last_list_is_kept_without_apiservers(tmp_path: Path) -> None:
 
 @pytest.mark.odd_objects
 async def test_a_list_that_could_not_be_written_is_written_later(tmp_path: Path) -> None:
-    """The masters may not change again before the one that this node knows has failed."""
+    """The control plane nodes may not change again before the one that this node knows has failed."""
     path, clock = tmp_path / "apiservers", ManualClock()
     slices = Informer(MemoryApi().client(), "/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice, clock)
     slices.add_handler(ApiServersFile(path))

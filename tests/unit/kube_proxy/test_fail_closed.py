@@ -172,9 +172,9 @@ async def test_password_checks_have_a_cpu_budget(tenants: Tenants) -> None:
 
 async def test_the_rate_limit_counts_denied_requests(tenants: Tenants) -> None:
     tenants.ingress("a/shop", "a.test/", nginx(auth_url=f"http://a.a.svc/{REFUSES}", limit_rps="1"))
-    found = await tenants.who(*["a.test/"] * 15)
-    assert set(found) == {"401", "429"}
-    assert len(tenants.outside.servers["a"].seen) == found.count("401")
+    responses = await tenants.who(*["a.test/"] * 15)
+    assert set(responses) == {"401", "429"}
+    assert len(tenants.outside.servers["a"].seen) == responses.count("401")
 
 
 async def test_passwords_stay_in_their_namespace(tenants: Tenants) -> None:
@@ -300,8 +300,8 @@ async def test_a_certificate_that_expires_in_use_raises_one_event(tenants: Tenan
 
 @pytest.mark.parametrize(("headers", "is_closed"), [("X-User,", False), (",X-User, ,", False), ("X-User;X-Role", True)])
 def test_a_typo_does_not_let_clients_set_the_headers_of_auth_url(headers: str, is_closed: bool) -> None:
-    given = nginx(auth_url="http://auth.a.svc/", auth_response_headers=headers)
-    annotations = NginxAnnotations("a/app", given, True, lambda key: {}, set())
+    auth_annotations = nginx(auth_url="http://auth.a.svc/", auth_response_headers=headers)
+    annotations = NginxAnnotations("a/app", auth_annotations, True, lambda key: {}, set())
     assert annotations.is_closed is is_closed
     filters = annotations.build_rule("", "prefix", RouteBackend("a", "app", ""), False).filters
     assert filters

@@ -48,7 +48,7 @@ async def test_a_gateway_keeps_its_hosts_and_a_wildcard_its_names(tenants: Tenan
     tenants.ingress("b/deeper", "x.y.one.test/")
     urls = "shop.test/login", "x.y.a.test/login", "x.z.a.test/login", "x.one.test/", "x.y.one.test/"
     assert await tenants.who(*urls) == ["a", "a", "a", "a", "b"]
-    conditions = {one["type"]: one["status"] for one in tenants.status(GATEWAYS, "second")["conditions"]}
+    conditions = {cond["type"]: cond["status"] for cond in tenants.status(GATEWAYS, "second")["conditions"]}
     assert conditions["Programmed"] == "False"
 
 
@@ -92,8 +92,8 @@ async def test_no_other_namespace_replaces_a_certificate(tenants: Tenants) -> No
     tenants.gateway("c/second", listener(secret="tls-c"))
     tenants.route("c/c", "c/second", "c.home.test/")
     await tenants.sync()
-    found = [await tenants.certificate_of(f"{name}.home.test") for name in "abcd"]
-    assert found == ["a/tls-a", "b/tls-b", "c/tls-c", "b/exact"]
+    served_certs = [await tenants.certificate_of(f"{name}.home.test") for name in "abcd"]
+    assert served_certs == ["a/tls-a", "b/tls-b", "c/tls-c", "b/exact"]
 
 
 async def test_only_the_owner_shares_a_host_and_can_take_that_back(tenants: Tenants) -> None:

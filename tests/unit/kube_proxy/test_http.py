@@ -146,7 +146,7 @@ async def test_routes_to_known_services_update_without_reload(outside: Outside) 
     outside.publish(VirtualHost("b.com", (to("new", "/a;b"),)), name="x.b")
     await outside.proxy.sync()
     assert loads, "a semicolon would begin another command"
-    await outside.who("b.com")  # the open connection gets this answer from the old worker
+    await outside.who("b.com")  # the open connection gets this response from the old worker
     assert await outside.who("b.com", "/a;b/c") == "new"
 
 
@@ -438,7 +438,7 @@ async def test_on_a_small_host_each_thread_has_a_core_of_its_own(outside: Outsid
     outside.process.write_files({**created.files, haproxy.CONFIG_FILE: created.render()})
     await outside.process.start_or_reload()
     threads = os.listdir(f"/proc/{await outside.process.worker_pid()}/task")
-    assert sorted(min(os.sched_getaffinity(int(one))) for one in threads) == [0, 1]
+    assert sorted(min(os.sched_getaffinity(int(tid))) for tid in threads) == [0, 1]
 
 
 async def test_haproxy_error_is_quoted(outside: Outside) -> None:
@@ -544,12 +544,12 @@ async def test_no_request_fails_while_endpoints_and_routes_change(
 
     browsing = [asyncio.ensure_future(browse()) for _ in range(4)]
     for number in range(2, 12):
-        outside.serve("web", *(str(one) for one in range(number - 2, number + 1)))
+        outside.serve("web", *(str(index) for index in range(number - 2, number + 1)))
         async with asyncio.timeout(SECONDS):
             while not outside.servers[str(number)].seen:  # noqa: ASYNC110 - the new pod is ready before the old one ends
                 await asyncio.sleep(0.005)
         await asyncio.to_thread(outside.servers[str(number - 2)].end)
-        if number % 2 == 0:  # by turns the running process is told, or has to read its files
+        if number % 2 == 0:  # by turns the running process is updated, or has to read its files
             wildcard = f"*.{number}.com" if number % 4 == 0 else "*.0.com"
             outside.publish(*(VirtualHost(host, (to("web"),)) for host in ("foo.com", f"{number}.com", wildcard)))
             async with asyncio.timeout(SECONDS):

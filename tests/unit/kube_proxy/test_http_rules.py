@@ -1,4 +1,4 @@
-"""What rules for requests from outside can ask for, through a real HAProxy."""
+"""What rules for requests from outside can specify, through a real HAProxy."""
 
 from __future__ import annotations
 
@@ -69,12 +69,12 @@ async def test_the_first_rule_whose_conditions_are_met_serves_a_request(outside:
         ("GET", "/", ("color", "red light")): "colors",
         ("GET", "/(", ()): "404",
     }
-    found = {}
+    results = {}
     for method, path, headers in requested:
         sent = dict(zip(headers[::2], headers[1::2], strict=True))
         response = await outside.get("foo.com", path, method, **sent)
-        found[method, path, headers] = str(response.json()["name"] if response.is_success else response.status_code)
-    assert found == requested
+        results[method, path, headers] = str(response.json()["name"] if response.is_success else response.status_code)
+    assert results == requested
 
 
 async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_changed(outside: Outside) -> None:
@@ -94,8 +94,8 @@ async def test_weighted_backends(outside: Outside) -> None:
         RouteRule(shares=(*shares, WeightedBackend(INVALID_BACKEND, 100)), request_timeout=9),
     )
     assert await outside.who("foo.com", "/none") == "500"
-    found = await asyncio.gather(*(outside.who("foo.com") for _ in range(100)))
-    counts = {name: found.count(name) for name in set(found)}
+    responses = await asyncio.gather(*(outside.who("foo.com") for _ in range(100)))
+    counts = {name: responses.count(name) for name in set(responses)}
     assert set(counts) == {"a", "b", "500"}
     assert 12 < counts["a"] < 60
     assert 2 < counts["b"] < 35
@@ -117,10 +117,10 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
         to("web", "/full", filters=full),
         to("web", "/swap/([^/]*)/(.*)", "regex", filters=groups),
     )
-    given = {"x-set": "old", "x_set": "old", "x-add": "one", "x-gone": "gone", "x_gone": "gone"}
-    response = await outside.get("foo.com", "/headers", **given)
+    request_headers = {"x-set": "old", "x_set": "old", "x-add": "one", "x-gone": "gone", "x_gone": "gone"}
+    response = await outside.get("foo.com", "/headers", **request_headers)
     seen = response.json()["headers"]
-    assert {key: seen.get(key) for key in (*given, "x-inner", "host")} == {
+    assert {key: seen.get(key) for key in (*request_headers, "x-inner", "host")} == {
         "x-set": "new",
         "x_set": None,
         "x-add": "two",
@@ -198,8 +198,8 @@ async def test_cors_filter(outside: Outside) -> None:
         "allow-credentials": "true",
         "max-age": "60",
     }
-    refused = await outside.get("foo.com", "/s", "OPTIONS", origin="https://foobar.com", **requested)
-    assert "access-control-allow-origin" not in refused.headers
+    rejected = await outside.get("foo.com", "/s", "OPTIONS", origin="https://foobar.com", **requested)
+    assert "access-control-allow-origin" not in rejected.headers
     for asker in ({}, {"origin": "https://foobar.com"}, {"origin": "https://www.foo.com"}):
         simple = await outside.get("foo.com", "/s", **asker)
         assert simple.headers["vary"] == "Accept, Origin", "caches keep an answer for each"
@@ -223,7 +223,9 @@ async def test_request_mirroring_does_not_block(outside: Outside) -> None:
     async with asyncio.timeout(SECONDS):
         while len(seen) < 40:  # noqa: ASYNC110 - they come later
             await asyncio.sleep(0.01)
-    assert {(one["method"], one["body"], one["headers"]["x-set"]) for one in seen} == {("POST", "text", "new")}
+    assert {(request["method"], request["body"], request["headers"]["x-set"]) for request in seen} == {
+        ("POST", "text", "new")
+    }
     assert seen[0]["path"] == "/m?n=1"
     assert "x-forwarded-inside" not in seen[0]["headers"]
     assert 5 < len(outside.servers["two"].seen) < 35
@@ -253,7 +255,7 @@ async def test_timeouts_and_retries(outside: Outside) -> None:
 
 
 async def test_a_request_that_may_have_changed_something_is_not_sent_again(outside: Outside) -> None:
-    """Neither by the proxy nor by the client, which tries again if an open connection ends without an answer."""
+    """Neither by the proxy nor by the client, which tries again if an open connection ends without a response."""
     pages = RouteFilters(errors=ErrorPages((404,), RouteBackend("x", "web")))
     await serve(outside, to("web", "/pages", filters=pages), to("web"))
     for path in ("/", "/pages"):
@@ -279,7 +281,7 @@ async def test_only_the_most_specific_listener_gets_a_request(outside: Outside) 
     outside.listen(*listeners)
     await outside.proxy.sync()
     for host, name in (("bar.com", "any"), ("x.example.com", "wide"), ("x.foo.example.com", "narrow")):
-        found = [one for one in hosts.values() if await outside.who(host, f"/{one}") == one]
+        found = [path for path in hosts.values() if await outside.who(host, f"/{path}") == path]
         assert found == [name], host
     assert await outside.who("abc.foo.example.com", "/one") == "one"
     assert await outside.who("a.b.example.com", "/wide") == "wide", "a wildcard covers any number of labels"

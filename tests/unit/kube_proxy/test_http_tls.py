@@ -52,10 +52,10 @@ def identity(context: ssl.SSLContext, text: str) -> ssl.SSLContext:
     return context
 
 
-async def ask(
+async def send_request(
     outside: Outside, name: str, host: str = "", client: str = "", text: bytes = b"", path: str = "/"
 ) -> tuple[str, str]:
-    """The name in the server's certificate, and the first line or the name in the answer."""
+    """The name in the server's certificate, and the first line or the name in the response."""
     context = ssl.create_default_context(cadata=AUTHORITY.certificate_pem.decode())
     context.check_hostname = False
     if client:
@@ -83,7 +83,7 @@ async def test_a_connection_for_one_listener_gets_nothing_of_another(outside: Ou
     outside.serve("web", "web")
     outside.listen(*(listener(outside, host) for host in ("", "second.org", "*.wild.org", "four.wild.org")))
     await outside.proxy.sync()
-    found = {
+    results = {
         ("second.org", "second.org"): ("second.org", "web"),
         ("second.org", "unknown.org"): ("second.org", "421"),
         ("three.wild.org", "five.wild.org"): ("x.wild.org", "web"),
@@ -91,7 +91,7 @@ async def test_a_connection_for_one_listener_gets_nothing_of_another(outside: Ou
         ("unknown.org", "example.org"): ("any.org", "web"),
         ("unknown.org", "second.org"): ("any.org", "421"),
     }
-    assert {requested: await ask(outside, *requested) for requested in found} == found
+    assert {requested: await send_request(outside, *requested) for requested in results} == results
 
 
 async def test_ports_with_the_same_certificate_have_clients_of_their_own(outside: Outside) -> None:
@@ -102,9 +102,9 @@ async def test_ports_with_the_same_certificate_have_clients_of_their_own(outside
     )
     outside.listen(strict, listener(outside, "a.org", port=outside.http, certificates=both))
     await outside.proxy.sync()
-    assert (await ask(outside, "a.org"))[1] != "web"
+    assert (await send_request(outside, "a.org"))[1] != "web"
     outside.https = outside.http
-    assert await ask(outside, "a.org") == ("a.org", "web")
+    assert await send_request(outside, "a.org") == ("a.org", "web")
 
 
 async def test_listener_requires_client_certificates(outside: Outside) -> None:
@@ -115,15 +115,15 @@ async def test_listener_requires_client_certificates(outside: Outside) -> None:
     strict = listener(outside, "strict.org", clients=check)
     outside.listen(strict, listener(outside, "open.org"))
     await outside.proxy.sync()
-    assert await ask(outside, "strict.org", client=known) == ("strict.org", "web")
-    assert (await ask(outside, "strict.org", client=strange))[1] != "web"
-    assert (await ask(outside, "strict.org"))[1] != "web"
-    assert (await ask(outside, "open.org", "strict.org"))[1] == "421"
+    assert await send_request(outside, "strict.org", client=known) == ("strict.org", "web")
+    assert (await send_request(outside, "strict.org", client=strange))[1] != "web"
+    assert (await send_request(outside, "strict.org"))[1] != "web"
+    assert (await send_request(outside, "open.org", "strict.org"))[1] == "421"
     outside.listen(strict, listener(outside, "lax.org", clients=open_to_all))
     await outside.proxy.sync()
     for client in (known, strange, ""):
-        assert (await ask(outside, "lax.org", client=client))[1] == "web"
-        assert ((await ask(outside, "strict.org", client=client))[1] == "web") == (client == known)
+        assert (await send_request(outside, "lax.org", client=client))[1] == "web"
+        assert ((await send_request(outside, "strict.org", client=client))[1] == "web") == (client == known)
 
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -150,12 +150,12 @@ async def test_one_port_has_every_kind_of_tls(outside: Outside) -> None:
         ProxyListener(outside.http, "tcp", sites=tcp("echo")),
     )
     await outside.proxy.sync()
-    assert await ask(outside, "web.org") == ("web.org", "web")
-    assert await ask(outside, "passed.org") == ("inner.org", "own")
-    assert await ask(outside, "echo.org", text=b"hello") == ("echo.org", "ech")
-    assert await ask(outside, "nobody.org", text=b"hello") == ("nobody.org", ""), "the connection ends"
+    assert await send_request(outside, "web.org") == ("web.org", "web")
+    assert await send_request(outside, "passed.org") == ("inner.org", "own")
+    assert await send_request(outside, "echo.org", text=b"hello") == ("echo.org", "ech")
+    assert await send_request(outside, "nobody.org", text=b"hello") == ("nobody.org", ""), "the connection ends"
     with pytest.raises((ssl.SSLError, ConnectionError)):
-        await ask(outside, "unknown.org")
+        await send_request(outside, "unknown.org")
     reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
     writer.write(b"hello")
     assert await reader.read() == b"echo hello"
@@ -172,7 +172,7 @@ async def test_two_ports_with_the_same_route_have_tls_of_their_own(outside: Outs
     passed = ProxyListener(outside.http, "tcp", "pass", sites=sites)
     outside.listen(passed, listener(outside, "", protocol="tcp", sites=sites))
     await outside.proxy.sync()
-    assert await ask(outside, "any.org", text=b"hello") == ("any.org", "ech")
+    assert await send_request(outside, "any.org", text=b"hello") == ("any.org", "ech")
     plain.close()
 
 
@@ -196,8 +196,8 @@ async def test_the_name_in_an_applications_certificate_is_checked(outside: Outsi
     }
     outside.publish(VirtualHost("", tuple(to(RouteBackend("x", "own", tls=tls), path) for path, tls in kinds.items())))
     await outside.proxy.sync()
-    found = await asyncio.gather(*(outside.who("foo.com", path) for path in kinds))
-    assert dict(zip(kinds, found, strict=True)) == {
+    responses = await asyncio.gather(*(outside.who("foo.com", path) for path in kinds))
+    assert dict(zip(kinds, responses, strict=True)) == {
         path: "own" if path in ("/right", "/other") else "503" for path in kinds
     }
     server.server.shutdown()
@@ -243,10 +243,10 @@ async def test_hosts_with_listeners_of_their_own_need_no_lua_and_stay_apart(outs
     hosts = "one.org", "two.org"
     outside.listen(*(listener(outside, host, sites=(VirtualHost(host, (to("web"),)),)) for host in hosts))
     await outside.proxy.sync()
-    found = (outside.process.directory / PATH_MAP_FILE).read_text()
-    assert [line.partition(":")[2] for line in found.splitlines()] == [f"{host}/ x:web::http" for host in hosts]
+    path_map = (outside.process.directory / PATH_MAP_FILE).read_text()
+    assert [line.partition(":")[2] for line in path_map.splitlines()] == [f"{host}/ x:web::http" for host in hosts]
     for host, expected in (("one.org", "web"), ("ONE.org:443", "web"), ("two.org", "421"), ("other.org", "421")):
-        assert await ask(outside, "one.org", host) == ("one.org", expected)
+        assert await send_request(outside, "one.org", host) == ("one.org", expected)
 
 
 def test_https_needs_no_lua_if_http_is_redirected_to_it() -> None:
@@ -257,11 +257,11 @@ def test_https_needs_no_lua_if_http_is_redirected_to_it() -> None:
 
 
 def test_a_certificate_needs_one_of_the_names() -> None:
-    found = ("DNS", "*.One.org"), ("DNS", "two.org"), ("URI", "spiffe://one.org/Own"), ("DNS", "spiffe://two.org")
+    sans = ("DNS", "*.One.org"), ("DNS", "two.org"), ("URI", "spiffe://one.org/Own"), ("DNS", "spiffe://two.org")
     for name in ("a.one.org", "two.org", "*.one.org", "spiffe://one.org/Own"):
-        assert matches_san(["other.org", name], found)
+        assert matches_san(["other.org", name], sans)
     for name in ("one.org", "b.a.one.org", "a.two.org", "spiffe://one.org/own", "spiffe://two.org"):
-        assert not matches_san([name], found)
+        assert not matches_san([name], sans)
 
 
 @pytest.mark.skipif(not is_local_ip("::1"), reason="this host has no IPv6")
@@ -273,4 +273,4 @@ async def test_an_application_with_several_names_may_have_an_ipv6_address(outsid
         sites = (VirtualHost("", (to(RouteBackend("x", "own", protocol="tcp", tls=tls)),)),)
         outside.listen(listener(outside, "", protocol="tcp", sites=sites))
         await outside.proxy.sync()
-        assert await ask(outside, "any.org", text=b"hello") == ("any.org", "ech")
+        assert await send_request(outside, "any.org", text=b"hello") == ("any.org", "ech")

@@ -26,11 +26,11 @@ pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="ne
 
 @pytest.fixture
 def place() -> Iterator[Place]:
-    found = Place(f"netlink-{os.getpid()}")
+    netns = Place(f"netlink-{os.getpid()}")
     try:
-        yield found
+        yield netns
     finally:
-        found.close()
+        netns.close()
 
 
 def listed(place: Place, family: str) -> list[str]:
@@ -82,12 +82,12 @@ def test_services_that_come_change_and_go_leave_what_nft_would_have_written(plac
         change = rules.desired.changes()
         apply(place, change, network)
         rules.desired.mark_synced()
-    found = listed(place, network.family)
+    ruleset = listed(place, network.family)
     place.run("nft", "-f", "-", text=written.whole(rules.desired.rules, network))
-    assert found == listed(place, network.family)
+    assert ruleset == listed(place, network.family)
 
 
-def test_what_the_kernel_refuses_changes_nothing(place: Place) -> None:
+def test_update_rejected_by_kernel_changes_nothing(place: Place) -> None:
     old = Ruleset({"a": ("{ type filter hook input priority 0 ; }", "jump b"), "b": ("accept",), "c": ()})
     place.run("nft", "-f", "-", text=written.whole(old, NetworkConfig("n1")))
     before = listed(place, "ip")
@@ -100,7 +100,7 @@ def test_what_the_kernel_refuses_changes_nothing(place: Place) -> None:
 
 def test_a_change_may_be_larger_than_the_systems_buffers(place: Place) -> None:
     network = NetworkConfig("n1")
-    many = {f"10.{one >> 8}.{one & 255}.1": "" for one in range(20_000)}
+    many = {f"10.{index >> 8}.{index & 255}.1": "" for index in range(20_000)}
     expected = Ruleset({}, {"some": "set some { type ipv4_addr ; }"}, {"some": many})
     place.run("nft", "-f", "-", text=written.whole(Ruleset(), network))
     apply(place, diff_rulesets(Ruleset(), expected), network)

@@ -317,8 +317,8 @@ def test_a_connection_survives_a_packet_outside_of_its_window(places: tuple[Plac
     server, (_, port) = listener.accept()
     with listener, wire, client, server:
         client.sendall(b"question")
-        heard = next(packet[20:] for packet in iter(lambda: wire.recv(2000), b"") if packet.endswith(b"question"))
-        sequence, acknowledged = struct.unpack_from("!II", heard, 4)
+        received = next(packet[20:] for packet in iter(lambda: wire.recv(2000), b"") if packet.endswith(b"question"))
+        sequence, acknowledged = struct.unpack_from("!II", received, 4)
         head = 7000, port, (acknowledged + 10_000_000) % 2**32, sequence + len(b"question"), 0x5010, 1000
         words = struct.pack("!HHIIHHHH", *head, 0, 0)
         ends = socket.inet_aton(POD) + socket.inet_aton(NODE) + struct.pack("!HH", socket.IPPROTO_TCP, len(words))

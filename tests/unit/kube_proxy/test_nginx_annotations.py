@@ -1,4 +1,4 @@
-"""Ingresses with the annotations of ingress-nginx, from the manifest to the answer of a real HAProxy."""
+"""Ingresses with the annotations of ingress-nginx, from the manifest to the response of a real HAProxy."""
 
 from __future__ import annotations
 
@@ -283,7 +283,7 @@ async def site() -> AsyncIterator[Outside]:
     await grpc_server.start()
     for key, outcome in outcomes.items():
         ports = {"port": created.http, "tls_port": created.https}
-        created.listen(*(replace(one, **ports) for one in outcome.document.listeners), name=key)
+        created.listen(*(replace(listener, **ports) for listener in outcome.document.listeners), name=key)
     await created.proxy.sync()
     yield created
     await grpc_server.stop(0)

@@ -40,12 +40,12 @@ def test_reachability_matrix(case: Case, one_node: bool) -> None:
         for check, exceptions in step.checks.items():
             protocol, number = check.split()
             expected = reachable(case, exceptions)
-            found = {}
+            results = {}
             for one, other in expected:
                 packet = Packet(address(one), address(other), protocol, int(number))
                 passed = [node for node in nodes if node.has(one) or node.has(other)]
-                found[one, other] = all(node.lets_through(packet) for node in passed)
-            assert found == expected, check
+                results[one, other] = all(node.lets_through(packet) for node in passed)
+            assert results == expected, check
 
 
 def test_a_pod_always_reaches_itself() -> None:
@@ -75,7 +75,7 @@ def specified(policies: dict[str, Any], labels: dict[str, dict[str, str]], packe
             return False
         number = wanted.get("port")
         if isinstance(number, str):
-            return any(one["name"] == number and one["port"] == packet.port for one in PORTS)
+            return any(port["name"] == number and port["port"] == packet.port for port in PORTS)
         return number is None or number <= packet.port <= wanted.get("endPort", number)
 
     for direction, field, own, other in (
@@ -84,15 +84,15 @@ def specified(policies: dict[str, Any], labels: dict[str, dict[str, str]], packe
     ):
         home = names[own].partition("/")[0]
         rules = [
-            one["spec"][direction]
-            for one in policies.values()
-            if one["metadata"]["namespace"] == home
-            and direction.title() in one["spec"]["policyTypes"]
-            and selects(one["spec"]["podSelector"], labels[names[own]])
+            policy["spec"][direction]
+            for policy in policies.values()
+            if policy["metadata"]["namespace"] == home
+            and direction.title() in policy["spec"]["policyTypes"]
+            and selects(policy["spec"]["podSelector"], labels[names[own]])
         ]
         allowed = any(
             (not rule.get(field) or any(is_peer(peer, other, home) for peer in rule[field]))
-            and (not rule.get("ports") or any(is_port(one) for one in rule["ports"]))
+            and (not rule.get("ports") or any(is_port(port) for port in rule["ports"]))
             for spec in rules
             for rule in spec
         )
@@ -146,7 +146,7 @@ def test_any_change_order_matches_reference(seed: int) -> None:
                 else:
                     labels[name] = {"pod": name[2:], **rng.choice([{}, {"tier": "t"}])}
                     node.put_pod(name, labels[name])
-        present = sorted(one for one in labels if "/" in one)
+        present = sorted(key for key in labels if "/" in key)
         for _ in range(10 if len(present) > 1 else 0):
             one, other = rng.sample(present, 2)
             packet = Packet(address(one), address(other), rng.choice(["TCP", "UDP"]), rng.choice([80, 81]))
@@ -164,7 +164,7 @@ def test_a_new_pod_of_a_deployment_changes_elements_only() -> None:
     node.put_pod("x/b", {"app": "web"})
     change = node.draft.changes()
     assert len(change.elements) == 3
-    assert all(address("x/b") in "".join(one.added) for one in change.elements)
+    assert all(address("x/b") in "".join(update.added) for update in change.elements)
     assert (change.chains, change.new_sets) == ({}, {})
 
 
@@ -239,7 +239,7 @@ def test_pods_of_two_nodes() -> None:
 
 
 def test_one_policy_more_changes_few_rules_even_if_there_are_many() -> None:
-    """A chain with a rule for each was made anew with every policy: 1500 of them took a quarter of a minute."""
+    """A chain with a rule for each was rebuilt with every policy: 1500 of them took a quarter of a minute."""
     node = Node("n0", one_node=True)
     node.put_pod("x/a")
     node.take(Step({}, [policy(f"p{number}", ingress=[{"from": [pod(pod="a")]}]) for number in range(200)]))

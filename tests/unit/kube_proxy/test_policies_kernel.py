@@ -74,8 +74,8 @@ class Cluster:
                 self._sockets[name, protocol].settimeout(30)
 
     def close(self) -> None:
-        for one in self._sockets.values():
-            one.close()
+        for sock in self._sockets.values():
+            sock.close()
         for place in (*self.pods.values(), self.node):
             place.close()
 
@@ -94,7 +94,7 @@ class Cluster:
         sent: dict[tuple[str, int], tuple[str, str]] = {}
         for one, other in pairs:
             sent[other, self._send(one, address(one), other, protocol, port)] = (one, other)
-        found = dict.fromkeys(pairs, False)
+        reachable = dict.fromkeys(pairs, False)
         for other in {other for _, other in pairs}:
             last = self._send("node", GATEWAY, other, protocol, port)
             while True:
@@ -103,8 +103,8 @@ class Cluster:
                 if (source_port, target_port) == (last, port):
                     break
                 if target_port == port and (other, source_port) in sent:
-                    found[sent[other, source_port]] = True
-        return found
+                    reachable[sent[other, source_port]] = True
+        return reachable
 
     def _send(self, place: str, source: str, target: str, protocol: str, port: int) -> int:
         source_port = next(self._numbers)
@@ -118,12 +118,12 @@ def cluster() -> Iterator[Cluster]:
     """On one CPU, so that packets arrive in the order in which they are sent."""
     cpus = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(cpus)})
-    found = Cluster()
+    test_cluster = Cluster()
     try:
-        found.start()
-        yield found
+        test_cluster.start()
+        yield test_cluster
     finally:
-        found.close()
+        test_cluster.close()
         os.sched_setaffinity(0, cpus)
 
 
@@ -166,5 +166,5 @@ def test_open_connections_and_the_node_itself_are_left_alone(cluster: Cluster, r
         node.do(lambda: socket.create_connection((address("x/b"), 8080), 30)).close()  # as a probe of the kubelet
         client.do(lambda: socket.create_connection((GATEWAY, 8080), 30)).close()  # as a query to the node's DNS server
     finally:
-        for one in (listening, there, here, on_node):
-            one.close()
+        for sock in (listening, there, here, on_node):
+            sock.close()

@@ -286,10 +286,10 @@ POD = {
 
 
 async def test_the_kubelet_and_the_proxy_understand_each_other(tmp_path: Path) -> None:
-    heard: list[PodAddress] = []
+    received: list[PodAddress] = []
 
     async def announce(told: PodAddress) -> bool:
-        heard.append(told)
+        received.append(told)
         return True
 
     path = tmp_path / "socket"
@@ -301,7 +301,7 @@ async def test_the_kubelet_and_the_proxy_understand_each_other(tmp_path: Path) -
     assert not await kubelet.wait_for_policies(created, "sandbox", ["10.244.0.2"])
     expected = {**address("a", "10.244.0.2", app="web"), "ports": [{"name": "http", "port": 80}]}
     expected["metadata"]["uid"] = "1"
-    assert heard == [msgspec.convert(expected, PodAddress)]
+    assert received == [msgspec.convert(expected, PodAddress)]
     assert path.stat().st_mode & 0o777 == 0o600
     server.cancel()
 

@@ -208,7 +208,7 @@ def test_endpoints_of_gateways_can_count_several_times() -> None:
     odd = views.SliceMeta("c", "default", annotations=views.SliceAnnotations(weight="9" * 5000))
     slices = [structs.replace(piece(f"10.0.0.{one}"), metadata=meta) for one, meta in ((1, odd), (2, notes))]
     rules = written.build(service_ports(service(), slices, "node-1"), NETWORK)
-    targets = Counter(one.partition(" ")[0] for one in rules.elements["endpoints-tcp"].values())
+    targets = Counter(element.partition(" ")[0] for element in rules.elements["endpoints-tcp"].values())
     assert targets == {"10.0.0.1": 1, "10.0.0.2": 3}
 
 
@@ -218,10 +218,12 @@ def test_one_service_cannot_use_up_the_node(monkeypatch: pytest.MonkeyPatch) -> 
     ports = [Port(number, f"p{number}") for number in range(1, 301)]
     addresses = [f"10.0.0.{number}" for number in range(1, 51)]
     slices = [piece(*addresses, name=port.name) for port in ports]
-    found = {node: service_ports(service(ports=ports, sessionAffinity="ClientIP"), slices, node) for node in "ab"}
-    assert {len(port.endpoints) for flat in found.values() for port in flat} == {2}
-    assert found["a"][0].endpoints != found["b"][0].endpoints
-    rules = written.build(found["a"], NETWORK)
+    ports_by_node = {
+        node: service_ports(service(ports=ports, sessionAffinity="ClientIP"), slices, node) for node in "ab"
+    }
+    assert {len(port.endpoints) for flat in ports_by_node.values() for port in flat} == {2}
+    assert ports_by_node["a"][0].endpoints != ports_by_node["b"][0].endpoints
+    rules = written.build(ports_by_node["a"], NETWORK)
     assert not [name for name in rules.sets if "affinity" in name]
     assert "jhash ip saddr mod 2" in rules.chains["balance-endpoints-tcp-2-by-client"][-1]
 
@@ -230,15 +232,17 @@ def test_one_service_cannot_use_up_the_node(monkeypatch: pytest.MonkeyPatch) -> 
 def test_an_address_belongs_to_the_pod_that_is_not_ending(order: int) -> None:
     """The pods' network gives addresses away before the API has forgotten their pods."""
     ending = EndpointConditions(ready=False, serving=True, terminating=True)
-    both = tuple(views.SliceEndpoint(("10.0.0.1",), one) for one in (ending, EndpointConditions(ready=True)))[::order]
+    both = tuple(
+        views.SliceEndpoint(("10.0.0.1",), conditions) for conditions in (ending, EndpointConditions(ready=True))
+    )[::order]
     [flat] = service_ports(service(), [structs.replace(piece(), endpoints=both)], "node-1")
-    assert [(one.ready, one.terminating) for one in flat.endpoints] == [(True, False)]
+    assert [(endpoint.ready, endpoint.terminating) for endpoint in flat.endpoints] == [(True, False)]
 
 
 def test_terminating_endpoint_is_used_as_fallback() -> None:
     ending = views.SliceEndpoint(("10.0.0.1",), EndpointConditions(ready=False, terminating=True))
     [flat] = service_ports(service(), [structs.replace(piece(), endpoints=(ending,))], "node-1")
-    assert [one.ip for one in usable_endpoints(flat.endpoints)] == ["10.0.0.1"]
+    assert [endpoint.ip for endpoint in usable_endpoints(flat.endpoints)] == ["10.0.0.1"]
 
 
 @pytest.mark.parametrize(

@@ -46,7 +46,7 @@ def peers_that_share_their_first_label(count: int) -> Work:
 
 
 def tables_of(listeners: list[ProxyListener]) -> Work:
-    return lambda: build_routing_tables([RoutesDocument((one,)) for one in listeners], "/")
+    return lambda: build_routing_tables([RoutesDocument((listener,)) for listener in listeners], "/")
 
 
 def gateways_with_ports_of_their_own(count: int) -> Work:
@@ -63,7 +63,7 @@ class Appended(tuple[Any, ...]):
     __slots__ = ()
 
     def __radd__(self, other: tuple[Any, ...]) -> tuple[Any, ...]:
-        return tuple(one for part in (other, self) for one in part)
+        return tuple(item for part in (other, self) for item in part)
 
 
 def ingresses_with_certificates(count: int) -> Work:
@@ -88,8 +88,8 @@ def test_cost_scales_linearly(case: Callable[[int], Work]) -> None:
 def test_a_file_is_not_compared_with_all_that_stay(tmp_path: Path) -> None:
     def cost(count: int) -> int:
         (tmp_path / "old.pem").touch()
-        kept = {Counted(number) for number in range(count)}
-        return lines_run(lambda: HaproxyProcess(tmp_path).remove_unused_files(kept))
+        retained = {Counted(number) for number in range(count)}
+        return lines_run(lambda: HaproxyProcess(tmp_path).remove_unused_files(retained))
 
     assert cost(1000) < cost(1) + 100
     assert not any(tmp_path.iterdir())

@@ -1,4 +1,4 @@
-"""From watch events to transactions: what is written when, and what happens if the kernel refuses it."""
+"""From watch events to transactions: what is written when, and what happens if the kernel rejects it."""
 
 import json
 import socket
@@ -106,10 +106,10 @@ async def test_later_transactions_are_incremental(world: World) -> None:
 
 
 def test_an_external_address_has_one_spelling() -> None:
-    """The kernel refuses all rules if two Services have the same place with different endpoints."""
+    """The kernel rejects all rules if two Services have the same place with different endpoints."""
     spec = {"clusterIP": "fd00:96::5", "externalIPs": ["2001:DB8:0::9"], "ports": [{"port": 443, "protocol": "TCP"}]}
     service = msgspec.convert({"metadata": {"name": "a", "namespace": "x"}, "spec": spec}, Service)
-    assert [one.external_ips for one in service_ports(service, [], "n1", True)] == [("2001:db8::9",)]
+    assert [port.external_ips for port in service_ports(service, [], "n1", True)] == [("2001:db8::9",)]
 
 
 async def test_network_programming_latency_is_reported(world: World) -> None:
@@ -144,7 +144,7 @@ async def test_no_address_of_a_service_a_pod_or_another_node_can_be_taken_by_an_
     spec = {"clusterIP": "10.96.0.5", "externalIPs": addresses, "ports": [{"port": 443, "protocol": "TCP"}]}
     world.put(SERVICES, {"metadata": {"name": "a", "namespace": "x"}, "spec": spec})
     await world.service.sync()
-    assert [one for one in addresses if f"{one} . tcp . 443" in world.kernel.texts[0]] == ["192.0.2.7"]
+    assert [ip for ip in addresses if f"{ip} . tcp . 443" in world.kernel.texts[0]] == ["192.0.2.7"]
     world.put(NODES, {"metadata": {"name": "n2"}, "status": {}})
     await world.service.sync()
     assert "198.51.100.2 . tcp . 443" in world.kernel.texts[1]
@@ -215,7 +215,7 @@ OURS = node("n1", "10.244.1.0/24", day=5)
         ([node("n2", "10.244.2.0/24", "10.0.0.2")], {"10.244.2.0/24": "10.0.0.2"}),
         ([node("n2", "", "10.0.0.2"), node("n3", "10.244.3.0/24", "")], {}),
         # Whoever may write a Node must not get the traffic of others.
-        ([node("n2", one) for one in ("0.0.0.0/0", "192.168.1.0/24", "10.0.0.0/8", "10.244.1.128/25", "odd")], {}),
+        ([node("n2", cidr) for cidr in ("0.0.0.0/0", "192.168.1.0/24", "10.0.0.0/8", "10.244.1.128/25", "odd")], {}),
         (
             [node("n2", "10.244.2.0/23", day=3), node("n3", "10.244.2.0/24", "10.0.0.3", day=2)],
             {"10.244.2.0/24": "10.0.0.3"},

@@ -1,4 +1,4 @@
-"""The rules of all Services are kept up to date Service by Service, and end as if they were made anew."""
+"""The rules of all Services are kept up to date Service by Service, and end as if they were rebuilt."""
 
 from __future__ import annotations
 
@@ -70,12 +70,12 @@ def test_external_ip_prefers_load_balancer_then_older_service() -> None:
     end = (Endpoint("10.244.0.2", 8080),)
     old = ServicePort("b", "old", "", "tcp", 80, "10.96.0.2", external_ips=("192.0.2.1",), endpoints=end, created="1")
     new = replace(old, namespace="a", name="new", cluster_ip="10.96.0.1", endpoints=(), created="2")
-    given = replace(new, name="given", cluster_ip="10.96.0.3", external_ips=(), load_balancer_ips=("192.0.2.1",))
+    with_lb_ip = replace(new, name="given", cluster_ip="10.96.0.3", external_ips=(), load_balancer_ips=("192.0.2.1",))
 
     def holders() -> list[str]:
         return [name for name, [port] in rules.effective_ports.items() if port.external_ips or port.load_balancer_ips]
 
-    for one, holder in ((new, "a/new"), (old, "b/old"), (given, "a/given")):
+    for one, holder in ((new, "a/new"), (old, "b/old"), (with_lb_ip, "a/given")):
         rules.put(f"{one.namespace}/{one.name}", [one])
         assert holders() == [holder]
     rules.put("a/given", [])

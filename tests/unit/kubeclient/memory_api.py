@@ -22,7 +22,7 @@ class _Stream(httpx.AsyncByteStream):
 
 
 class MemoryApi(httpx.AsyncBaseTransport):
-    """Objects by path. `log` has the requests, `refuse` the next answers; `drop` ends the watches."""
+    """Objects by path. `log` has the requests, `refuse` the next responses; `drop` ends the watches."""
 
     def __init__(self) -> None:
         self.objects: dict[str, dict[str, Any]] = {}
@@ -46,7 +46,7 @@ class MemoryApi(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         self.log.append(f"{request.method} {request.url.path}")
-        for _ in range(3):  # the answer comes a moment later
+        for _ in range(3):  # the response comes a moment later
             await asyncio.sleep(0)
         if not self.is_there:
             raise httpx.ConnectError("nobody listens")

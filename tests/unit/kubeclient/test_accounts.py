@@ -1,4 +1,4 @@
-"""Controllers act as ServiceAccounts: they request a token once, renew it in time, and replace a refused one."""
+"""Controllers act as ServiceAccounts: they request a token once, renew it in time, and replace a rejected one."""
 
 from __future__ import annotations
 

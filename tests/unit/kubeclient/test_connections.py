@@ -72,7 +72,9 @@ def saying(*parts: bytes) -> Script:
     return script
 
 
-async def ask(connections: ConnectionPool, path: str = "/x", timeout: float | None = 30.0) -> tuple[int, bytes]:
+async def send_request(
+    connections: ConnectionPool, path: str = "/x", timeout: float | None = 30.0
+) -> tuple[int, bytes]:
     reply = await connections.send("GET", path, {}, None, timeout)
     try:
         return reply.status, await reply.body()
@@ -84,7 +86,7 @@ async def test_one_connection_serves_many_requests() -> None:
     async with reached(saying(OK)) as (server, url):
         client = ConnectionPool(url + "/prefix/", None)
         for _ in range(3):
-            assert await ask(client, "/x?y=1") == (200, b"ok")
+            assert await send_request(client, "/x?y=1") == (200, b"ok")
         reply = await client.send("POST", "/x", {"A": "b"}, b"{}", 30.0)
         await reply.close()
         await client.close()
@@ -108,8 +110,8 @@ async def test_one_connection_serves_many_requests() -> None:
 async def test_responses_parse_in_any_framing(answer: list[bytes], expected: tuple[int, bytes]) -> None:
     async with reached(saying(*answer)) as (server, url):
         client = ConnectionPool(url, None)
-        assert await ask(client) == expected
-        assert await ask(client) == expected
+        assert await send_request(client) == expected
+        assert await send_request(client) == expected
         await client.close()
     assert server.connections == 1
 
@@ -121,8 +123,8 @@ async def test_response_without_length_is_read_until_close() -> None:
 
     async with reached(script) as (server, url):
         client = ConnectionPool(url, None)
-        assert await ask(client) == (200, b"all of it")
-        assert await ask(client) == (200, b"all of it")
+        assert await send_request(client) == (200, b"all of it")
+        assert await send_request(client) == (200, b"all of it")
     assert server.connections == 2
 
 
@@ -134,18 +136,18 @@ async def test_a_connection_that_the_server_closed_is_not_used_again() -> None:
     async with reached(script) as (server, url):
         client = ConnectionPool(url, None)
         for _ in range(3):
-            assert await ask(client) == (200, b"ok")
+            assert await send_request(client) == (200, b"ok")
             await asyncio.sleep(0.01)
     assert server.connections == 3
 
 
 async def test_a_connection_that_is_being_closed_is_not_used_again() -> None:
-    """With TLS, closing one that was idle for too long lasts until the server has answered."""
+    """With TLS, closing one that was idle for too long lasts until the server has responded."""
     async with reached(saying(OK)) as (server, url):
         client = ConnectionPool(url, None)
-        await ask(client)
+        await send_request(client)
         client._idle[0].close()
-        assert await ask(client) == (200, b"ok")
+        assert await send_request(client) == (200, b"ok")
         await client.close()
     assert server.connections == 2
 
@@ -161,11 +163,11 @@ async def test_a_half_closed_connection_is_given_up_at_once() -> None:
     async with reached(script) as (server, url):
         client = ConnectionPool(url, None)
         for _ in range(2):
-            assert await ask(client, "/answered") == (200, b"ok")
+            assert await send_request(client, "/answered") == (200, b"ok")
             await asyncio.sleep(0.01)
         assert server.connections == 2, "the first one is not used again"
         with pytest.raises(httpx.RemoteProtocolError, match="closed the connection without a response"):
-            await asyncio.wait_for(ask(client, timeout=None), 10.0)
+            await asyncio.wait_for(send_request(client, timeout=None), 10.0)
 
 
 async def test_a_watch_notices_that_its_peer_has_lost_power(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -198,7 +200,7 @@ async def test_connection_close_header_is_honored() -> None:
     response = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok"
     async with reached(saying(response)) as (server, url):
         client = ConnectionPool(url, None)
-        assert [await ask(client), await ask(client)] == [(200, b"ok")] * 2
+        assert [await send_request(client), await send_request(client)] == [(200, b"ok")] * 2
         await client.close()
     assert server.connections == 2
 
@@ -219,7 +221,7 @@ async def test_incomplete_response_is_an_error(answer: bytes, error: type[Except
 
     async with reached(script) as (_, url):
         with pytest.raises(error):
-            await ask(ConnectionPool(url, None))
+            await send_request(ConnectionPool(url, None))
 
 
 async def test_a_silent_server_fails_the_request_and_only_that() -> None:
@@ -230,11 +232,11 @@ async def test_a_silent_server_fails_the_request_and_only_that() -> None:
 
     async with reached(script) as (_, url):
         client = ConnectionPool(url, None)
-        assert await ask(client) == (200, b"ok")
+        assert await send_request(client) == (200, b"ok")
         with pytest.raises(httpx.ReadTimeout, match=r"read timed out after 0\.05 s"):
-            await ask(client, "/slow", timeout=0.05)
-        assert await ask(client) == (200, b"ok")
-        assert await ask(client, "/slow", timeout=None) == (200, b"ok")
+            await send_request(client, "/slow", timeout=0.05)
+        assert await send_request(client) == (200, b"ok")
+        assert await send_request(client, "/slow", timeout=None) == (200, b"ok")
         await client.close()
 
 
@@ -285,7 +287,7 @@ async def test_a_reader_without_hurry_takes_much_at_once() -> None:
         assert taken == b"ab\n" * events
         assert rests < events, "it rested after each event"
         await reply.close()
-        assert await ask(client) == (200, b"ab\n" * events), "the connection is as good as before"
+        assert await send_request(client) == (200, b"ab\n" * events), "the connection is as good as before"
         await client.close()
 
 
@@ -327,11 +329,11 @@ async def test_server_certificate_is_verified(tmp_path: Path) -> None:
     mistaken = ssl.create_default_context(cafile=str(tmp_path / "False.crt"))
     async with reached(saying(OK), accepting) as (_, url):
         named = ConnectionPool(url, trusting, "api.example")
-        assert await ask(named) == (200, b"ok")
+        assert await send_request(named) == (200, b"ok")
         await named.close()
         for refused in (ConnectionPool(url, trusting), ConnectionPool(url, mistaken, "api.example")):
             with pytest.raises(httpx.ConnectError, match="certificate verify failed"):
-                await ask(refused)
+                await send_request(refused)
 
 
 async def test_a_renewed_certificate_is_used_from_the_next_request_on(tmp_path: Path) -> None:
@@ -384,9 +386,12 @@ async def test_a_proxy_leads_to_the_server(tmp_path: Path) -> None:
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await asyncio.gather(carry(reader, there[1]), carry(there[0], writer))
 
-    found = b'{"items":[]}'
+    list_body = b'{"items":[]}'
     async with (
-        reached(saying(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(found), found), accepting) as (_, url),
+        reached(saying(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(list_body), list_body), accepting) as (
+            _,
+            url,
+        ),
         await asyncio.start_server(lead, "127.0.0.1", 0) as proxy,
     ):
         proxy_url = f"http://127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
@@ -417,8 +422,8 @@ async def test_proxied_watch_continues_after_first_event() -> None:
         compressed = b"gzip" in request
         encoding = b"Content-Encoding: gzip\r\n" if compressed else b""
         writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n" + encoding + b"\r\n")
-        for one in objects:
-            event = b'{"type":"ADDED","object":' + one + b"}\n"
+        for item in objects:
+            event = b'{"type":"ADDED","object":' + item + b"}\n"
             writer.write(gzip.compress(event) if compressed else event)
         writer.close()
 
@@ -432,7 +437,7 @@ async def test_no_listener_is_connect_error() -> None:
     async with reached(saying(OK)) as (_, url):
         pass
     with pytest.raises(httpx.ConnectError):
-        await ask(ConnectionPool(url, None))
+        await send_request(ConnectionPool(url, None))
 
 
 async def test_a_host_that_accepts_no_connection_is_not_waited_for() -> None:
@@ -445,7 +450,7 @@ async def test_a_host_that_accepts_no_connection_is_not_waited_for() -> None:
             one.connect_ex(full.getsockname())
         client = ConnectionPool(f"http://127.0.0.1:{full.getsockname()[1]}", None, connect_seconds=lambda: 0.05)
         with pytest.raises(httpx.ConnectTimeout, match="timed out"):
-            await asyncio.wait_for(ask(client), 10.0)
+            await asyncio.wait_for(send_request(client), 10.0)
 
 
 async def test_error_includes_request() -> None:

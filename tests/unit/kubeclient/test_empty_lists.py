@@ -17,5 +17,5 @@ from kubeclient.contracts.volumes import CsiNode
     ids=["CSINode", "Job"],
 )
 def test_null_is_an_empty_list(view: Any, spec: dict[str, Any]) -> None:
-    found = msgspec.convert({"metadata": {"name": "a", "namespace": "x", "uid": "1"}, "spec": spec}, view)
-    assert found.metadata.name == "a"
+    decoded = msgspec.convert({"metadata": {"name": "a", "namespace": "x", "uid": "1"}, "spec": spec}, view)
+    assert decoded.metadata.name == "a"

@@ -1,4 +1,4 @@
-"""Which member of the store a client uses when its own fails."""
+"""Which member of the datastore a client uses when its own fails."""
 
 from __future__ import annotations
 
@@ -155,7 +155,7 @@ async def test_a_read_without_any_other_member_is_not_repeated_for_ever() -> Non
 
 @pytest.mark.parametrize(("seconds", "is_patient"), [(4, True), (9, False)])
 async def test_a_single_member_may_start_again(seconds: int, is_patient: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise whoever waits for a rollout would give up because of a second without the store."""
+    """Otherwise whoever waits for a rollout would give up because of a second without the datastore."""
     clock = ManualClock(1.0)
     Member.said = {LOCAL: LEADER}
     client = EtcdClient([LOCAL], clock=clock)

@@ -1,4 +1,4 @@
-"""Writes that are on their way while a member of the store stops."""
+"""Writes that are on their way while a member of the datastore stops."""
 
 from __future__ import annotations
 

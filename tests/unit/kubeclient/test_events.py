@@ -40,9 +40,11 @@ def test_idle_event_cache_is_compact() -> None:
 
 
 def test_events_about_objects_with_long_names_have_valid_names() -> None:
-    found = EventCorrelator("kubelet", "n1").correlate({**POD, "name": "a" * 250}, "Normal", "Pulled", "image", 100.0)
-    assert found is not None
-    assert names.dns1123_subdomain(found[0]["metadata"]["name"]) == []
+    correlated = EventCorrelator("kubelet", "n1").correlate(
+        {**POD, "name": "a" * 250}, "Normal", "Pulled", "image", 100.0
+    )
+    assert correlated is not None
+    assert names.dns1123_subdomain(correlated[0]["metadata"]["name"]) == []
 
 
 def test_spam_filter_throttles_and_recovers() -> None:
@@ -63,8 +65,8 @@ def test_clock_rollback_does_not_throttle() -> None:
 
 def test_similar_events_are_aggregated() -> None:
     correlator = EventCorrelator("scheduler", "")
-    found = [correlator.correlate(POD, "Warning", "Failed", f"reason {n}", 100.0) for n in range(SIMILAR_LIMIT + 2)]
-    bodies = [body for body, _ in filter(None, found)]
+    results = [correlator.correlate(POD, "Warning", "Failed", f"reason {n}", 100.0) for n in range(SIMILAR_LIMIT + 2)]
+    bodies = [body for body, _ in filter(None, results)]
     assert [body["message"].startswith(COMBINED_PREFIX) for body in bodies] == [False] * (SIMILAR_LIMIT - 1) + [
         True
     ] * 3

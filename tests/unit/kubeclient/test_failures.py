@@ -26,8 +26,8 @@ except failures():
 
 
 def test_api_error_does_not_import_httpx() -> None:
-    found = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
-    assert found.stdout.split() == ["False", "True"]
+    result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
+    assert result.stdout.split() == ["False", "True"]
 
 
 CLOSED = """
@@ -58,8 +58,8 @@ asyncio.run(main())
 
 
 def test_idle_disconnect_does_not_import_httpx() -> None:
-    found = subprocess.run([sys.executable, "-c", CLOSED], capture_output=True, text=True, check=True)
-    assert found.stdout.split() == ["False"]
+    result = subprocess.run([sys.executable, "-c", CLOSED], capture_output=True, text=True, check=True)
+    assert result.stdout.split() == ["False"]
 
 
 FIRST_ERROR = """

@@ -47,10 +47,10 @@ def clock() -> ManualClock:
 
 @pytest.fixture
 async def informer(api: MemoryApi, clock: ManualClock) -> AsyncIterator[Informer[Pod]]:
-    found = Informer(api.client(), PODS, Pod, clock, rng=seeded(1))
-    found.add_index("node", lambda pod: [pod.node])
-    task = asyncio.ensure_future(found.run())
-    yield found
+    pod_informer = Informer(api.client(), PODS, Pod, clock, rng=seeded(1))
+    pod_informer.add_index("node", lambda pod: [pod.node])
+    task = asyncio.ensure_future(pod_informer.run())
+    yield pod_informer
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
 
@@ -259,11 +259,11 @@ async def test_an_object_that_a_handler_cannot_take_stops_no_other(
     seen: list[str] = []
 
     def take(old: Pod | None, new: Pod | None) -> None:
-        found = new or old
-        assert found is not None
-        if "odd" in found.node:
+        changed = new or old
+        assert changed is not None
+        if "odd" in changed.node:
             raise OverflowError("too odd")
-        steps.append((found.metadata.name, old.node if old else None, new.node if new else None))
+        steps.append((changed.metadata.name, old.node if old else None, new.node if new else None))
 
     def place(pod: Pod) -> list[str]:
         if pod.node == "odd":

@@ -66,16 +66,16 @@ def test_indexes_match_full_scan(seed: int) -> None:
         return {name: rng.choice(("", "1")) for name in rng.sample("abc", rng.randrange(4))}
 
     def names(found: list[Any]) -> list[str]:
-        return sorted(one.metadata.key for one in found)
+        return sorted(item.metadata.key for item in found)
 
     for _ in range(300):
         meta = {"namespace": rng.choice("xy"), "name": rng.choice("mnopqrst"), "labels": labels()}
         obj = json.dumps({"metadata": meta, "spec": {"selector": labels() or None}}).encode()
         rng.choice((pods.apply, services.apply))(WatchEvent(rng.choice(("MODIFIED", "MODIFIED", "DELETED")), obj))
         requested = labels()
-        having = [one for one in pods.in_namespace("x") if requested.items() <= one.metadata.labels.items()]
+        having = [pod_obj for pod_obj in pods.in_namespace("x") if requested.items() <= pod_obj.metadata.labels.items()]
         assert names(pods.with_labels("x", requested)) == names(having)
-        selectors = [(one, one.spec.selector) for one in services.in_namespace("x")]
+        selectors = [(service, service.spec.selector) for service in services.in_namespace("x")]
         selecting = [one for one, selector in selectors if selector and selector.items() <= requested.items()]
         assert names(services.selecting("x", requested)) == names(selecting)
 

@@ -1,4 +1,4 @@
-"""A controller's request is carried out, but its answer is lost, and the watch shows the result late."""
+"""A controller's request is carried out, but its response is lost, and the watch shows the result late."""
 
 import asyncio
 from collections.abc import Callable
@@ -60,7 +60,7 @@ async def test_generate_name_object_is_created_once(error: Exception, is_stored:
     running = asyncio.ensure_future(ControllerRunner(OnePod(informers), executor, clock).run())
     for tenths in range(50):
         await settle()
-        if is_stored and tenths == 3:  # the store was still writing when the apiserver ended
+        if is_stored and tenths == 3:  # the datastore was still writing when the apiserver ended
             assert api.lost is not None
             api.put(f"{PODS}/lost", api.lost)
         clock.advance(0.1)

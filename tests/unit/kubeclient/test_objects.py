@@ -27,5 +27,5 @@ async def test_watch_error_is_not_treated_as_object() -> None:
         async def _path(self, reference: str, namespace: str) -> str:
             return f"/api/v1/namespaces/{namespace}/{reference}"
 
-    found = await Pods(cast(Any, Forgetful()), "test").wait_for_change("pods/a", "x", "1", 1)
-    assert found == {"metadata": {"resourceVersion": "2"}}
+    result = await Pods(cast(Any, Forgetful()), "test").wait_for_change("pods/a", "x", "1", 1)
+    assert result == {"metadata": {"resourceVersion": "2"}}

@@ -149,7 +149,7 @@ async def test_stop_on_rejection_starts_no_further_batch() -> None:
     client = api.client()
     executor = PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
     api.refuse = [service_unavailable("busy")]
-    # The first object needs nothing, and is a slice of its own; the second one is refused beside the third.
+    # The first object needs nothing, and is a slice of its own; the second one is rejected alongside the third.
     objects = [(), *([[Create(PODS, {"metadata": {"name": name, "namespace": "x"}})]] for name in "abcd")]
     with pytest.raises(StatusError, match="busy"):
         await executor.execute("k", Plan(independent=objects, stop_on_error=True))
@@ -266,11 +266,11 @@ async def test_keys_that_never_come_again_are_forgotten() -> None:
     informers = InformerFactory(client, clock)
     informers.informer_for("/api/v1/pods", Pod)
     executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
-    kept: weakref.WeakSet[Key] = weakref.WeakSet()
+    alive: weakref.WeakSet[Key] = weakref.WeakSet()
     for number in range(20):
-        kept.add(key := Key())
+        alive.add(key := Key())
         await executor.execute(key, Plan([[Delete(f"{PODS}/p{number}")]]))
-    assert len(kept) < 5
+    assert len(alive) < 5
 
 
 def test_path_yields_collection_and_key() -> None:
@@ -314,5 +314,5 @@ async def test_an_odd_object_gets_an_event_and_stops_no_other() -> None:
     assert controller.done == ["x/web"]
     (event,) = api.objects.values()
     assert (event["involvedObject"]["name"], event["reason"]) == ("odd", "UnexpectedError")
-    for one in running:
-        one.cancel()
+    for task in running:
+        task.cancel()

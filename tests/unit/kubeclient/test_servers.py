@@ -26,7 +26,7 @@ def among(first: str, *others: str) -> FailoverRoundTripper:
     return FailoverRoundTripper(first, lambda: others, reach)
 
 
-async def ask(servers: FailoverRoundTripper, method: str = "GET") -> bytes:
+async def send_request(servers: FailoverRoundTripper, method: str = "GET") -> bytes:
     reply = await servers.send(method, "/", {}, None, 5.0)
     try:
         return await reply.body()
@@ -37,8 +37,8 @@ async def ask(servers: FailoverRoundTripper, method: str = "GET") -> bytes:
 async def test_unsent_request_fails_over() -> None:
     async with reached(saying(OK)) as (served, url):
         servers = among(NOWHERE, "http://127.0.0.1:2", url)
-        assert await ask(servers, "POST") == b"ok"
-        assert await ask(servers, "POST") == b"ok"
+        assert await send_request(servers, "POST") == b"ok"
+        assert await send_request(servers, "POST") == b"ok"
         assert served.connections == 1
         await servers.close()
 
@@ -47,9 +47,9 @@ async def test_a_request_that_may_have_arrived_is_not_sent_twice() -> None:
     async with reached(lambda _, writer: _hang_up(writer)) as (rude, first), reached(saying(OK)) as (served, second):
         servers = among(first, second)
         with pytest.raises(httpx.RemoteProtocolError):
-            await ask(servers, "POST")
+            await send_request(servers, "POST")
         assert (len(rude.requests), len(served.requests)) == (1, 0)
-        assert await ask(servers, "POST") == b"ok"
+        assert await send_request(servers, "POST") == b"ok"
         await servers.close()
 
 
@@ -61,7 +61,7 @@ async def test_client_sticks_to_responding_server() -> None:
     async with reached(saying(OK)) as (first, one), reached(saying(OK)) as (second, two):
         servers = among(NOWHERE, one, two)
         for _ in range(3):
-            await ask(servers)
+            await send_request(servers)
         assert (len(first.requests), len(second.requests)) == (3, 0)
         await servers.close()
 
@@ -73,7 +73,7 @@ async def test_watches_on_unreachable_server_are_closed() -> None:
             servers = among(first, second)
             watch = await servers.send("GET", "/watch", {}, None, None)
             assert await watch.chunk() == b"."
-        assert await ask(servers) == b"ok"  # The first server has stopped listening.
+        assert await send_request(servers) == b"ok"  # The first server has stopped listening.
         with pytest.raises(httpx.RemoteProtocolError):
             await asyncio.wait_for(watch.chunk(), 5)
         await servers.close()
@@ -82,7 +82,7 @@ async def test_watches_on_unreachable_server_are_closed() -> None:
 async def test_error_is_raised_when_all_servers_fail() -> None:
     servers = among(NOWHERE, "http://127.0.0.1:2")
     with pytest.raises(httpx.ConnectError):
-        await ask(servers)
+        await send_request(servers)
 
 
 @pytest.fixture
@@ -93,7 +93,7 @@ def soon(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def api(ready: bytes, otherwise: Script) -> Script:
-    """Answers /readyz with `ready`, and everything else by `otherwise`."""
+    """Responds to /readyz with `ready`, and everything else by `otherwise`."""
 
     async def script(request: bytes, writer: asyncio.StreamWriter) -> None:
         await (saying(ready) if request.startswith(b"GET /readyz") else otherwise)(request, writer)
@@ -119,7 +119,7 @@ async def test_a_silent_server_that_is_not_ready_is_left() -> None:
         servers = among(first, second)
         watch = await servers.send("GET", "/watch", {}, None, None)
         assert await watch.chunk() == b"."
-        assert await ask(servers) == b"ok"
+        assert await send_request(servers) == b"ok"
         with pytest.raises(httpx.RemoteProtocolError):
             await asyncio.wait_for(watch.chunk(), 5)
         await servers.close()
@@ -136,8 +136,8 @@ async def test_lost_host_fails_over_without_probe(monkeypatch: pytest.MonkeyPatc
         monkeypatch.setattr(ConnectionPool, "probe_tcp", knock)
         servers = among(first, second)
         with pytest.raises(httpx.RemoteProtocolError):
-            await ask(servers, "POST")
-        assert await ask(servers, "POST") == b"ok"
+            await send_request(servers, "POST")
+        assert await send_request(servers, "POST") == b"ok"
         assert [request.split()[1] for request in served.requests] == [b"/"]
         await servers.close()
 
@@ -147,9 +147,9 @@ async def test_ambiguous_outcome_is_left_to_caller() -> None:
     async with reached(api(FAILED, _say_nothing)) as (_, first), reached(api(OK, saying(OK))) as (served, second):
         servers = among(first, second)
         with pytest.raises(httpx.RemoteProtocolError):
-            await ask(servers, "POST")
+            await send_request(servers, "POST")
         assert not any(request.startswith(b"POST") for request in served.requests)
-        assert await ask(servers, "POST") == b"ok"
+        assert await send_request(servers, "POST") == b"ok"
         await servers.close()
 
 
@@ -169,7 +169,7 @@ async def test_busy_ready_server_is_kept_without_reprobing() -> None:
     async with reached(be_busy) as (busy, first), reached(saying(OK)) as (idle, second):
         servers = among(first, second)
         for _ in range(2):
-            assert await ask(servers) == b"ok"
+            assert await send_request(servers) == b"ok"
         assert [request.split()[1] for request in busy.requests] == [b"/", b"/readyz", b"/"]
         assert not idle.connections, "nobody knocks at the others"
         await servers.close()
@@ -186,8 +186,8 @@ async def test_no_failover_after_etcd_election(monkeypatch: pytest.MonkeyPatch) 
 
     async with reached(wait_for_a_leader) as (_, first), reached(wait_for_a_leader) as (other, second):
         servers = among(first, second)
-        requested = asyncio.ensure_future(ask(servers, "POST"))
-        while not other.requests:  # noqa: ASYNC110 - the first server was silent, so this one is asked
+        requested = asyncio.ensure_future(send_request(servers, "POST"))
+        while not other.requests:  # noqa: ASYNC110 - the first server was silent, so this one is tried
             await asyncio.sleep(0.01)
         elected.set()
         assert await requested == b"ok"
@@ -205,7 +205,7 @@ async def test_fails_over_from_server_without_datastore() -> None:
         await reply.close()
         while servers._active == first:  # noqa: ASYNC110 - it changes in the background
             await asyncio.sleep(0.01)
-        assert await ask(servers, "POST") == b"ok"
+        assert await send_request(servers, "POST") == b"ok"
         await servers.close()
 
 
@@ -223,18 +223,18 @@ async def test_datastore_loss_overrides_recent_readiness(
 
     async with reached(lose_the_store) as (_, first), reached(saying(OK)) as (_, second):
         servers = among(first, second)
-        assert await ask(servers) == b"ok"
+        assert await send_request(servers) == b"ok"
         while says:  # noqa: ASYNC110 - it was slow, so it is asked whether it is ready
             await asyncio.sleep(0.01)
         while servers._active == first:
-            assert await ask(servers) in (b"", b"ok")
+            assert await send_request(servers) in (b"", b"ok")
         await servers.close()
 
 
 async def test_requests_of_a_closed_client_are_not_repeated() -> None:
     async with reached(_say_nothing) as (silent, first), reached(saying(OK)) as (served, second):
         servers = among(first, second)
-        requested = asyncio.ensure_future(ask(servers))
+        requested = asyncio.ensure_future(send_request(servers))
         while not silent.requests:  # noqa: ASYNC110 - the other side of the connection notes it
             await asyncio.sleep(0.01)
         await servers.close()
@@ -256,7 +256,7 @@ async def test_timeout_is_short_when_alternatives_exist() -> None:
         (((NOWHERE + "1",)), INITIAL_CONNECT_SECONDS),
     ):
         with pytest.raises(httpx.ConnectError):
-            await ask(FailoverRoundTripper(NOWHERE, lambda others=others: others, reach))  # type: ignore[misc]
+            await send_request(FailoverRoundTripper(NOWHERE, lambda others=others: others, reach))  # type: ignore[misc]
         assert requested[-1] == seconds
 
 
@@ -272,7 +272,7 @@ def test_the_list_of_apiservers_is_read_leniently(tmp_path: Path) -> None:
 async def test_connecting_request_follows_failover() -> None:
     async with reached(_say_nothing) as (left, first), reached(saying(OK)) as (_, second):
         servers = among(first, second)
-        requested = asyncio.ensure_future(ask(servers, "POST"))
+        requested = asyncio.ensure_future(send_request(servers, "POST"))
         await asyncio.sleep(0)
         servers._active = second
         await servers._close_pool(first)
@@ -306,13 +306,13 @@ async def test_connections_to_a_crowded_server_are_kept(full: set[str], others: 
         servers = among(url, *others)
         full |= {url, *others}
         with pytest.raises(httpx.ConnectTimeout):
-            await ask(servers)
+            await send_request(servers)
         full.remove(url)
-        assert await ask(servers) == b"ok"
+        assert await send_request(servers) == b"ok"
         full.add(url)
         with pytest.raises(httpx.ConnectTimeout):
             await servers.send("GET", "/pods?watch=true", {}, None, None)
-        assert (await ask(servers, "PUT"), served.connections) == (b"ok", 1)
+        assert (await send_request(servers, "PUT"), served.connections) == (b"ok", 1)
         await servers.close()
 
 
@@ -323,12 +323,12 @@ async def test_request_to_overloaded_server_resumes(full: set[str], monkeypatch:
         servers = among(first, second)
         full |= {first, second}
         with pytest.raises(httpx.ConnectTimeout):
-            await ask(servers)
+            await send_request(servers)
         full.remove(first)
-        await ask(servers)
+        await send_request(servers)
         full.clear()
         crowded.script = api(FAILED, _say_nothing)
-        assert await ask(servers) == b"ok"
+        assert await send_request(servers) == b"ok"
         await servers.close()
 
 
@@ -339,12 +339,12 @@ async def test_a_server_that_only_serves_old_connections_is_left(
         servers, loop = among(first, second), asyncio.get_running_loop()
         full |= {first, second}
         with pytest.raises(httpx.ConnectTimeout):
-            await ask(servers)
+            await send_request(servers)
         full.remove(first)
-        await ask(servers)
+        await send_request(servers)
         full ^= {first, second}
         for seconds in range(0, 150, 10):
-            await ask(servers, "PUT")
+            await send_request(servers, "PUT")
             with suppress(httpx.ConnectTimeout):
                 await servers.send("GET", "/pods?watch=true", {}, None, None)
             assert bool(served.requests) == (seconds >= module.CLOSED_SECONDS)
@@ -357,12 +357,12 @@ async def test_a_crowded_server_that_falls_silent_is_left(full: set[str], monkey
         servers, loop = among(first, second), asyncio.get_running_loop()
         full |= {first, second}
         with pytest.raises(httpx.ConnectTimeout):
-            await ask(servers)
+            await send_request(servers)
         full.remove(first)
         await servers.send("GET", "/keeps-its-connection", {}, None, None)
         full ^= {first, second}
         with pytest.raises(httpx.ConnectTimeout):
-            await ask(servers)
+            await send_request(servers)
         monkeypatch.setattr(loop, "time", lambda now=loop.time: now() + module.OVERLOADED_SECONDS)
-        assert (await ask(servers), served.connections) == (b"ok", 1)
+        assert (await send_request(servers), served.connections) == (b"ok", 1)
         await servers.close()

@@ -38,6 +38,6 @@ async def bench(tmp_path: Path) -> AsyncIterator[KubeletHarness]:
         for task in tasks:
             task.cancel()
     await created.agent.pod_workers.stop()
-    # pytest removes old folders in later sessions, which would fail if something were still mounted in them.
+    # pytest removes old directories in later sessions, which would fail if something were still mounted in them.
     for point in mounts.mount_points(tmp_path):
         mounts.unmount(point)

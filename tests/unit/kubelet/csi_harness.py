@@ -85,8 +85,8 @@ class CsiVolumeHarness:
 
     @property
     def listed(self) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = self.api.objects[f"{CSI_NODES}/n"]["spec"]["drivers"]
-        return found
+        drivers: list[dict[str, Any]] = self.api.objects[f"{CSI_NODES}/n"]["spec"]["drivers"]
+        return drivers
 
 
 Make = Callable[..., CsiVolumeHarness]

@@ -43,11 +43,11 @@ def test_the_number_of_pods_is_limited() -> None:
 
 def test_dra_claim_replaces_device_plugin_resource() -> None:
     node = dataclasses.replace(NODE, allocatable={**NODE.allocatable, "x.com/gpu": "0"})
-    wish = {"a": {"resources": {"requests": {"x.com/gpu": "1"}, "limits": {"x.com/gpu": "1"}}}}
+    gpu_request = {"a": {"resources": {"requests": {"x.com/gpu": "1"}, "limits": {"x.com/gpu": "1"}}}}
     mapping = {"containerName": "a", "resourceName": "x.com/gpu", "requestName": "r"}
     claim = {"extendedResourceClaimStatus": {"resourceClaimName": "c", "requestMappings": [mapping]}}
-    assert reason(admit(make_pod("a", extra=wish, **TOLERANT), [], node)) == "OutOfx.com/gpu"
-    assert admit(make_pod("a", extra=wish, status=claim, **TOLERANT), [], node) is None
+    assert reason(admit(make_pod("a", extra=gpu_request, **TOLERANT), [], node)) == "OutOfx.com/gpu"
+    assert admit(make_pod("a", extra=gpu_request, status=claim, **TOLERANT), [], node) is None
 
 
 def test_init_containers_and_sidecars_count_as_they_run() -> None:
@@ -168,8 +168,8 @@ def test_critical_pod_preempts_fewest_low_priority_pods(
 ) -> None:
     """The amounts are those that the node lacks."""
     others = [OTHERS[name] for name in there.split()]
-    has = {name: sum(float(pod_requests(one).get(name, 0)) for one in others) for name in ("cpu", "memory")}
+    has = {name: sum(float(pod_requests(pod_obj).get(name, 0)) for pod_obj in others) for name in ("cpu", "memory")}
     room = {"cpu": f"{has['cpu'] * 1000 + 1000 - cpu:.0f}m", "memory": has["memory"] + 1000 - memory}
     node = NodeAdmissionInfo("node-1", allocatable={**room, "pods": len(others) + 1 - pods})
     newcomer = sized("new", 1000, priority=2_000_001_000)
-    assert {one.metadata.name for one in preemption_victims(newcomer, others, node)} == set(ended.split())
+    assert {victim.metadata.name for victim in preemption_victims(newcomer, others, node)} == set(ended.split())

@@ -11,7 +11,7 @@ from tests.unit.kubelet.turns import settled
 
 
 class Slow(FakeApi):
-    """Answers when it is told to."""
+    """Responds when it is told to."""
 
     def __init__(self) -> None:
         super().__init__()

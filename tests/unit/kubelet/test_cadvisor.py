@@ -1,4 +1,4 @@
-"""What dashboards ask /metrics/cadvisor for."""
+"""What dashboards query /metrics/cadvisor for."""
 
 from pathlib import Path
 from types import SimpleNamespace
@@ -53,12 +53,17 @@ def lay_out(directory: Path, files: dict[str, str], path: str) -> CgroupManager:
 
 @pytest.mark.parametrize("files", [FIRST, SECOND])
 def test_counters_of_both_versions_of_cgroups(tmp_path: Path, files: dict[str, str]) -> None:
-    found = read_cgroup_stats(lay_out(tmp_path, files, "/kubepods/podx/c"), "/kubepods/podx/c", tmp_path / "sys")
-    assert (found.periods, found.throttled_periods, found.throttled_seconds) == (10, 4, 1.5)
-    assert (found.quota, found.period) == (20000, 100000)
-    assert 180 < found.shares < 210
-    assert (found.memory_limit, found.cache, found.swap, found.out_of_memory) == (0, 4096, 8192, 3)
-    ((device, counts),) = found.disks.items()
+    cgroup_stats = read_cgroup_stats(lay_out(tmp_path, files, "/kubepods/podx/c"), "/kubepods/podx/c", tmp_path / "sys")
+    assert (cgroup_stats.periods, cgroup_stats.throttled_periods, cgroup_stats.throttled_seconds) == (10, 4, 1.5)
+    assert (cgroup_stats.quota, cgroup_stats.period) == (20000, 100000)
+    assert 180 < cgroup_stats.shares < 210
+    assert (cgroup_stats.memory_limit, cgroup_stats.cache, cgroup_stats.swap, cgroup_stats.out_of_memory) == (
+        0,
+        4096,
+        8192,
+        3,
+    )
+    ((device, counts),) = cgroup_stats.disks.items()
     assert device == "/dev/sda"
     assert (counts.reads, counts.read_bytes, counts.writes, counts.written_bytes) == (5, 500, 6, 600)
 
@@ -116,12 +121,16 @@ def test_metrics_cover_dashboard_queries(tmp_path: Path, monkeypatch: pytest.Mon
     text = cadvisor_metrics(
         StatsSample(timestamp=20.0, containers=(use,)), [worker], cgroups, "kubepods", read_machine_info()
     )
-    found: dict[str, list[dict[str, str]]] = {}
+    series_by_name: dict[str, list[dict[str, str]]] = {}
     for family in text_string_to_metric_families(text):
         for sample in family.samples:
-            found.setdefault(sample.name, []).append(sample.labels)
+            series_by_name.setdefault(sample.name, []).append(sample.labels)
     for name, labels in ASKED.items():
-        mine = [one for one in found[name] if one["pod"] == pod.metadata.name and all(one[label] for label in labels)]
+        mine = [
+            series
+            for series in series_by_name[name]
+            if series["pod"] == pod.metadata.name and all(series[label] for label in labels)
+        ]
         assert mine, name
         assert {"id", "name", "namespace"} <= mine[0].keys()
-    assert any(one["id"] == "/" for one in found["container_cpu_usage_seconds_total"]), "the whole node"
+    assert any(series["id"] == "/" for series in series_by_name["container_cpu_usage_seconds_total"]), "the whole node"

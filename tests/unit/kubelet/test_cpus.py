@@ -26,7 +26,7 @@ EIGHT = {cpu: CpuLocation(0, 0, cpu % 4) for cpu in range(8)}
 
 
 def test_cpus_are_chosen_as_upstream_does() -> None:
-    """Its function gave these answers."""
+    """Its function gave these results."""
     assert len(CASES) == 60
     for places, free, count, response in CASES:
         cpus = {cpu: CpuLocation(*place) for cpu, place in enumerate(places)}
@@ -77,8 +77,8 @@ def pod(bench: KubeletHarness, name: str, cpu: str, **more: Any) -> str:
 
 
 def limits(bench: KubeletHarness, name: str) -> tuple[str, int]:
-    given = bench.runtime.find(name).config.linux.resources
-    return given.cpuset_cpus, given.cpu_quota
+    applied = bench.runtime.find(name).config.linux.resources
+    return applied.cpuset_cpus, applied.cpu_quota
 
 
 async def test_exclusive_cpus_are_held_until_pod_terminates(static: KubeletHarness) -> None:
@@ -89,9 +89,9 @@ async def test_exclusive_cpus_are_held_until_pod_terminates(static: KubeletHarne
     await static.until(lambda: static.phase(alone) == "Running")
     assert limits(static, "alone") == ("1,5", -1)
     await static.until(lambda: limits(static, "shared") == ("0,2,3,4,6,7", 150_000))
-    kept = json.loads((static.agent.settings.root / "cpu_manager_state").read_text())
-    assert (kept["policyName"], kept["defaultCpuSet"]) == ("static", "0,2,3,4,6,7")
-    assert kept["entries"] == {"uid-alone": {"alone": "1,5"}}
+    checkpoint = json.loads((static.agent.settings.root / "cpu_manager_state").read_text())
+    assert (checkpoint["policyName"], checkpoint["defaultCpuSet"]) == ("static", "0,2,3,4,6,7")
+    assert checkpoint["entries"] == {"uid-alone": {"alone": "1,5"}}
 
     large = pod(static, "large", "6")
     await static.until(lambda: static.phase(large) == "Failed")
@@ -107,7 +107,7 @@ async def test_exclusive_cpus_are_held_until_pod_terminates(static: KubeletHarne
         static.agent.dra_manager,
     )
     response = await resources.list(told.Empty(), cast(CallContext, None))
-    assert {one.name: list(one.containers[0].cpu_ids) for one in response.pod_resources} == {
+    assert {resources.name: list(resources.containers[0].cpu_ids) for resources in response.pod_resources} == {
         "shared": [],
         "alone": [1, 5],
     }
@@ -138,7 +138,7 @@ async def test_without_the_policy_containers_may_run_everywhere_again(
 
 
 async def test_cpus_of_one_numa_node(bench: KubeletHarness) -> None:
-    """Without a wish for nearness, the two that are left of the first node would be taken."""
+    """Without a NUMA affinity hint, the two that are left of the first node would be taken."""
     nodes = {cpu: CpuLocation(cpu // 4, 0, cpu) for cpu in range(8)}
     use(bench, CpuTopology(nodes, frozenset({0, 1})), TopologyManager("single-numa-node", nodes=0b11))
     path = pod(bench, "a", "3")
@@ -191,7 +191,7 @@ async def test_checkpoint_is_retried_after_full_disk(static: KubeletHarness, mon
 
 async def test_cpus_are_released_on_full_disk(static: KubeletHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     paths = pod(static, "shared", "1500m"), pod(static, "alone", "2")
-    await static.until(lambda: all(static.phase(one) == "Running" for one in paths))
+    await static.until(lambda: all(static.phase(path) == "Running" for path in paths))
     await static.until(lambda: limits(static, "shared")[0] == "0,2,3,4,6,7")
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
     monkeypatch.setattr("kubelet.devices.device_manager.write_private", full)

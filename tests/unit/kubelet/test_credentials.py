@@ -88,11 +88,11 @@ def test_stored_certificate_is_used_until_expiry(tmp_path: Path) -> None:
     clock = ManualClock(NOW)
     pair = CertificateAuthority.create("ca", clock=clock).issue("n", ips=["192.0.2.1"], usages=Usage.SERVER, days=10)
     certificate_files.write(tmp_path / "x.pem", pair)
-    kept = certificate_files.read(tmp_path / "x.pem", NOW)
-    assert kept is not None
-    assert certificate_files.covers_ips(kept, ["192.0.2.1"])
-    assert not certificate_files.covers_ips(kept, ["192.0.2.2"])
-    assert NOW + 6.9 * 86400 < certificate_files.renewal_time(kept, seeded(1)) < NOW + 9.1 * 86400
+    saved = certificate_files.read(tmp_path / "x.pem", NOW)
+    assert saved is not None
+    assert certificate_files.covers_ips(saved, ["192.0.2.1"])
+    assert not certificate_files.covers_ips(saved, ["192.0.2.2"])
+    assert NOW + 6.9 * 86400 < certificate_files.renewal_time(saved, seeded(1)) < NOW + 9.1 * 86400
     assert certificate_files.read(tmp_path / "x.pem", NOW + 11 * 86400) is None
     assert (tmp_path / "x.pem").stat().st_mode & 0o777 == 0o600
 
@@ -155,7 +155,7 @@ class SleepyClock(QuickClock):
 
 
 class CorrectedClock(QuickClock):
-    """Two years ahead until the host has asked a time server."""
+    """Two years ahead until the host has queried a time server."""
 
     def __init__(self, now: float) -> None:
         super().__init__(now + 2 * 365 * 86400)
@@ -189,11 +189,11 @@ async def test_client_certificate_is_renewed_before_expiry(tmp_path: Path, Clock
     with pytest.raises(Enough):
         await rotate_client_certificate(settings, signer, clock, seeded(1), renewed)
     assert NOW + 7 * 86400 <= clock.now() <= NOW + 9.1 * 86400
-    kept = certificate_files.read(tmp_path / certificate_files.CLIENT_CERT_FILE, clock.now())
-    assert kept is not None
+    saved = certificate_files.read(tmp_path / certificate_files.CLIENT_CERT_FILE, clock.now())
+    assert saved is not None
     assert used[0].client_certificate is not None
-    assert kept.certificate.strip() in used[0].client_certificate
-    assert kept.certificate.strip() != first.certificate.strip()
+    assert saved.certificate.strip() in used[0].client_certificate
+    assert saved.certificate.strip() != first.certificate.strip()
 
 
 @pytest.mark.parametrize("days", [0, 11])

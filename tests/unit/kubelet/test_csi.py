@@ -180,7 +180,7 @@ async def test_driver_timeout_triggers_cleanup(make: Make, monkeypatch: pytest.M
     monkeypatch.undo()
     await bench.volumes.unmount_pod_volumes("uid-1")
     assert bench.driver.names == ["Stage", "Unpublish", "Unstage"]
-    assert [one for one in bench.root.rglob("*") if one.name == "pv"] == []
+    assert [entry for entry in bench.root.rglob("*") if entry.name == "pv"] == []
 
 
 async def test_driver_error_names_volume(make: Make) -> None:
@@ -203,13 +203,13 @@ async def test_driver_error_names_volume(make: Make) -> None:
     missing = f"driver name {NAME} not found in the list of registered CSI drivers"
     assert await told(claimed) == f'MountVolume.SetUp failed for volume "pv" : {missing}'
     await bench.register()
-    refused = "rpc error: code = Internal desc = as the test wants it"
+    error_message = "rpc error: code = Internal desc = as the test wants it"
     bench.driver.fail = {"Publish": Code.INTERNAL, "Stage": Code.INTERNAL}
     bench.about(volumeLifecycleModes=["Ephemeral", "Persistent"])
-    assert await told(pod()) == f'MountVolume.SetUp failed for volume "own" : {refused}'
-    assert await told(claimed) == f'MountVolume.SetUp failed for volume "pv" : {refused}'
+    assert await told(pod()) == f'MountVolume.SetUp failed for volume "own" : {error_message}'
+    assert await told(claimed) == f'MountVolume.SetUp failed for volume "pv" : {error_message}'
     bench.api.put("/api/v1/persistentvolumes/pv", {"metadata": {"name": "pv"}, "spec": {**spec, "volumeMode": "Block"}})
-    assert await told(raw) == f'MapVolume.SetUp failed for volume "pv" : {refused}'
+    assert await told(raw) == f'MapVolume.SetUp failed for volume "pv" : {error_message}'
 
 
 async def test_a_volume_that_has_to_be_attached_waits_for_it(make: Make) -> None:
@@ -260,8 +260,11 @@ async def test_a_pod_leaves_a_node_that_stays_full(make: Make, zone: str, count:
     bench.about(attachRequired=True, nodeAllocatableUpdatePeriodSeconds=10)
     await bench.register()
     path = f"/apis/storage.k8s.io/v1/volumeattachments/{CsiVolume(NAME, 'v1').attachment_name('n')}"
-    refused = {"attached": False, "attachError": {"message": "no slot left", "errorCode": Code.RESOURCE_EXHAUSTED}}
-    bench.api.put(path, {"metadata": {"name": "a"}, "status": refused})
+    failed_status = {
+        "attached": False,
+        "attachError": {"message": "no slot left", "errorCode": Code.RESOURCE_EXHAUSTED},
+    }
+    bench.api.put(path, {"metadata": {"name": "a"}, "status": failed_status})
     source = source_from_pv("pv", volume(), read_only=False)
     with pytest.raises(NotAttachedError):
         await bench.volumes.mount_volume(pod(), source)
@@ -394,7 +397,7 @@ async def test_a_block_volume_is_a_device(make: Make) -> None:
     assert all(call.volume_capability.HasField("block") for call in bench.driver.calls)
     await bench.volumes.unmount_pod_volumes("uid-1")
     assert (bench.mounts.points, bench.detached) == ({}, "v1")
-    assert [one for one in devices.rglob("*") if one.name not in ("publish", "staging")] == []
+    assert [entry for entry in devices.rglob("*") if entry.name not in ("publish", "staging")] == []
 
 
 class Prepared(VolumeManager):
@@ -535,7 +538,7 @@ async def test_a_volume_is_not_ready_only_because_its_driver_has_mounted_somethi
 
 
 async def test_only_a_call_of_the_driver_puts_its_next_renewal_off(make: Make) -> None:
-    """While another volume of the pod fails, all are asked for every few seconds."""
+    """While another volume of the pod fails, all are requested every few seconds."""
     bench = make()
     bench.about(requiresRepublish=True)
     await bench.register()

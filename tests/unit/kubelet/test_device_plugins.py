@@ -71,7 +71,7 @@ class DevicePluginHarness:
                 await asyncio.sleep(0.01)
 
     def ids(self, pod: Pod, container: str = "a") -> list[str]:
-        return [name for one in self.devices.container_devices(pod.uid, container) for name in one.ids]
+        return [name for device in self.devices.container_devices(pod.uid, container) for name in device.ids]
 
 
 @pytest.fixture
@@ -84,7 +84,7 @@ async def bench(tmp_path: Path) -> AsyncIterator[DevicePluginHarness]:
 
 
 def user(name: str, count: int = 1, *containers: str, **more: Any) -> Pod:
-    wants = {one: {"resources": {"limits": {GPU: count}}} for one in ("a", "b", "setup", "side")}
+    wants = {container_name: {"resources": {"limits": {GPU: count}}} for container_name in ("a", "b", "setup", "side")}
     created = make_pod(*containers, extra=wants, **more)
     return structs.replace(created, metadata=structs.replace(created.metadata, uid=name, name=name))
 
@@ -100,7 +100,7 @@ async def test_devices_are_counted_and_given_once(bench: DevicePluginHarness) ->
     await plugin.report({"1": "Unhealthy", "2": "Healthy", "3": "Healthy"})
     await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 3}, {GPU: 2}))
     await bench.until(lambda: bench.changed == {"first", "second"})  # their statuses tell the health of devices
-    states = {one["resourceID"]: one["health"] for one in bench.devices.health(first)["a"][0]["resources"]}
+    states = {device["resourceID"]: device["health"] for device in bench.devices.health(first)["a"][0]["resources"]}
     assert states == {"1": "Unhealthy"}
     await bench.devices.release("first")
     with pytest.raises(DeviceError, match="Available: 0"):
@@ -113,7 +113,7 @@ async def test_container_gets_allocate_response(bench: DevicePluginHarness) -> N
     await bench.devices.allocate(pod)
     needs = await bench.devices.prepare(pod, pod.spec.containers[0])
     assert needs.envs == {"GPUS": "2"}
-    assert [one.name for one in needs.cdi_devices] == ["example.com/gpu=2"]
+    assert [device.name for device in needs.cdi_devices] == ["example.com/gpu=2"]
     assert plugin.calls == ["GetPreferredAllocation", "Allocate", "PreStartContainer"]
 
 
@@ -263,7 +263,7 @@ async def test_invalid_registrations_are_rejected(bench: DevicePluginHarness) ->
 
 
 async def test_the_kubelet_finds_plugins_by_their_sockets(bench: DevicePluginHarness) -> None:
-    """Those for network cards (SR-IOV, RDMA) do not call a kubelet that has a folder for such sockets."""
+    """Those for network cards (SR-IOV, RDMA) do not call a kubelet that has a directory for such sockets."""
     api = FakeApi()
     api.put("/api/v1/nodes/n", {"metadata": {"name": "n"}})
     drivers = PluginManager(
@@ -287,8 +287,8 @@ async def test_pod_resources_api_lists_devices(bench: DevicePluginHarness, tmp_p
     pod = structs.replace(user("p"), spec=user("p").spec)
     await bench.devices.allocate(pod)
     claims = DraManager(tmp_path, FakeApi(), DraDriverRegistry(FakeApi(), "n", SystemClock(), lambda: None))
-    given = "claim:c", PreparedClaim("c", "default", "u", []), [PreparedDevice([], ["x=1"], "x.dev", "n", "d")]
-    claims.container_claims = lambda *_: iter([given])  # type: ignore[method-assign]
+    prepared = "claim:c", PreparedClaim("c", "default", "u", []), [PreparedDevice([], ["x=1"], "x.dev", "n", "d")]
+    claims.container_claims = lambda *_: iter([prepared])  # type: ignore[method-assign]
     server = asyncio.create_task(PodResources(tmp_path, lambda: [pod], bench.devices, claims).run())
     await bench.until(lambda: (tmp_path / "pod-resources/kubelet.sock").exists())
     channel = Http2Channel(f"unix://{tmp_path}/pod-resources/kubelet.sock")
@@ -307,7 +307,7 @@ async def test_pod_resources_api_lists_devices(bench: DevicePluginHarness, tmp_p
     with pytest.raises(RpcError, match="pod q in namespace default not found"):
         await ask("Get", told.GetPodResourcesRequest(pod_name="q", pod_namespace="default"))
     offered = await ask("GetAllocatableResources", told.Empty())
-    assert [one.device_ids for one in offered.devices] == [["1"], ["2"]]
+    assert [device.device_ids for device in offered.devices] == [["1"], ["2"]]
     await channel.close()
     server.cancel()
     await asyncio.gather(server, return_exceptions=True)

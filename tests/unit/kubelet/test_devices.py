@@ -1,4 +1,4 @@
-"""Devices of ResourceClaims: drivers are asked before a pod starts, and again after its end."""
+"""Devices of ResourceClaims: drivers are called before a pod starts, and again after its end."""
 
 from __future__ import annotations
 
@@ -105,7 +105,9 @@ class DraHarness:
 @pytest.fixture
 async def bench(tmp_path: Path) -> AsyncIterator[DraHarness]:
     created = DraHarness(tmp_path)
-    host = GrpcServer([RpcService(one, created.driver) for one in (SERVICES["v1beta1.DRAPlugin"], *HEALTH.values())])
+    host = GrpcServer(
+        [RpcService(service, created.driver) for service in (SERVICES["v1beta1.DRAPlugin"], *HEALTH.values())]
+    )
     host.add_listener(f"unix://{tmp_path / 'x.sock'}")
     await host.start()
     yield created
@@ -125,8 +127,8 @@ async def test_containers_get_the_devices_of_their_requests(bench: DraHarness) -
     bench.allocate("c", "p")
     pod = user("p", {"name": "gpu"}, {"name": "gpu", "request": "two"}, {"name": "other"})
     await bench.claims.prepare(pod)
-    found = [bench.claims.cdi_devices(pod, container) for container in pod.spec.containers]
-    assert found == [["x.dev/gpu=one", "x.dev/gpu=two"], ["x.dev/gpu=two"], []]
+    cdi_devices = [bench.claims.cdi_devices(pod, container) for container in pod.spec.containers]
+    assert cdi_devices == [["x.dev/gpu=one", "x.dev/gpu=two"], ["x.dev/gpu=two"], []]
     assert bench.restarted().cdi_devices(pod, pod.spec.containers[1]) == ["x.dev/gpu=two"], "a kubelet may start again"
 
 
@@ -168,8 +170,8 @@ async def test_extended_resources_from_a_class(bench: DraHarness) -> None:
     status = {"extendedResourceClaimStatus": {"resourceClaimName": "made", "requestMappings": [serves]}}
     pod = structs.replace(plain, metadata=structs.replace(plain.metadata, uid="uid-p"), status=status)
     await bench.claims.prepare(pod)
-    found = [bench.claims.cdi_devices(pod, container) for container in pod.spec.containers]
-    assert found == [[], ["x.dev/gpu=two"]]
+    cdi_devices = [bench.claims.cdi_devices(pod, container) for container in pod.spec.containers]
+    assert cdi_devices == [[], ["x.dev/gpu=two"]]
 
 
 async def test_the_last_pod_gives_the_devices_back(bench: DraHarness) -> None:
@@ -285,7 +287,7 @@ async def test_without_its_driver_a_node_offers_no_devices(bench: DraHarness) ->
 async def test_devices_stay_healthy_during_driver_rollout(bench: DraHarness) -> None:
     """During a rolling update both run, each with sockets of its own."""
     successor, endpoint = FakeDriver(), str(bench.directory / "new.sock")
-    host = GrpcServer([RpcService(one, successor) for one in HEALTH.values()])
+    host = GrpcServer([RpcService(service, successor) for service in HEALTH.values()])
     host.add_listener(f"unix://{endpoint}")
     await host.start()
     versions = ["v1beta1.DRAPlugin", *HEALTH]

@@ -35,13 +35,13 @@ def disk(tmp_path: Path) -> Iterator[Path]:
     file = tmp_path / "disk"
     file.touch()
     os.truncate(file, 8 << 20)
-    found = subprocess.run(["losetup", "--find", "--show", file], capture_output=True, text=True, check=False)
-    if found.returncode:
-        pytest.skip(f"this host has no loop device: {found.stderr}")
+    result = subprocess.run(["losetup", "--find", "--show", file], capture_output=True, text=True, check=False)
+    if result.returncode:
+        pytest.skip(f"this host has no loop device: {result.stderr}")
     try:
-        yield Path(found.stdout.strip())
+        yield Path(result.stdout.strip())
     finally:
-        subprocess.run(["losetup", "--detach", found.stdout.strip()], check=True)
+        subprocess.run(["losetup", "--detach", result.stdout.strip()], check=True)
 
 
 def is_mounted(disk: Path) -> bool:
@@ -122,7 +122,7 @@ async def test_nfs_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, inlin
 
 
 async def test_same_nfs_export_is_mounted_once_per_pod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The kernel refuses the second one."""
+    """The kernel rejects the second one."""
     program, known = tmp_path / "mount.nfs", tmp_path / "mount.nfs.mounted"
     program.write_text('#!/bin/sh\necho "$2" >>"$0.mounted"\n')
     program.chmod(0o755)
@@ -194,4 +194,6 @@ async def test_a_block_volume_becomes_a_device(tmp_path: Path) -> None:
     of_volume = root / "plugins/kubernetes.io~local-volume/volumeDevices/v" / wants.uid
     assert (of_pod.readlink(), of_volume.readlink()) == (disk, disk)
     await volumes(tmp_path, disk).tear_down(wants.uid)  # as after a restart
-    assert [one for one in root.rglob("*") if one.name not in ("pods", "plugins", "kubernetes.io~local-volume")] == []
+    assert [
+        entry for entry in root.rglob("*") if entry.name not in ("pods", "plugins", "kubernetes.io~local-volume")
+    ] == []

@@ -40,5 +40,5 @@ def test_logins_come_from_files_and_helpers(tmp_path: Path, monkeypatch: pytest.
     helper.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path))
-    found = [docker_logins(f"{host}.example/app", tmp_path, {}) for host in "abc"]
-    assert found == [[("ada", "right", "", "")], [("bob", "b.example", "", "")], []]
+    logins = [docker_logins(f"{host}.example/app", tmp_path, {}) for host in "abc"]
+    assert logins == [[("ada", "right", "", "")], [("bob", "b.example", "", "")], []]

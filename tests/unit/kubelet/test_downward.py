@@ -25,8 +25,8 @@ def test_limit_falls_back_to_pod_then_node(own: dict[str, str], shared: dict[str
     extra: dict[str, Any] = {"a": {"resources": {"limits": own}}}
     pod = make_pod("a", extra=extra, resources={"limits": shared})
     node = NodeProperties("n", memory_bytes=1000, allocatable={"memory": 900})
-    found = resolve_resource_field_ref(pod, pod.spec.containers[0], ResourceFieldRef(resource="limits.memory"), node)
-    assert found == str(value)
+    resolved = resolve_resource_field_ref(pod, pod.spec.containers[0], ResourceFieldRef(resource="limits.memory"), node)
+    assert resolved == str(value)
 
 
 def test_huge_pages_without_a_limit_are_none() -> None:

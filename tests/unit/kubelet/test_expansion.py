@@ -65,7 +65,7 @@ async def test_a_size_that_a_node_cannot_give_is_marked(make: Make) -> None:
         bench.driver.fail["Expand"] = code
         await expander.expand_if_needed(name, record)
         status = bench.api.objects[claim]["status"]
-        conditions = [one["type"] for one in status.get("conditions", [])]
+        conditions = [cond["type"] for cond in status.get("conditions", [])]
         return status["allocatedResourceStatuses"]["storage"], conditions
 
     assert await state(Code.UNAVAILABLE) == ("NodeResizeInProgress", [])
@@ -158,7 +158,7 @@ async def test_a_volume_that_was_released_while_in_use_does_not_grow(make: Make)
 
 
 async def test_a_volume_does_not_grow_before_it_is_mounted(make: Make) -> None:
-    """Its driver would answer NotFound, which marks the size as impossible for good."""
+    """Its driver would return NotFound, which marks the size as impossible for good."""
     bench = make(EXPANDS)
     await bench.register()
     bench.driver.fail["Publish"] = Code.UNAVAILABLE

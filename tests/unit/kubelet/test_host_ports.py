@@ -37,7 +37,7 @@ class HostPortHarness:
         return str(self.api.objects[NODE]["metadata"]["annotations"][PREFIX + port])
 
     async def answer(self, port: str, end: str = "") -> str:
-        """`end` is that of the expected answer."""
+        """`end` is that of the expected response."""
 
         def is_there() -> bool:
             self.ports.on_node_update(self.api.objects[NODE])

@@ -35,7 +35,7 @@ def agent(tmp_path: Path) -> Agent:
     return Agent(settings, FakeApi(), FakeRuntime(clock), RecordedEvents(), clock, MACHINE)
 
 
-async def ask(agent: Agent, path: str, method: str = "GET") -> httpx.Response:
+async def send_request(agent: Agent, path: str, method: str = "GET") -> httpx.Response:
     stats = StatsProvider(agent)
     transport = httpx.ASGITransport(LazyApiApp(agent, stats))
     async with httpx.AsyncClient(transport=transport, base_url="http://x") as client:
@@ -44,8 +44,8 @@ async def ask(agent: Agent, path: str, method: str = "GET") -> httpx.Response:
 
 async def test_the_nodes_log_files_are_shown(agent: Agent, tmp_path: Path) -> None:
     (tmp_path / "boot.log").write_text("it began")
-    assert '<a href="boot.log">boot.log</a>' in (await ask(agent, "/logs/")).text
-    assert (await ask(agent, "/logs/boot.log")).text == "it began"
+    assert '<a href="boot.log">boot.log</a>' in (await send_request(agent, "/logs/")).text
+    assert (await send_request(agent, "/logs/boot.log")).text == "it began"
 
 
 @pytest.mark.parametrize(
@@ -60,20 +60,20 @@ async def test_the_nodes_log_files_are_shown(agent: Agent, tmp_path: Path) -> No
     ],
 )
 async def test_errors_are_plain_text(agent: Agent, method: str, path: str, code: int, text: str) -> None:
-    response = await ask(agent, path, method)
+    response = await send_request(agent, path, method)
     assert (response.status_code, response.text) == (code, text)
     assert response.headers["content-type"].startswith("text/plain")
 
 
 async def test_configz_matches_upstream(agent: Agent) -> None:
     """Upstream's own tests read them."""
-    shown = (await ask(agent, "/configz")).json()["kubeletconfig"]
+    shown = (await send_request(agent, "/configz")).json()["kubeletconfig"]
     assert (shown["kind"], shown["maxPods"], shown["nodeStatusUpdateFrequency"]) == ("KubeletConfiguration", 110, "10s")
     assert shown["podLogsDir"] == "/var/log/pods"
 
 
 async def test_trailing_slash_is_ignored(agent: Agent) -> None:
-    assert (await ask(agent, "/pods/")).json()["kind"] == "PodList"
+    assert (await send_request(agent, "/pods/")).json()["kind"] == "PodList"
 
 
 #: Upstream's stable and beta metrics, those that the dashboards and alerts of kubernetes-mixin read, and alpha ones.
@@ -105,36 +105,39 @@ async def test_metrics_cover_dashboard_queries(bench: KubeletHarness) -> None:
         return next((float(line.rpartition(" ")[2]) for line in text.splitlines() if line.startswith(sample)), 0.0)
 
     ended = 'kubelet_terminated_containers_total{container_type="container",exit_code="3",reason="Error"}'
-    text = (await ask(bench.agent, "/metrics")).text
+    text = (await send_request(bench.agent, "/metrics")).text
     before = value(ended)
     probe = {"exec": {"command": ["true"]}, "periodSeconds": 1}
     container = {"name": "a", "image": "a:1", "readinessProbe": probe}
     path = bench.api.pod("web", {"containers": [container], "volumes": [{"name": "v", "emptyDir": {}}]})
     await bench.until(lambda: bench.api.condition(path, "Ready") == "True")
-    text = (await ask(bench.agent, "/metrics")).text
+    text = (await send_request(bench.agent, "/metrics")).text
     assert [name for name in ASKED_FOR if f"# TYPE {name} " not in text] == []
     assert value('kubelet_running_containers{container_state="running"}') == 1
     assert value('volume_manager_total_volumes{plugin_name="kubernetes.io/empty-dir",state="actual') == 1
     bench.runtime.exit("a", 3)
     await bench.until(lambda: "start a-1" in bench.runtime.calls)
-    text = (await ask(bench.agent, "/metrics")).text
+    text = (await send_request(bench.agent, "/metrics")).text
     assert value(ended) == before + 1
-    probes = (await ask(bench.agent, "/metrics/probes")).text
+    probes = (await send_request(bench.agent, "/metrics/probes")).text
     labels = 'probe_type="Readiness",result="successful",container="a",pod="web",namespace="default",pod_uid="uid-web"'
     assert f"prober_probe_total{{{labels}}}" in probes
-    assert (await ask(bench.agent, "/healthz")).text == "ok"
-    assert 'kubernetes_healthcheck{name="syncloop",type="healthz"} 1' in (await ask(bench.agent, "/metrics/slis")).text
+    assert (await send_request(bench.agent, "/healthz")).text == "ok"
+    assert (
+        'kubernetes_healthcheck{name="syncloop",type="healthz"} 1'
+        in (await send_request(bench.agent, "/metrics/slis")).text
+    )
 
 
 async def test_certificate_expiry_metrics(agent: Agent, tmp_path: Path) -> None:
-    """Masters have theirs from `skiff`, in other files than workers."""
+    """Control plane nodes have theirs from `skiff`, in other files than workers."""
     ca = CertificateAuthority.create("ca", days=30, clock=agent.clock)
     pair = ca.issue("node", usages=Usage.SERVER | Usage.CLIENT, days=10)
     pair.write(tmp_path / "a.crt", tmp_path / "a.key")
     user = {"client-certificate": str(tmp_path / "a.crt"), "client-key": str(tmp_path / "a.key")}
     (tmp_path / "conf").write_text(json.dumps(build_kubeconfig({"server": "https://192.0.2.1"}, user, "x")))
     agent.settings = replace(agent.settings, kubeconfig=tmp_path / "conf", tls_cert_file=tmp_path / "a.crt")
-    text = (await ask(agent, "/metrics")).text
+    text = (await send_request(agent, "/metrics")).text
     for kind in ("client", "server"):
         (left,) = re.findall(rf"^kubelet_certificate_manager_{kind}_ttl_seconds (.*)", text, re.MULTILINE)
         assert float(left) == pytest.approx(10 * 86400, rel=0.01)
@@ -176,8 +179,8 @@ async def test_the_kubelet_and_its_runtime_are_measured(agent: Agent, tmp_path: 
         )
         stats = StatsProvider(agent)
         node = build_summary(await stats.sample(), "node-1", 0.0, {}, {})["node"]
-    assert [one["name"] for one in node["systemContainers"]] == ["kubelet", "runtime"]
-    for one in node["systemContainers"]:  # here, both are this process
-        assert one["cpu"]["usageCoreNanoSeconds"] > 0
-        assert one["memory"]["rssBytes"] > 1 << 20
+    assert [container["name"] for container in node["systemContainers"]] == ["kubelet", "runtime"]
+    for container in node["systemContainers"]:  # here, both are this process
+        assert container["cpu"]["usageCoreNanoSeconds"] > 0
+        assert container["memory"]["rssBytes"] > 1 << 20
     assert node["memory"]["rssBytes"] > 1 << 20

@@ -24,13 +24,13 @@ from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.pods import make_pod, running, seen
 
 
-def answer(code: int, body: str = "", **fields: str) -> bytes:
+def make_response(code: int, body: str = "", **fields: str) -> bytes:
     lines = [f"HTTP/1.1 {code} x", f"Content-Length: {len(body)}", *(f"{k}: {v}" for k, v in fields.items()), "", body]
     return "\r\n".join(lines).encode()
 
 
 class Server:
-    """Answers by path, always keeps the connection open, and records the request heads."""
+    """Responds by path, always keeps the connection open, and records the request heads."""
 
     def __init__(self) -> None:
         self.answers: dict[str, bytes] = {}
@@ -43,7 +43,7 @@ class Server:
         except asyncio.IncompleteReadError:
             writer.close()
             return
-        writer.write(self.answers.get(self.heads[-1].split(" ")[1], answer(404)))
+        writer.write(self.answers.get(self.heads[-1].split(" ")[1], make_response(404)))
         await reader.read()
         writer.close()
 
@@ -64,16 +64,16 @@ TARGET = ProbeTarget("id", make_pod("a").spec.containers[0], "127.0.0.1")
 
 
 async def outcome(server: Server, path: str) -> tuple[bool | None, bool, str]:
-    found = await check_http(server.probe(path=path), TARGET, 30)
-    return found.ok, found.warning, found.output
+    result = await check_http(server.probe(path=path), TARGET, 30)
+    return result.ok, result.warning, result.output
 
 
 async def test_redirects_on_the_same_host_are_followed(server: Server) -> None:
     server.answers |= {
-        "/old": answer(302, Location="new"),
-        "/new": answer(200, "here"),
-        "/lost": answer(301, Location=f"http://127.0.0.1:{server.port}/nowhere"),
-        "/round": answer(307, Location="/round"),
+        "/old": make_response(302, Location="new"),
+        "/new": make_response(200, "here"),
+        "/lost": make_response(301, Location=f"http://127.0.0.1:{server.port}/nowhere"),
+        "/round": make_response(307, Location="/round"),
     }
     assert await outcome(server, "/old") == (True, False, "here")
     assert await outcome(server, "/lost") == (False, False, "HTTP probe failed with statuscode: 404")
@@ -83,7 +83,7 @@ async def test_redirects_on_the_same_host_are_followed(server: Server) -> None:
 
 
 async def test_a_redirect_to_another_host_counts_as_success_with_a_warning(server: Server) -> None:
-    server.answers["/"] = answer(302, "gone", Location="http://login.example/")
+    server.answers["/"] = make_response(302, "gone", Location="http://login.example/")
     assert await outcome(server, "/") == (True, True, "Probe terminated redirects, Response body: gone")
 
 
@@ -103,7 +103,7 @@ async def test_probe_warning_is_reported() -> None:
 
 
 async def test_each_value_of_a_header_is_sent(server: Server) -> None:
-    server.answers["/"] = answer(200)
+    server.answers["/"] = make_response(200)
     names = [("x-one", "1"), ("X-One", "2"), ("Host", "shop.example"), ("accept", ""), ("User-Agent", "mine")]
     headers = [{"name": name, "value": value} for name, value in names]
     pod = make_pod("a", extra={"a": {"livenessProbe": {"httpGet": {"port": server.port, "httpHeaders": headers}}}})
@@ -134,9 +134,9 @@ async def test_response_variants(said: bytes, expected: tuple[bool, str]) -> Non
 
     listening = await asyncio.start_server(serve, "127.0.0.1", 0)
     action = HTTPGetAction(port=listening.sockets[0].getsockname()[1])
-    found = await check_http(action, TARGET, 30)
+    result = await check_http(action, TARGET, 30)
     listening.close()
-    assert (found.ok, found.output.endswith(expected[1])) == (expected[0], True), found
+    assert (result.ok, result.output.endswith(expected[1])) == (expected[0], True), result
 
 
 async def hook(server: Server, events: RecordedEvents, **fields: Any) -> None:
@@ -168,7 +168,7 @@ async def test_http_hook_accepts_any_status(server: Server) -> None:
 
 
 async def test_a_hook_for_https_reaches_a_server_without_it() -> None:
-    """The server answers in plain HTTP that it does not understand the request."""
+    """The server responds in plain HTTP that it does not understand the request."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1)
@@ -199,6 +199,6 @@ async def test_a_server_that_wants_a_certificate_fails_the_probe(tmp_path: Path)
         with context.wrap_socket(plain, server_side=True, do_handshake_on_connect=False) as server:
             with pytest.raises(ssl.SSLError):
                 await asyncio.to_thread(server.do_handshake)
-            found = await probing
-    assert found.ok is False
-    assert "certificate required" in found.output
+            result = await probing
+    assert result.ok is False
+    assert "certificate required" in result.output

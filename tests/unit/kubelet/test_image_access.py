@@ -160,7 +160,7 @@ async def test_abandoned_pull_stays_recorded(node: Node, monkeypatch: pytest.Mon
     await begun.wait()
     starting.cancel()
     await asyncio.gather(starting, return_exceptions=True)
-    assert [one.image for one in PullRecords(node.directory).intents.all()] == [PRIVATE]
+    assert [intent.image for intent in PullRecords(node.directory).intents.all()] == [PRIVATE]
 
 
 async def test_records_are_deleted_with_images(node: Node) -> None:

@@ -1,4 +1,4 @@
-"""Credentials for images that the node has itself: in Docker's file, or from programs that are asked."""
+"""Credentials for images that the node has itself: in Docker's file, or from credential providers."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ class Node:
         one = {"defaultCacheDuration": "1h", "env": [{"name": "ANSWER", "value": "answer"}], **one}
         config = {"apiVersion": "kubelet.config.k8s.io/v1", "kind": "CredentialProviderConfig", "providers": [one]}
         (self.directory / "config.yaml").write_text(json.dumps(config))
-        found = from_flags(str(self.directory / "config.yaml"), str(self.directory))
-        self.own = NodeCredentials(self.directory, found, self.api, self.clock)
+        configured = from_flags(str(self.directory / "config.yaml"), str(self.directory))
+        self.own = NodeCredentials(self.directory, configured, self.api, self.clock)
 
     async def passwords(self, image: str = IMAGE, pod: Pod | None = None) -> list[str]:
         self.found = await self.own.lookup(image, pod or make_pod("a"))
-        return [one.auth.password for one in self.found]
+        return [credential.auth.password for credential in self.found]
 
     def asked(self) -> list[Obj]:
         file = self.directory / "asked"

@@ -1,4 +1,4 @@
-"""Folders of the node that serve as volumes: created, kept and removed as the Node's annotations request."""
+"""Directories of the node that serve as volumes: created, kept and removed as the Node's annotations request."""
 
 from __future__ import annotations
 

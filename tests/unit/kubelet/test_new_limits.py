@@ -46,7 +46,7 @@ async def test_resize_policy_restarts_container(bench: KubeletHarness, monkeypat
     body = bench.api.objects[path]
     shrunk = {**container, "resources": {"limits": {"memory": "1Mi"}}}
     bench.api.put(path, {**body, "spec": {**body["spec"], "containers": [shrunk]}})
-    # While the old container has more, the kernel refuses the pod's new limit.
+    # While the old container has more, the kernel rejects the pod's new limit.
     await bench.until(lambda: (1 << 20, "start a-1") in written)
     assert not [call for call in calls if call.startswith("update")]
 

@@ -45,7 +45,7 @@ SHORT = [f"line {number:3} of the reason" for number in range(100)]
 @pytest.mark.parametrize(
     ("exit_code", "more", "message"),
     [
-        (1, "".join(f"2027-01-01T00:00:01.000000000Z stderr F {one}\n" for one in SHORT).encode(), SHORT[20:]),
+        (1, "".join(f"2027-01-01T00:00:01.000000000Z stderr F {line}\n" for line in SHORT).encode(), SHORT[20:]),
         (1, b"2027-01-01T00:00:01.000000000Z stderr F " + b"x" * 9000 + b"\n", ["x" * 2047]),
         (1, b"", "first\nsecond\n"),
         (1, b"2027-01-01T00:00:00.000000003Z stdout P no end\n", "first\nsecond\nno end"),
@@ -63,7 +63,7 @@ async def test_a_failed_container_is_explained_by_its_log(
     status.annotations[labels.MESSAGE_POLICY] = "FallbackToLogsOnError"
     runtime: Any = OneContainer(status)
     (container,) = (await get_runtime_pod(runtime, "u")).containers
-    assert container.message == (message if isinstance(message, str) else "".join(f"{one}\n" for one in message))
+    assert container.message == (message if isinstance(message, str) else "".join(f"{line}\n" for line in message))
 
 
 async def test_long_termination_message_keeps_tail(tmp_path: Path) -> None:
@@ -86,8 +86,11 @@ async def test_containers_are_known_from_their_sandbox_or_one_by_one() -> None:
     together = await get_runtime_pod(runtime, "u")
     runtime.tells_containers = False
     assert await get_runtime_pod(runtime, "u") == together
-    found = {c.name: (c.sandbox_id, c.state, c.message_path) for c in together.containers}
-    assert found == {"a": ("sandbox-0", ContainerState.RUNNING, "/a"), "b": ("sandbox-1", ContainerState.RUNNING, "/b")}
+    by_name = {c.name: (c.sandbox_id, c.state, c.message_path) for c in together.containers}
+    assert by_name == {
+        "a": ("sandbox-0", ContainerState.RUNNING, "/a"),
+        "b": ("sandbox-1", ContainerState.RUNNING, "/b"),
+    }
 
 
 async def test_the_last_attempt_is_the_newest_even_if_the_clock_was_set_back() -> None:
@@ -99,7 +102,11 @@ async def test_the_last_attempt_is_the_newest_even_if_the_clock_was_set_back() -
         container = cri.ContainerConfig(metadata={"name": "a", "attempt": attempt}, labels={labels.POD_UID: "u"})
         await runtime.create_container(await runtime.run_sandbox(config), container, config)
     seen = await get_runtime_pod(runtime, "u")
-    assert [one.attempt for one in seen.sandboxes] == [one.attempt for one in seen.containers] == [2, 1, 0]
+    assert (
+        [instance.attempt for instance in seen.sandboxes]
+        == [instance.attempt for instance in seen.containers]
+        == [2, 1, 0]
+    )
 
 
 async def test_status_reports_container_user() -> None:

@@ -1,4 +1,4 @@
-"""A node goes on while the apiserver or a driver is away or refuses, and catches up afterwards."""
+"""A node goes on while the apiserver or a driver is away or rejects requests, and catches up afterwards."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.unit.kubelet.turns import settled
 
 @pytest.mark.parametrize("code", [400, 422])
 async def test_failed_status_is_retried_without_blocking_deletion(code: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Webhooks and admission policies refuse with these codes, and somebody may correct them."""
+    """Webhooks and admission policies reject with these codes, and somebody may correct them."""
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
     publisher = StatusPublisher(api, clock, from_object(api.objects[path]))

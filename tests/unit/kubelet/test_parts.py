@@ -50,8 +50,8 @@ def test_an_option_of_the_resolver_without_a_value_has_no_colon() -> None:
 
 def test_a_hosts_resolver_without_a_domain_leads_to_no_root_domain() -> None:
     text = "nameserver 192.0.2.1\nnameserver 192.0.2.2\noptions edns0\noptions trust-ad ndots:2\nsearch {}\n"
-    found = ResolvConf(("192.0.2.1", "192.0.2.2"), (), ("edns0", "trust-ad", "ndots:2"))
-    assert parse_resolv_conf(text.format(".")) == found
+    resolv_conf = ResolvConf(("192.0.2.1", "192.0.2.2"), (), ("edns0", "trust-ad", "ndots:2"))
+    assert parse_resolv_conf(text.format(".")) == resolv_conf
     assert parse_resolv_conf(text.format("example.com. org")).searches == ("example.com", "org")
 
 
@@ -67,8 +67,8 @@ def test_a_pod_with_the_hosts_resolvers_can_reach_them(
     hosts: tuple[str, ...], more: dict[str, Any], expected: tuple[str, ...]
 ) -> None:
     pod = make_pod("a", dnsPolicy="Default", **more)
-    found = pod_dns_config(pod, ("192.0.2.1",), "cluster.local", ResolvConf(hosts, ("example.com",)))
-    assert found == ResolvConf(expected, ("example.com",))
+    resolv_conf = pod_dns_config(pod, ("192.0.2.1",), "cluster.local", ResolvConf(hosts, ("example.com",)))
+    assert resolv_conf == ResolvConf(expected, ("example.com",))
 
 
 def test_a_pod_with_a_dot_in_its_name_finds_itself() -> None:
@@ -274,8 +274,8 @@ async def test_objects_are_watched_as_long_as_a_pod_holds_them() -> None:
         api.put(path, {**body, "data": {"k": value}})
 
     put("1")
-    found = await store.acquire("pod-1", {C, ("configmaps", "default", "missing")})
-    assert found.config_maps == {"c": {"k": b"1"}, "missing": None}
+    acquired = await store.acquire("pod-1", {C, ("configmaps", "default", "missing")})
+    assert acquired.config_maps == {"c": {"k": b"1"}, "missing": None}
     put("2")
     await settled()
     assert woken == ["pod-1"]
@@ -293,9 +293,9 @@ async def test_config_maps_have_texts_and_bytes_and_secrets_only_bytes() -> None
     )
     api.put("/api/v1/namespaces/default/secrets/c", {"metadata": meta, "data": {"s": "/w=="}})
     store = ConfigObjectCache(api, ManualClock(), lambda _: None)
-    found = await store.acquire("pod-1", {C, ("secrets", "default", "c")})
-    assert found.config_maps == {"c": {"t": "é".encode(), "b": b"\xff"}}
-    assert found.secrets == {"c": {"s": b"\xff"}}
+    acquired = await store.acquire("pod-1", {C, ("secrets", "default", "c")})
+    assert acquired.config_maps == {"c": {"t": "é".encode(), "b": b"\xff"}}
+    assert acquired.secrets == {"c": {"s": b"\xff"}}
     store.close()
 
 

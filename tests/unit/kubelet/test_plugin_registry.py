@@ -118,4 +118,4 @@ async def test_a_csi_driver_whose_sidecar_starts_again_stays_on_the_node(make: M
     await host.start()
     (tmp_path / "new").replace(bench.drivers.directory / "reg.sock")
     await until(lambda: bench.drivers.find(NAME) is not first)
-    assert [one["name"] for one in bench.listed] == [NAME]
+    assert [driver["name"] for driver in bench.listed] == [NAME]

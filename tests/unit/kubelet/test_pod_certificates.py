@@ -45,8 +45,8 @@ class Node:
 
     async def files(self, pod: Pod) -> dict[str, bytes]:
         assert pod.spec.volumes is not None
-        found = await self.grants.files_for_volume(pod, pod.spec.volumes[0])
-        return {path: content for files in found.values() for path, content in files.items()}
+        volume_files = await self.grants.files_for_volume(pod, pod.spec.volumes[0])
+        return {path: content for files in volume_files.values() for path, content in files.items()}
 
     def requests(self) -> list[str]:
         return [path for path in self.api.objects if path.startswith(MINE)]
@@ -86,11 +86,11 @@ async def test_a_pod_gets_its_certificate_when_it_is_signed(node: Node) -> None:
             await node.files(pod)
     (request,) = node.requests()
     await node.sign(request)
-    found = await node.files(pod)
-    assert found["all"] == found["key"] + found["chain"]
-    leaf, ca = x509.load_pem_x509_certificates(found["chain"])
+    volume_files = await node.files(pod)
+    assert volume_files["all"] == volume_files["key"] + volume_files["chain"]
+    leaf, ca = x509.load_pem_x509_certificates(volume_files["chain"])
     leaf.verify_directly_issued_by(ca)
-    assert serialization.load_pem_private_key(found["key"], None).public_key() == leaf.public_key()
+    assert serialization.load_pem_private_key(volume_files["key"], None).public_key() == leaf.public_key()
 
 
 async def test_certificate_is_renewed_in_time(node: Node) -> None:

@@ -16,17 +16,17 @@ HALF = {"resources": {"requests": {"cpu": "500m"}, "limits": {"cpu": "500m", "me
 
 
 def test_limits_add_up_if_every_container_has_one() -> None:
-    found = pod_cgroup(make_pod("a", "b", extra={"a": HALF, "b": HALF}))
-    assert (found.shares, found.quota, found.memory) == (1024, 100_000, 128 << 20)
-    found = pod_cgroup(make_pod("a", "b", extra={"a": HALF}))
-    assert (found.shares, found.quota, found.memory) == (cpu_shares(500), None, None)
+    cgroup = pod_cgroup(make_pod("a", "b", extra={"a": HALF, "b": HALF}))
+    assert (cgroup.shares, cgroup.quota, cgroup.memory) == (1024, 100_000, 128 << 20)
+    cgroup = pod_cgroup(make_pod("a", "b", extra={"a": HALF}))
+    assert (cgroup.shares, cgroup.quota, cgroup.memory) == (cpu_shares(500), None, None)
 
 
 def test_a_container_with_the_limit_0_has_none_and_neither_has_its_pod() -> None:
     """People write it where a LimitRange would set one."""
     free = {"resources": {"limits": {"cpu": "0", "memory": "0"}}}
-    found = pod_cgroup(make_pod("a", "b", extra={"a": HALF, "b": free}))
-    assert (found.quota, found.memory) == (None, None)
+    cgroup = pod_cgroup(make_pod("a", "b", extra={"a": HALF, "b": free}))
+    assert (cgroup.quota, cgroup.memory) == (None, None)
 
 
 def test_init_container_counts_with_earlier_sidecars() -> None:
@@ -39,8 +39,8 @@ def test_init_container_counts_with_earlier_sidecars() -> None:
 
 def test_limits_of_the_pod_stand_for_those_of_its_containers() -> None:
     pod = make_pod("a", "b", extra={"a": HALF}, resources={"limits": {"memory": "1Gi"}, "requests": {"cpu": "2"}})
-    found = pod_cgroup(pod)
-    assert (found.shares, found.quota, found.memory) == (2048, None, 1 << 30)
+    cgroup = pod_cgroup(pod)
+    assert (cgroup.shares, cgroup.quota, cgroup.memory) == (2048, None, 1 << 30)
 
 
 def test_pod_level_resources_set_static_pod_qos() -> None:

@@ -102,7 +102,7 @@ async def test_bytes_of_a_config_map_are_no_variables(bench: KubeletHarness) -> 
     bench.api.put("/api/v1/namespaces/default/configmaps/c", body)
     path = bench.pod("a", containers=[{"name": "a", "image": "a:1", "envFrom": [{"configMapRef": {"name": "c"}}]}])
     await bench.until(lambda: bench.phase(path) == "Running")
-    assert [one.key for one in bench.runtime.find("a").config.envs] == ["TEXT"]
+    assert [env.key for env in bench.runtime.find("a").config.envs] == ["TEXT"]
 
 
 async def test_collectors_of_logs_find_them_while_a_pod_is_there(bench: KubeletHarness, tmp_path: Path) -> None:
@@ -237,7 +237,7 @@ async def test_without_a_network_only_host_network_pods_start(bench: KubeletHarn
 async def test_a_pod_comes_to_rest_after_a_failed_start_that_is_not_repeated(
     bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch, runs: bool
 ) -> None:
-    """The container runs and only the answer was lost; or it has ended, and the pod goes on without it."""
+    """The container runs and only the response was lost; or it has ended, and the pod goes on without it."""
     start, rounds = bench.runtime.start_container, list[str]()
 
     async def start_container(container_id: str) -> None:

@@ -396,7 +396,7 @@ async def test_pod_terminates_despite_status_error(bench: KubeletHarness, monkey
 async def test_the_devices_of_a_pod_that_left_the_api_are_free_for_the_next(
     bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch, still_ends: bool
 ) -> None:
-    """The scheduler has given them away, and a pod that the node refuses has failed for good."""
+    """The scheduler has given them away, and a pod that the node rejects has failed for good."""
     devices = bench.agent.device_manager
     plugin = DevicePlugin("x.dev/y", devices={"1": device_api.Device(ID="1", health="Healthy")}, disconnected_at=None)
     devices.plugins.by_resource["x.dev/y"] = plugin

@@ -270,7 +270,7 @@ async def test_a_disk_that_images_do_not_fill_is_reported(
         read.append(directory)
         return FilesystemStats(10 * GIB, GIB, 0, 0)
 
-    images = Path("/proc")  # another disk than the kubelet's folder
+    images = Path("/proc")  # another disk than the kubelet's directory
     monkeypatch.setattr("kubelet.disk_cleanup.read_filesystem_stats", read_disk)
     usage = cri.FilesystemUsage(fs_id=cri.FilesystemIdentifier(mountpoint=str(images)))
 

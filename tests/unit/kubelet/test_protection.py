@@ -90,8 +90,11 @@ def test_static_pods_name_an_apparmor_profile_in_an_annotation() -> None:
     rejection = admit(pod, [], NodeAdmissionInfo("n"))
     assert rejection is not None
     assert rejection.reason == "AppArmor"
-    given = [container_security(pod, one, cri.Image(), NodeProperties("n")).apparmor for one in pod.spec.containers]
-    assert [one.localhost_ref for one in given] == ["", "strict"]
+    profiles = [
+        container_security(pod, container, cri.Image(), NodeProperties("n")).apparmor
+        for container in pod.spec.containers
+    ]
+    assert [profile.localhost_ref for profile in profiles] == ["", "strict"]
 
 
 @pytest.mark.parametrize("pattern", ["vm.swappiness", "kernel.*", "net.*.x", " net.core.somaxconn", "net*"])
@@ -177,8 +180,10 @@ def test_containers_may_swap_in_proportion_to_their_request(
 ) -> None:
     resources = {name: {"memory": amount} for name, amount in memory.items()}
     pod = make_pod("a", extra={"a": {"resources": resources}}, priority=priority)
-    given = container_resources(pod, pod.spec.containers[0], NodeProperties("n", memory_bytes=4 << 30, swap_bytes=swap))
-    assert given.unified.get("memory.swap.max") == limit
+    applied = container_resources(
+        pod, pod.spec.containers[0], NodeProperties("n", memory_bytes=4 << 30, swap_bytes=swap)
+    )
+    assert applied.unified.get("memory.swap.max") == limit
 
 
 def test_seccomp_profiles_stay_in_kubelet_directory() -> None:
@@ -246,7 +251,7 @@ def test_pods_get_disjoint_uid_ranges(tmp_path: Path) -> None:
 
 
 def test_the_kernel_accepts_all_ranges(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It refuses one that ends with the last number, 2**32 - 1, which stands for nobody."""
+    """It rejects one that ends with the last number, 2**32 - 1, which stands for nobody."""
     monkeypatch.setattr(secrets, "choice", max)
     assert allocate_user_namespace(tmp_path, "a", tmp_path).uids[0].host_id + 65536 < 2**32
 

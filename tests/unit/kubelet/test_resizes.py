@@ -95,12 +95,12 @@ async def test_resize_uses_resources_of_rejected_pod(bench: KubeletHarness, monk
         return await once(uid)
 
     monkeypatch.setattr(bench.runtime, "list_sandboxes", slow)
-    refused = bench.api.pod("refused", {"containers": [container("400m")], "nodeSelector": {"disk": "fast"}})
+    rejected = bench.api.pod("refused", {"containers": [container("400m")], "nodeSelector": {"disk": "fast"}})
     await settled()
     resize(bench, path, "700m")
     await bench.until(lambda: shares(bench, path) == ("500m", "500m", "Deferred"))
     responses.set()
-    await bench.until(lambda: bench.phase(refused) == "Failed")
+    await bench.until(lambda: bench.phase(rejected) == "Failed")
     await bench.until(lambda: shares(bench, path) == ("700m", "700m", ""))
 
 
@@ -174,7 +174,7 @@ def test_allocations_survive_restart() -> None:
 
 
 def test_a_change_before_the_admission_does_not_grant_a_resize() -> None:
-    """A new kubelet hears of the pod again before it has asked the runtime about it."""
+    """A new kubelet sees the pod again before it has queried the runtime about it."""
     allocation = PodAllocation(pod("a", "2", "1"))
     allocation.update(pod("a", "2", "1", priority=7), admitted=False)
     assert allocation.needs_resize
@@ -191,7 +191,7 @@ def test_unadmitted_pod_may_resize_freely() -> None:
 
 
 def test_the_order_of_resizes() -> None:
-    """Those that ask for no more come first, then the priority decides, then the QoS class, then how long they wait."""
+    """Those that request no more come first, then the priority decides, then the QoS class, then how long they wait."""
     pods = [
         pod("late", "2", "1"),
         pod("early", "2", "1"),
@@ -224,7 +224,7 @@ def test_resize_may_unblock_earlier_resizes() -> None:
 
     def give(wanted: Pod) -> PodFailure | None:
         needs = {"first": [second], "third": [first]}.get(wanted.metadata.name, [])
-        return PodFailure("OutOfcpu", "no") if any(one.needs_resize for one in needs) else None
+        return PodFailure("OutOfcpu", "no") if any(need.needs_resize for need in needs) else None
 
     events = RecordedEvents()
     assert grant_resizes([third, first, second], give, 0, events) == [second, first, third]

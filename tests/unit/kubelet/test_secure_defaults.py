@@ -23,8 +23,8 @@ def test_the_configuration_file_sets_seccomp_default_and_the_pid_limit(tmp_path:
     file = tmp_path / "kubelet.yaml"
     header = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
     file.write_text(f"{header}seccompDefault: true\npodPidsLimit: 99\n")
-    found = parsed(f"--config={file}")
-    assert (found.seccomp_default, found.pod_pids_limit) == (True, 99)
+    options = parsed(f"--config={file}")
+    assert (options.seccomp_default, options.pod_pids_limit) == (True, 99)
     assert not parsed().seccomp_default
 
 

@@ -110,7 +110,7 @@ def test_invalid_log_options_are_rejected() -> None:
 
 
 class Client:
-    """A client that asks for an upgrade; `theirs` is its end of the connection."""
+    """A client that requests an upgrade; `theirs` is its end of the connection."""
 
     def __init__(self) -> None:
         self.theirs, self._ours = socket.socketpair()
@@ -153,7 +153,7 @@ def test_usage_by_container_pod_and_node() -> None:
 
 
 class Auth:
-    """Accepts the bearer token `jane`; she has the rights in `allowed`."""
+    """Accepts the bearer token `jane`; she has the permissions in `allowed`."""
 
     allowed: ClassVar[set[tuple[str, str]]] = {("get", "metrics")}
 
@@ -169,7 +169,7 @@ class Auth:
 
 
 class Silent(Auth):
-    """The apiserver does not answer."""
+    """The apiserver does not respond."""
 
     async def authorize(self, user: User, attributes: ResourceAttributes) -> tuple[bool, str]:
         raise AuthorizationUnavailableError

@@ -38,9 +38,11 @@ def test_critical_pods_stop_last_and_priority_sets_grace() -> None:
     assert usual == ((0, 20), (CRITICAL, 10))
     own = settings("--shutdown-grace-period-by-pod-priority=1000=5,0=60,100000=10").shutdown_periods
     assert own == ((0, 60), (1000, 5), (100000, 10))
-    pods = [pod(one) for one in (None, -5, 0, 999, 1000, 99999, 100000, CRITICAL)]
-    found = [(seconds, [one.metadata.name for one in group]) for seconds, group in group_by_priority(own, pods)]
-    assert found == [(60, ["None", "-5", "0", "999"]), (5, ["1000", "99999"]), (10, ["100000", "2000000000"])]
+    pods = [pod(priority) for priority in (None, -5, 0, 999, 1000, 99999, 100000, CRITICAL)]
+    grouped = [
+        (seconds, [pod_obj.metadata.name for pod_obj in group]) for seconds, group in group_by_priority(own, pods)
+    ]
+    assert grouped == [(60, ["None", "-5", "0", "999"]), (5, ["1000", "99999"]), (10, ["100000", "2000000000"])]
     assert [seconds for seconds, _ in group_by_priority(own, pods[4:6])] == [5], (
         "nobody waits for pods that are not there"
     )
@@ -57,7 +59,7 @@ def test_critical_pods_stop_last_and_priority_sets_grace() -> None:
 )
 def test_periods_that_contradict_each_other(flags: list[str], complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
-        settings(*(f"--shutdown-grace-period{one}" for one in flags))
+        settings(*(f"--shutdown-grace-period{suffix}" for suffix in flags))
 
 
 def periods(bench: KubeletHarness, *chosen: tuple[int, int]) -> None:
@@ -186,7 +188,7 @@ async def logind(tmp_path: Path, message_bus: None) -> AsyncIterator[Logind]:
 @pytest.mark.skipif(shutil.which("dbus-daemon") is None, reason="needs dbus-daemon: run `make setup`")
 async def test_shutdown_is_inhibited_and_cancellable(bench: KubeletHarness, logind: Logind, tmp_path: Path) -> None:
     async def soon(condition: Callable[[], Any]) -> None:
-        """Answers on the bus take real time."""
+        """Replies on the bus take real time."""
         while not condition():
             await asyncio.sleep(0.002)
             bench.clock.advance(0.01)

@@ -55,39 +55,39 @@ async def test_partial_manifest_does_not_stop_pod(tmp_path: Path, end: str) -> N
     (tmp_path / "half.yaml").write_text(f"kind: Pod\nmetadata: {{name: a}}\n{end}")
     for name in ("web.yaml", "web.yaml.bak"):  # of a pod and its copy, only the first runs
         (tmp_path / name).write_text(MANIFEST)
-    found: list[Pod | None] = []
+    collected: list[Pod | None] = []
     pods = StaticPods(
         manifest_path=tmp_path,
         node="node-1",
         api=FakeApi(),
         clock=ManualClock(),
-        on_change=lambda uid, pod: found.append(pod),
+        on_change=lambda uid, pod: collected.append(pod),
         mirrors=list,
         node_uid=str,
     )
     running = spawn(pods.run(), "static pods")
     async with asyncio.timeout(30):
         await pods.loaded.wait()
-    assert [pod.metadata.name for pod in found if pod] == ["web-node-1"]
+    assert [pod.metadata.name for pod in collected if pod] == ["web-node-1"]
     (tmp_path / "half.yaml").write_text(MANIFEST.replace("web", "db"))  # the clock stands still: nobody waits for it
-    await until(lambda: [pod.metadata.name for pod in found if pod] == ["web-node-1", "db-node-1"])
+    await until(lambda: [pod.metadata.name for pod in collected if pod] == ["web-node-1", "db-node-1"])
     running.cancel()
 
 
 async def test_manifest_path_may_be_file(tmp_path: Path) -> None:
     (manifest := tmp_path / "web.yaml").write_text(MANIFEST)
-    found: list[str] = []
+    collected: list[str] = []
     pods = StaticPods(
         manifest_path=manifest,
         node="node-1",
         api=FakeApi(),
         clock=ManualClock(),
-        on_change=lambda uid, pod: found.append(pod.metadata.name if pod else ""),
+        on_change=lambda uid, pod: collected.append(pod.metadata.name if pod else ""),
         mirrors=list,
         node_uid=str,
     )
     running = spawn(pods.run(), "static pods")
-    await until(lambda: found == ["web-node-1"])
+    await until(lambda: collected == ["web-node-1"])
     running.cancel()
 
 

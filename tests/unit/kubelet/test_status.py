@@ -14,8 +14,10 @@ NOW = 1_700_000_000.0
 
 
 def status(pod: Pod, what: RuntimePod, **more: Any) -> dict[str, Any]:
-    given = StatusInputs(pod=pod, runtime_pod=what, now=NOW, qos_class="BestEffort", host_ips=("192.0.2.1",), **more)
-    return generate_status(given)
+    status_inputs = StatusInputs(
+        pod=pod, runtime_pod=what, now=NOW, qos_class="BestEffort", host_ips=("192.0.2.1",), **more
+    )
+    return generate_status(status_inputs)
 
 
 def condition(result: dict[str, Any], kind: str) -> dict[str, Any]:
@@ -75,7 +77,9 @@ def test_phase_of_a_pod_whose_containers_have_exited(policy: str, codes: tuple[i
     pod = make_pod("b", "a", policy=policy)
     result = status(pod, seen(pod, exited(pod, "a", codes[0]), exited(pod, "b", codes[1])))
     assert result["phase"] == phase
-    assert [one["name"] for one in result["containerStatuses"]] == ["a", "b"], "by name, as upstream's"
+    assert [container_status["name"] for container_status in result["containerStatuses"]] == ["a", "b"], (
+        "by name, as upstream's"
+    )
 
 
 def test_a_terminal_phase_never_changes_again() -> None:
@@ -158,7 +162,7 @@ def test_a_restarted_container_remembers_its_last_exit() -> None:
 @pytest.mark.parametrize(("number", "length"), [(1, 12288), (3, 4096), (7, 1754)])
 def test_termination_messages_share_pod_limit(number: int, length: int) -> None:
     first, *others = (f"c{at}" for at in range(number))
-    pod = make_pod(first, initContainers=[{"name": one, "image": "a:1"} for one in others])
+    pod = make_pod(first, initContainers=[{"name": container_name, "image": "a:1"} for container_name in others])
     ended = exited(pod, first, message="\u00e4" * 9000), exited(pod, first, attempt=1, message="\u00e4" * 9000)
     (shown,) = status(pod, seen(pod, *reversed(ended)))["containerStatuses"]
     for state in ("state", "lastState"):
@@ -190,8 +194,8 @@ def test_readiness_gates_count() -> None:
 def test_transition_time_is_kept_while_the_status_is_the_same() -> None:
     before = {"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}
     pod = make_pod("a", status={"conditions": [before]})
-    kept = condition(status(pod, seen(pod, running(pod, "a"))), "Ready")
-    assert kept["lastTransitionTime"] == "2020-01-01T00:00:00Z"
+    ready_condition = condition(status(pod, seen(pod, running(pod, "a"))), "Ready")
+    assert ready_condition["lastTransitionTime"] == "2020-01-01T00:00:00Z"
     changed = condition(status(pod, seen(pod, exited(pod, "a", 1))), "Ready")
     assert changed["lastTransitionTime"] == "2023-11-14T22:13:20Z"
 
@@ -218,8 +222,10 @@ def test_waiting_container_fails_on_termination_if_due(done: str, reasons: list[
     pod = make_pod("a", init=("i", "j"))
     result = status(pod, seen(pod, *(exited(pod, name, 0) for name in done)), terminal=True)
     assert result["phase"] == "Failed"
-    states = [one["state"] for one in result["initContainerStatuses"] + result["containerStatuses"]]
-    assert [one["reason"] for state in states for one in state.values()] == reasons
+    states = [
+        container_status["state"] for container_status in result["initContainerStatuses"] + result["containerStatuses"]
+    ]
+    assert [detail["reason"] for state in states for detail in state.values()] == reasons
 
 
 def test_pod_deleted_during_init_fails_after_exit() -> None:

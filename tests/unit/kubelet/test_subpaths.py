@@ -45,7 +45,7 @@ def test_subpath_directories_inherit_mode(tmp_path: Path) -> None:
 def test_a_container_starts_again_after_its_file_has_left_the_volume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its new mount is a folder, as in upstream."""
+    """Its new mount is a directory, as in upstream."""
     volume, target = tmp_path / "volume", tmp_path / "target"
     mounted: list[bool] = []
     monkeypatch.setattr(mounts, "bind", lambda source, place, bidirectional: mounted.append(Path(place).is_dir()))
@@ -57,7 +57,7 @@ def test_a_container_starts_again_after_its_file_has_left_the_volume(
 
 
 def test_mounts_are_found_through_a_link(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What is still mounted in a pod's folder would be emptied with it."""
+    """What is still mounted in a pod's directory would be emptied with it."""
     (tmp_path / "disk/pods/a").mkdir(parents=True)
     (tmp_path / "kubelet").symlink_to("disk")
     disk = tmp_path.resolve() / "disk"

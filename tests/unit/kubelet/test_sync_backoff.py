@@ -18,7 +18,7 @@ async def calls_without_time(bench: KubeletHarness) -> list[str]:
 
 
 async def runs_without_an_event(bench: KubeletHarness, path: str) -> bool:
-    """Once the runtime has no troubles any more."""
+    """Once the runtime has recovered."""
     bench.runtime.fail.clear()
     bench.clock.advance(20)
     await calls_without_time(bench)

@@ -34,11 +34,11 @@ def test_a_token_belongs_to_the_only_user_whatever_the_group(
     debugging = [{"name": "debug"}]  # who looks into a pod does not change whose its files are
     pod = make_pod("a", "b", extra=own, securityContext=security, volumes=[TOKENS], ephemeralContainers=debugging)
     assert pod.spec.volumes is not None
-    found = volume_payload(
+    payload = volume_payload(
         pod,
         pod.spec.volumes[0],
         objects=ConfigObjects({}, {}),
         credentials={0: {"token": b"text"}},
         node=NodeProperties("n", ("192.0.2.1",)),
     )["token"]
-    assert (found.uid, found.mode) == expected
+    assert (payload.uid, payload.mode) == expected

@@ -1,4 +1,4 @@
-"""The NUMA nodes of devices are chosen as upstream's topology manager does: its functions gave these answers."""
+"""The NUMA nodes of devices are chosen as upstream's topology manager does: its functions gave these results."""
 
 import json
 from pathlib import Path
@@ -15,7 +15,7 @@ def test_the_best_of_several_hints() -> None:
     for policy, count, rows, resources, nodes, preferred in CASES["merge"]:
         distances = {one: dict(enumerate(row)) for one, row in enumerate(rows)} if rows else None
         topology = TopologyManager(policy, nodes=2**count - 1, distances=distances)
-        assert topology.merge([[TopologyHint(*one) for one in hints] for hints in resources]) == (nodes, preferred), (
+        assert topology.merge([[TopologyHint(*hint) for hint in hints] for hints in resources]) == (nodes, preferred), (
             resources
         )
 
@@ -23,8 +23,8 @@ def test_the_best_of_several_hints() -> None:
 def test_where_there_are_enough_devices() -> None:
     assert len(CASES["hints"]) > 30
     for places, available, again, count, nodes, expected in CASES["hints"]:
-        found = generate_hints(places, available, again, count, 2**nodes - 1)
-        response = None if found is None else [list(one) for one in sorted(found)]
+        generated = generate_hints(places, available, again, count, 2**nodes - 1)
+        response = None if generated is None else [list(hint) for hint in sorted(generated)]
         assert response == expected, (places, available, again, count)
 
 

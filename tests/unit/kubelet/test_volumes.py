@@ -57,7 +57,7 @@ class Unmounted:
 
 @pytest.fixture
 def key(tmp_path: Path) -> Path:
-    """A file that only its owner may read, in a folder of the volume `data`."""
+    """A file that only its owner may read, in a directory of the volume `data`."""
     directory = tmp_path / "data" / "below"
     directory.mkdir(parents=True)
     file = directory / "key"
@@ -112,7 +112,7 @@ async def test_token_is_kept_when_refresh_fails(monkeypatch: pytest.MonkeyPatch)
 
 
 async def test_a_token_from_before_the_clock_was_set_back_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The apiserver refuses it until the clock has come to its time again."""
+    """The apiserver rejects it until the clock has come to its time again."""
     api, clock, source = FakeApi(), ManualClock(DAY), TokenSource(path="token")
     tokens = TokenManager(api, clock)
     await tokens.get(pod(), source)

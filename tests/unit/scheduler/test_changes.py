@@ -1,4 +1,4 @@
-"""Pods are placed by what is true now: after changes of labels, gaps in the watch, and beside nominated pods."""
+"""Pods are placed by what is true now: after changes of labels, gaps in the watch, and alongside nominated pods."""
 
 from collections.abc import Sequence
 from typing import Any

@@ -27,8 +27,8 @@ def file(tmp_path: Path) -> Path:
 
 def choices(file: Path, text: str) -> dict[str, ProfileConfig]:
     file.write_text(HEAD + text)
-    found: dict[str, ProfileConfig] = flags().parse_or_raise([f"--config={file}"])["config"].content[0]
-    return found
+    by_name: dict[str, ProfileConfig] = flags().parse_or_raise([f"--config={file}"])["config"].content[0]
+    return by_name
 
 
 def only(file: Path, plugins: str = "{}", arguments: str = "[]") -> ProfileConfig:
@@ -43,14 +43,14 @@ def profile(cache: Cache, choice: ProfileConfig) -> Profile:
 
 def placed(choice: ProfileConfig, cache: Cache, *pods: Any) -> list[str | None]:
     chosen, alike, rng = profile(cache, choice), None, seeded(3)
-    found = []
+    collected = []
     for pod in map(PodInfo, pods):
         alike = alike or EquivalenceCache(cache.table, chosen)
         decision = schedule_pod(pod, cache.table, chosen, rng, equivalence_cache=alike)
-        found.append(decision.node)
+        collected.append(decision.node)
         if decision.node:
             cache.assume(pod, decision.node)
-    return found
+    return collected
 
 
 def nodes(*found: Any) -> Cache:
@@ -67,15 +67,15 @@ def fit(arguments: str) -> str:
 @pytest.mark.parametrize("text", ["", "profiles: []"])
 def test_a_file_without_profiles_changes_nothing(file: Path, text: str) -> None:
     output, usual = (profile(nodes(), choice) for choice in (choices(file, text)["default-scheduler"], ProfileConfig()))
-    assert [one.name for one in output.filters] == [one.name for one in usual.filters]
+    assert [plugin.name for plugin in output.filters] == [plugin.name for plugin in usual.filters]
     assert [(one.name, weight) for one, weight in output.scores] == [(one.name, weight) for one, weight in usual.scores]
 
 
 def test_each_profile_places_its_own_pods(file: Path) -> None:
     packing = fit("scoringStrategy: {type: MostAllocated}")
-    found = choices(file, f"profiles: [{{schedulerName: a}}, {{schedulerName: packer, pluginConfig: {packing}}}]")
+    chosen = choices(file, f"profiles: [{{schedulerName: a}}, {{schedulerName: packer, pluginConfig: {packing}}}]")
     packed, spread = (
-        placed(found[name], nodes(*map(make_node, "abc")), *(make_pod(f"p{n}", cpu="500m") for n in range(3)))
+        placed(chosen[name], nodes(*map(make_node, "abc")), *(make_pod(f"p{n}", cpu="500m") for n in range(3)))
         for name in ("packer", "a")
     )
     assert len(set(packed)) == 1
@@ -108,8 +108,8 @@ def test_each_profile_places_its_own_pods(file: Path) -> None:
     ],
 )
 def test_plugins_come_in_upstreams_order(file: Path, plugins: str, order: str) -> None:
-    found = [f"{name}:{weight}" for name, weight in only(file, plugins).scores.items()]
-    assert " ".join(found[:3]) == order
+    weights = [f"{name}:{weight}" for name, weight in only(file, plugins).scores.items()]
+    assert " ".join(weights[:3]) == order
 
 
 def test_disabled_plugin_filters_no_node(file: Path) -> None:
@@ -149,9 +149,9 @@ def test_only_resources_that_a_node_has_count(file: Path, resources: str, score:
     choice = only(file, arguments=fit(f"scoringStrategy: {{{falling}, resources: {resources}}}"))
     cache, pod = nodes(make_node("a", cpu="4")), PodInfo(make_pod("p", cpu="2"))
     scoring = next(one for one, _ in profile(cache, choice).scores if one.name == "NodeResourcesFit")
-    found = scoring.score(pod, cache.table, cache.table.live)
-    assert found is not None
-    assert found[cache.table.rows["a"]] == score
+    scores = scoring.score(pod, cache.table, cache.table.live)
+    assert scores is not None
+    assert scores[cache.table.rows["a"]] == score
 
 
 def test_devices_that_a_pod_does_not_want_need_no_balance(file: Path) -> None:
@@ -162,9 +162,9 @@ def test_devices_that_a_pod_does_not_want_need_no_balance(file: Path) -> None:
     cache.set_pod(PodInfo(there))
     chosen = profile(cache, only(file, arguments=expected))
     scoring = next(one for one, _ in chosen.scores if one.name == "NodeResourcesBalancedAllocation")
-    found = scoring.score(PodInfo(make_pod("p", cpu="1")), cache.table, cache.table.live)
-    assert found is not None
-    assert found[cache.table.rows["a"]] == 75
+    scores = scoring.score(PodInfo(make_pod("p", cpu="1")), cache.table, cache.table.live)
+    assert scores is not None
+    assert scores[cache.table.rows["a"]] == 75
 
 
 def strategy(text: str) -> str:
@@ -231,10 +231,10 @@ def test_scores_are_those_that_upstreams_scheduler_logs(
         *(make_pod(name, cpu="2", memory="512Mi", node="b", **web) for name in ("p1", "p2")),
     ]
     new = make_pod("new", cpu="500m", memory="1Gi", **web, topologySpreadConstraints=[OWN] if pod == "own" else [])
-    for one in [*others[:2], *([new] if pod == "gpu" else [])]:
-        one.spec.containers[0].resources.requests["a.com/gpu"] = "1"
-    for one in others:
-        cache.set_pod(PodInfo(one))
+    for other in [*others[:2], *([new] if pod == "gpu" else [])]:
+        other.spec.containers[0].resources.requests["a.com/gpu"] = "1"
+    for other in others:
+        cache.set_pod(PodInfo(other))
     scoring = next(one for one, _ in profile(cache, only(file, arguments=arguments)).scores if one.name == plugin)
     table = cache.table
     feasible = table.live.copy()
@@ -249,10 +249,10 @@ def test_the_node_with_the_fewest_wanted_pods_scores_0(file: Path) -> None:
     for number, node in enumerate("aaaabbbc"):
         cache.set_pod(PodInfo(make_pod(f"p{number}", node=node, labels={"app": "web"})))
     term = {"topologyKey": ZONE, "labelSelector": {"matchLabels": {"app": "web"}}}
-    wish = {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 5, "podAffinityTerm": term}]}
+    preference = {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 5, "podAffinityTerm": term}]}
     scores = profile(cache, only(file)).scores
     scoring = next(one for one, _ in scores if one.name == "InterPodAffinity")
-    found = scoring.score(PodInfo(make_pod("new", affinity={"podAffinity": wish})), cache.table, cache.table.live)
+    found = scoring.score(PodInfo(make_pod("new", affinity={"podAffinity": preference})), cache.table, cache.table.live)
     assert found is not None
     assert [float(found[cache.table.rows[name]]) for name in "abc"] == [100, 66, 0]
 

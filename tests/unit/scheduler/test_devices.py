@@ -89,8 +89,8 @@ async def test_a_device_has_one_user(lab: Lab) -> None:
         lab.claim(f"c{number}")
     nodes = [await lab.pod(f"p{number}", f"c{number}") for number in range(5)]
     assert sorted(nodes) == ["", "a", "a", "b", "b"]
-    given = [device for devices in lab.world.cluster.devices.values() for device in devices]
-    assert sorted(given) == ["a1", "a2", "b1", "b2"]
+    all_devices = [device for devices in lab.world.cluster.devices.values() for device in devices]
+    assert sorted(all_devices) == ["a1", "a2", "b1", "b2"]
     assert lab.world.cluster.conditions["p4"].startswith("0/2 nodes are available: 2 cannot allocate all claims.")
 
 
@@ -431,14 +431,14 @@ def test_init_containers_use_the_devices_of_later_ones() -> None:
     pod = make_pod("p", initContainers=first, containers=[container("main", 1)])
     created = build_extended_claim(pod, {"x.dev/gpu": "gpus"})
     requests = created.body["spec"]["devices"]["requests"]
-    assert {one["name"]: one["exactly"]["count"] for one in requests} == {
+    assert {request["name"]: request["exactly"]["count"] for request in requests} == {
         "container-1-request-1": 2,
         "container-2-request-1": 2,
         "container-3-request-1": 1,
     }
-    served: dict[str, list[str]] = {one["containerName"]: [] for one in created.mappings}
-    for one in created.mappings:
-        served[one["containerName"]].append(one["requestName"])
+    served: dict[str, list[str]] = {mapping["containerName"]: [] for mapping in created.mappings}
+    for mapping in created.mappings:
+        served[mapping["containerName"]].append(mapping["requestName"])
     assert served == {
         "side": ["container-1-request-1"],
         "main": ["container-3-request-1"],

@@ -12,7 +12,7 @@ from scheduler.framework.profile import ProfileConfig
 from scheduler.queue import QueueState
 from scheduler.views import Pod
 from tests.steps import lines_run
-from tests.unit.scheduler.test_scalability import HOST, cluster, refused, shown
+from tests.unit.scheduler.test_scalability import HOST, cluster, shown, unschedulable_pods
 from tests.unit.scheduler.test_service import SchedulerHarness
 from tests.unit.scheduler.worlds import make_pod
 
@@ -35,14 +35,14 @@ async def test_unrelated_pod_events_requeue_nothing(kind: str) -> None:
     first = shown(world, "first", "", node="n0", labels={"app": "a"}, **rule(kind, "a"))
     for number in range(20):
         shown(world, f"p{number}", "", labels={"app": "a"}, **rule(kind, "a"))
-    assert len(await refused(world)) == 20
+    assert len(await unschedulable_pods(world)) == 20
     other = shown(world, "other", "", node="n0", labels={"app": "b"}, **rule(kind, "b"))
     ending = replace(other, metadata=replace(other.metadata, deletionTimestamp="2026-01-01T00:00:00Z"))
     world.service.on_pod(other, ending)
     assert lines_run(lambda: world.service.on_pod(ending, None)) < 20 * 80
-    assert await refused(world) == []
+    assert await unschedulable_pods(world) == []
     world.service.on_pod(first, None)
-    await refused(world)
+    await unschedulable_pods(world)
     assert len(world.cluster.bound) == 1
 
 
@@ -51,10 +51,10 @@ async def test_any_pod_deletion_may_enable_port_preemption() -> None:
     shown(world, "low", "1", node="n0", hostPorts=[80])
     other = shown(world, "other", "3", node="n0", priority=5)
     shown(world, "new", "2", priority=5, hostPorts=[80])
-    await refused(world)
+    await unschedulable_pods(world)
     assert world.cluster.evicted == []
     world.service.on_pod(other, None)
-    await refused(world)
+    await unschedulable_pods(world)
     assert world.cluster.evicted == ["low"]
 
 
@@ -66,18 +66,18 @@ async def test_the_default_constraints_of_a_profile_count() -> None:
     world.show("/api/v1/services", object, service)
     first = shown(world, "first", "", node="n0", labels={"app": "a"})
     shown(world, "new", "", labels={"app": "a"})
-    assert await refused(world) == ["new"]
+    assert await unschedulable_pods(world) == ["new"]
     world.service.on_pod(first, None)
-    assert await refused(world) == []
+    assert await unschedulable_pods(world) == []
     assert world.cluster.bound == {"new": "n0"}
 
 
 async def test_external_binding_frees_assumed_port() -> None:
     world = cluster(1)
     first, _ = (shown(world, name, "", hostPorts=[80]) for name in "ab")
-    assert await refused(world) == ["b"]
+    assert await unschedulable_pods(world) == ["b"]
     world.service.on_pod(first, make_pod("a", node="elsewhere", hostPorts=[80]))
-    await refused(world)
+    await unschedulable_pods(world)
     assert "b" in world.cluster.bound
 
 
@@ -94,7 +94,7 @@ async def test_schedulable_pods_are_always_requeued() -> None:
         placed = [some(name, rng.choice(list(cache.table.rows))) for name in "abcd"]
         for pod in (*placed[1:], some("new")):
             service.on_pod(None, pod)
-        if not await refused(world) or cache.nominated:
+        if not await unschedulable_pods(world) or cache.nominated:
             continue
         relabelled = replace(placed[1], metadata=replace(placed[1].metadata, labels={"app": rng.choice("abc")}))
         changes = [(None, placed[0]), (placed[1], relabelled), (placed[2], None), (placed[3], None)]
@@ -111,7 +111,7 @@ async def test_a_flood_of_other_pods_is_not_compared_with_each_that_waits() -> N
     world = cluster(1)
     for number in range(201):
         shown(world, f"p{number}", "", hostPorts=[80])
-    assert len(await refused(world)) == 200
+    assert len(await unschedulable_pods(world)) == 200
 
     def come_and_go() -> None:
         world.service.on_pod(shown(world, "other", "", node="n0"), None)

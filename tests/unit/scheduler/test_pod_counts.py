@@ -110,19 +110,19 @@ def verdicts(cache: Cache, pod: PodInfo) -> dict[str, object]:
     storage = disks()
     profile = Profile(cache, lambda namespace: LABELS[namespace], VolumeBinding(storage), storage, NoDevices())
     table = cache.table
-    found: dict[str, list[object]] = {name: [] for name in table.rows}
+    by_node: dict[str, list[object]] = {name: [] for name in table.rows}
     for plugin in profile.filters:
         reasons = plugin.filter(pod, table).reasons
         for name, row in table.rows.items():
-            found[name].append(sorted(sentence for sentence, mask in reasons.items() if mask[row]))
+            by_node[name].append(sorted(sentence for sentence, mask in reasons.items() if mask[row]))
     for scoring, _ in profile.scores:
         scores = scoring.score(pod, table, table.live)
         for name, row in table.rows.items():
-            found[name].append(None if scores is None else round(float(scores[row]), 6))
-    return dict(found)
+            by_node[name].append(None if scores is None else round(float(scores[row]), 6))
+    return dict(by_node)
 
 
-def assert_judged_alone_alike(table: NodeTable, profile: Profile, pod: PodInfo) -> None:
+def assert_single_node_results_match(table: NodeTable, profile: Profile, pod: PodInfo) -> None:
     """A node gets the same verdict in the whole table and in one of its own."""
     for plugin in profile.node_filters:
         passing = plugin.filter(pod, table).passing(table)
@@ -181,7 +181,7 @@ def test_incremental_counts_match_recount(seed: int, monkeypatch: pytest.MonkeyP
             pass
         if step % 10 == 0 and nodes:
             preemption.find_candidates(important, cache, profile, lambda namespace: [])
-            assert_judged_alone_alike(cache.table, profile, asking[step // 10 % len(asking)])
+            assert_single_node_results_match(cache.table, profile, asking[step // 10 % len(asking)])
             with monkeypatch.context() as lists_alone:
                 lists_alone.setattr(plain_arrays, "SMALL", 1000)
                 anew = Cache()

@@ -120,4 +120,4 @@ def test_a_resource_that_is_left_to_an_extender_keeps_no_pod_from_preempting() -
     found, output = preemption.find_candidates(
         PodInfo(make_pod("new", priority=10, containers=requested)), cache, profile, lambda _: ()
     )
-    assert [one.node for one in found] == ["a"], output
+    assert [candidate.node for candidate in found] == ["a"], output

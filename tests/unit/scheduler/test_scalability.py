@@ -88,7 +88,7 @@ def test_a_free_volume_is_found_on_each_node_that_reaches_it(terms: list[Any], r
     world = cluster(3)
     add_volume(world, "v", *terms)
     plugin, pod = VolumeBinding(StorageCache(world.informers)), PodInfo(claimed(world, "data"))
-    assert "".join(one for one in "012" if plugin.bindings(pod, world.service.cache.table, f"n{one}")) == reached
+    assert "".join(index for index in "012" if plugin.bindings(pod, world.service.cache.table, f"n{index}")) == reached
 
 
 async def test_a_claim_or_a_reserved_volume_wakes_its_own_pods_and_a_free_volume_all() -> None:
@@ -119,13 +119,13 @@ async def test_pods_that_wait_for_a_provisioner_look_only_at_their_own_claims() 
         claimed(world, f"c{number}")
     alone = lines_run(lambda: claimed(world, "c0"))
     waits = [
-        asyncio.create_task(storage.wait_until_bound([ClaimBinding(one, None)], "n0", 60))
-        for one in storage.claims.values()
+        asyncio.create_task(storage.wait_until_bound([ClaimBinding(pvc, None)], "n0", 60))
+        for pvc in storage.claims.values()
     ]
     await world.settle()
     assert lines_run(lambda: claimed(world, "c0")) < alone + 100
-    for one in waits:
-        one.cancel()
+    for waiting in waits:
+        waiting.cancel()
     await asyncio.gather(*waits, return_exceptions=True)
 
 
@@ -182,18 +182,18 @@ def test_the_volume_of_an_earlier_claim_of_the_same_name_does_not_hide_the_free_
     add_volume(world, "free")
     plugin, pod = VolumeBinding(StorageCache(world.informers)), PodInfo(claimed(world, "data"))
     chosen = plugin.bindings(pod, world.service.cache.table, "n0")
-    assert [one.volume.metadata.name for one in chosen if one.volume] == ["free"]
+    assert [binding.volume.metadata.name for binding in chosen if binding.volume] == ["free"]
 
 
-async def refused(world: SchedulerHarness, seconds: float = 11.0) -> list[str]:
-    """Lets time pass, decides the pods that are ready, and returns those that were told why they wait."""
+async def unschedulable_pods(world: SchedulerHarness, seconds: float = 11.0) -> list[str]:
+    """Lets time pass, schedules the pods that are ready, and returns those reported as unschedulable."""
     world.cluster.events.clear()
     world.clock.advance(seconds)
     while (waiting := world.service.queue.pop(world.clock.monotonic())) is not None:
         await world.service.schedule(waiting)
     await world.settle()
-    for one in world.service.queue.pods.values():  # as the watch would
-        if (pod := one.pod.pod).metadata.name in world.cluster.conditions:
+    for queued in world.service.queue.pods.values():  # as the watch would
+        if (pod := queued.pod.pod).metadata.name in world.cluster.conditions:
             status = {"conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}
             world.service.on_pod(pod, msgspec.structs.replace(pod, status=msgspec.convert(status, type(pod.status))))
     return [name for name, reason, _ in world.cluster.events if reason == "FailedScheduling"]
@@ -217,9 +217,9 @@ async def test_unschedulable_reports_are_suppressed_under_load(waiting: int, is_
     small = shown(world, "small", "1", node="n0")
     for number in range(waiting):
         shown(world, f"p{number}", "5")
-    await refused(world)
+    await unschedulable_pods(world)
     world.service.on_pod(small, None)
-    assert len(await refused(world)) == again
+    assert len(await unschedulable_pods(world)) == again
 
 
 def test_a_resized_pod_takes_along_all_that_it_counted() -> None:
@@ -252,13 +252,13 @@ async def test_freed_capacity_requeues_only_one_pod() -> None:
     first = shown(world, "first", "4", node="n0")
     for name in "abc":
         shown(world, name, "3")
-    assert await refused(world) == ["a", "b", "c"]
+    assert await unschedulable_pods(world) == ["a", "b", "c"]
     world.service.on_pod(first, None)
-    assert await refused(world, 200) == []
+    assert await unschedulable_pods(world, 200) == []
     assert world.cluster.bound == {"a": "n0"}
-    assert await refused(world, 100) == ["b", "c"]  # five minutes after they were told
+    assert await unschedulable_pods(world, 100) == ["b", "c"]  # five minutes after they were reported
     world.add_nodes("small", cpu="1")
-    assert await refused(world) == ["b", "c"]
+    assert await unschedulable_pods(world) == ["b", "c"]
 
 
 @pytest.mark.usefixtures("crowded")
@@ -267,11 +267,11 @@ async def test_pod_is_requeued_once_preemption_suffices() -> None:
     equals = [shown(world, name, "1", node="n0", priority=5) for name in "ab"]
     shown(world, "low", "2", node="n0")
     shown(world, "large", "4", priority=5)
-    assert await refused(world) == ["large"]
+    assert await unschedulable_pods(world) == ["large"]
     world.service.on_pod(equals[0], None)
-    assert await refused(world) == []
+    assert await unschedulable_pods(world) == []
     world.service.on_pod(equals[1], None)
-    await refused(world)
+    await unschedulable_pods(world)
     assert world.cluster.evicted == ["low"]
 
 
@@ -330,14 +330,17 @@ def test_cached_search_matches_fresh_search() -> None:
 
     def decided() -> object:
         reasons = plugin.filter(with_devices("new"), table).reasons
-        found = {node: [one.candidate.id for one in own] for node, (own,) in plugin._last_allocations[1].items()}
-        return found, {reason: list(mask) for reason, mask in reasons.items()}
+        by_node = {
+            node: [allocation.candidate.id for allocation in own]
+            for node, (own,) in plugin._last_allocations[1].items()
+        }
+        return by_node, {reason: list(mask) for reason, mask in reasons.items()}
 
     for _ in range(400):
         node, number = rng.choice("abc"), rng.choice((1, 2))
         match rng.randrange(12):
             case 0:
-                lab.offer(node, [{"name": f"{node}{one + 1}"} for one in range(number)])
+                lab.offer(node, [{"name": f"{node}{index + 1}"} for index in range(number)])
             case 1:
                 lab.put(DEVICE_CLASSES, DeviceClass, "gpus", spec={"selectors": [cel(f"{rng.randrange(4)} > 0")]})
             case 2 if node in table.rows:

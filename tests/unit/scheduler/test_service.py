@@ -69,9 +69,9 @@ class SchedulerHarness:
 
 @pytest.fixture
 async def world() -> AsyncIterator[SchedulerHarness]:
-    found = SchedulerHarness()
-    task = asyncio.ensure_future(found.service.run())
-    yield found
+    harness = SchedulerHarness()
+    task = asyncio.ensure_future(harness.service.run())
+    yield harness
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
 

@@ -1,4 +1,4 @@
-"""What the scheduler does side by side while the apiserver answers slowly."""
+"""What the scheduler does concurrently while the apiserver responds slowly."""
 
 import asyncio
 from typing import Any

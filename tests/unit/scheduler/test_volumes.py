@@ -47,8 +47,8 @@ def test_a_bound_volume_draws_the_pod_to_its_nodes(storage: MemoryStorage) -> No
     storage.add_volume("disk", zone="west")
     storage.add_claim("data", volume="disk")
     assert where(pod_with("data"), EAST, WEST, storage=storage).node == "w"
-    refused = where(pod_with("data"), EAST, storage=storage)
-    assert refused.message == "0/1 nodes are available: 1 node(s) didn't match PersistentVolume's node affinity."
+    rejection = where(pod_with("data"), EAST, storage=storage)
+    assert rejection.message == "0/1 nodes are available: 1 node(s) didn't match PersistentVolume's node affinity."
 
 
 @pytest.mark.parametrize(
@@ -62,8 +62,8 @@ def test_a_bound_volume_draws_the_pod_to_its_nodes(storage: MemoryStorage) -> No
 def test_claims_that_keep_a_pod_from_every_node(storage: MemoryStorage, claims: list[str], sentence: str) -> None:
     storage.add_class("now", "Immediate")
     storage.add_claim("unbound", "now")
-    refused = where(pod_with(*claims), EAST, WEST, storage=storage)
-    assert refused.message == f"0/2 nodes are available: {sentence}."
+    rejection = where(pod_with(*claims), EAST, WEST, storage=storage)
+    assert rejection.message == f"0/2 nodes are available: {sentence}."
 
 
 def test_a_claim_waits_for_the_volume_that_a_person_has_reserved_for_it(storage: MemoryStorage) -> None:
@@ -82,13 +82,13 @@ def own_claim_of_pod(name: str) -> Any:
 
 
 def test_pod_waits_for_its_own_pvc(storage: MemoryStorage) -> None:
-    refused = where(own_claim_of_pod("p"), EAST, storage=storage)
+    rejection = where(own_claim_of_pod("p"), EAST, storage=storage)
     waiting = 'waiting for ephemeral volume controller to create the persistentvolumeclaim "p-scratch"'
-    assert refused.message == f"0/1 nodes are available: {waiting}."
+    assert rejection.message == f"0/1 nodes are available: {waiting}."
     storage.add_volume("disk")
     storage.add_claim("p-scratch", volume="disk")
-    refused = where(own_claim_of_pod("p"), EAST, storage=storage)
-    assert "PVC default/p-scratch was not created for pod default/p (pod is not owner)" in refused.message
+    rejection = where(own_claim_of_pod("p"), EAST, storage=storage)
+    assert "PVC default/p-scratch was not created for pod default/p (pod is not owner)" in rejection.message
     claim = storage.claims["default/p-scratch"]
     owner = OwnerReference("v1", "Pod", "p", "uid-p", controller=True)
     meta = structs.replace(claim.metadata, ownerReferences=[owner])
@@ -101,8 +101,8 @@ def test_a_claim_that_names_its_volume_is_left_to_the_binder(storage: MemoryStor
     storage.add_claim("data", "late")
     claim = storage.claims["default/data"]
     storage.claims["default/data"] = structs.replace(claim, spec=structs.replace(claim.spec, volumeName="wanted"))
-    refused = where(pod_with("data"), EAST, storage=storage)
-    assert refused.message == "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims."
+    rejection = where(pod_with("data"), EAST, storage=storage)
+    assert rejection.message == "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims."
 
 
 def test_provisioning_pvc_keeps_selected_node(storage: MemoryStorage) -> None:
@@ -110,8 +110,8 @@ def test_provisioning_pvc_keeps_selected_node(storage: MemoryStorage) -> None:
     storage.add_claim("data", "made", **{SELECTED_NODE: "w"})
     assert where(pod_with("data"), EAST, WEST, storage=storage).node == "w"
     storage.add_volume("disk", "made", zone="east")
-    refused = where(pod_with("data"), EAST, storage=storage)
-    assert "1 node(s) didn't find available persistent volumes to bind" in refused.message
+    rejection = where(pod_with("data"), EAST, storage=storage)
+    assert "1 node(s) didn't find available persistent volumes to bind" in rejection.message
 
 
 def test_pods_that_share_a_claim_follow_the_first(storage: MemoryStorage) -> None:
@@ -168,8 +168,8 @@ def test_labels_of_volumes_name_their_zone(storage: MemoryStorage, label: str, v
     storage.volumes["disk"] = structs.replace(volume, metadata=structs.replace(volume.metadata, labels={label: value}))
     storage.add_claim("data", volume="disk")
     east, west = (make_node(zone[0], labels={"topology.kubernetes.io/zone": zone}) for zone in ("east", "west"))
-    refused = where(pod_with("data"), east, storage=storage)
-    assert refused.message == "0/1 nodes are available: 1 node(s) had no available volume zone."
+    rejection = where(pod_with("data"), east, storage=storage)
+    assert rejection.message == "0/1 nodes are available: 1 node(s) had no available volume zone."
     others = [west] if node == "w" else [make_node("n")]
     assert where(pod_with("data"), east, *others, storage=storage).node == node
 
@@ -184,8 +184,8 @@ def test_waiting_pvc_binds_available_pv(storage: MemoryStorage) -> None:
     storage.add_volume("disk", "late", zone="west")
     storage.add_claim("data", "late")
     assert where(pod_with("data"), EAST, WEST, storage=storage).node == "w"
-    refused = where(pod_with("data"), EAST, storage=storage)
-    assert "1 node(s) didn't find available persistent volumes to bind" in refused.message
+    rejection = where(pod_with("data"), EAST, storage=storage)
+    assert "1 node(s) didn't find available persistent volumes to bind" in rejection.message
 
 
 def test_two_claims_of_a_pod_need_two_volumes(storage: MemoryStorage) -> None:
@@ -214,8 +214,8 @@ def test_storage_capacity_limits_provisioning(storage: MemoryStorage) -> None:
 
     storage.room = [room("west", capacity="5Gi"), room("east", capacity="50Gi", maximumVolumeSize="4Gi")]
     assert where(pod_with("data"), EAST, WEST, storage=storage).node == "w"
-    refused = where(pod_with("data"), EAST, storage=storage)
-    assert refused.message == "0/1 nodes are available: 1 node(s) did not have enough free storage."
+    rejection = where(pod_with("data"), EAST, storage=storage)
+    assert rejection.message == "0/1 nodes are available: 1 node(s) did not have enough free storage."
     storage.add_volume("disk", "made", zone="east", size="5Gi")
     assert where(pod_with("data"), EAST, storage=storage).node == "e", "nothing has to be created"
 
@@ -251,8 +251,8 @@ def test_some_drivers_keep_pods_from_nodes_without_them(storage: MemoryStorage) 
     storage.add_claim("new", "late")
     storage.needed = {"disk.example.com": {"w"}}
     assert where(pod_with("new"), EAST, WEST, storage=storage).node == "w"
-    refused = where(pod_with("new"), EAST, storage=storage)
-    assert refused.message == "0/1 nodes are available: 1 disk.example.com CSI driver is not installed on the node."
+    rejection = where(pod_with("new"), EAST, storage=storage)
+    assert rejection.message == "0/1 nodes are available: 1 disk.example.com CSI driver is not installed on the node."
 
 
 def test_planned_bindings_follow_selected_node(storage: MemoryStorage) -> None:
@@ -325,8 +325,8 @@ def test_read_write_once_pod_is_exclusive(storage: MemoryStorage) -> None:
         claim, spec=structs.replace(claim.spec, accessModes=["ReadWriteOncePod"])
     )
     assert where(pod_with("data"), EAST, storage=storage).node == "e"
-    refused = where(pod_with("data"), EAST, placed=(user_of("data", "o", "e"),), storage=storage)
-    assert "ReadWriteOncePod access mode already in-use by another pod" in refused.message
+    rejection = where(pod_with("data"), EAST, placed=(user_of("data", "o", "e"),), storage=storage)
+    assert "ReadWriteOncePod access mode already in-use by another pod" in rejection.message
 
 
 def test_a_node_has_no_more_volumes_than_its_driver_can_attach(storage: MemoryStorage) -> None:
@@ -340,8 +340,8 @@ def test_a_node_has_no_more_volumes_than_its_driver_can_attach(storage: MemorySt
     placed = (user_of("one", "a", "e"),)
     assert where(pod_with("two"), EAST, placed=placed, storage=storage).node == "e"
     assert where(pod_with("one", "two"), EAST, placed=placed, storage=storage).node == "e"
-    refused = where(pod_with("two", "three"), EAST, placed=placed, storage=storage)
-    assert refused.message == "0/1 nodes are available: 1 node(s) exceed max volume count."
+    rejection = where(pod_with("two", "three"), EAST, placed=placed, storage=storage)
+    assert rejection.message == "0/1 nodes are available: 1 node(s) exceed max volume count."
     storage.attachments = {"e": ["three"]}
     assert where(pod_with("two"), EAST, WEST, placed=placed, storage=storage).node == "w"
     storage.add_class("late", LATE, maker="disk.example.com")

@@ -105,8 +105,10 @@ class MemoryStorage(StorageCache):
         return self.room
 
     def volumes_for(self, claim: PersistentVolumeClaim) -> list[PersistentVolume]:
-        mine = [one for one in self.volumes.values() if one.class_name == claim.class_name]
-        return [one for one in mine if one.spec.claimRef is None or one.spec.claimRef.key == claim.metadata.key]
+        mine = [volume for volume in self.volumes.values() if volume.class_name == claim.class_name]
+        return [
+            volume for volume in mine if volume.spec.claimRef is None or volume.spec.claimRef.key == claim.metadata.key
+        ]
 
 
 #: The resourceVersion of a claim that has got its devices.
@@ -144,12 +146,12 @@ class RecordingCluster(SchedulerClient):
         return bindings
 
     async def reserve_devices(self, reservations: Sequence[Reservation], pod: Pod, now: float) -> list[ResourceClaim]:
-        for one in reservations:
-            results = one.allocation["devices"]["results"] if one.allocation else ()
-            self.devices[one.claim.metadata.name] = [result["device"] for result in results]
-            configs = one.allocation["devices"].get("config", ()) if one.allocation else ()
-            self.configured[one.claim.metadata.name] = [config.get("requests") for config in configs]
-        created = (one.claim.metadata for one in reservations)
+        for reservation in reservations:
+            results = reservation.allocation["devices"]["results"] if reservation.allocation else ()
+            self.devices[reservation.claim.metadata.name] = [result["device"] for result in results]
+            configs = reservation.allocation["devices"].get("config", ()) if reservation.allocation else ()
+            self.configured[reservation.claim.metadata.name] = [config.get("requests") for config in configs]
+        created = (reservation.claim.metadata for reservation in reservations)
         named = (structs.replace(meta, name=meta.name or "made", uid=meta.uid or "uid-made") for meta in created)
         return [ResourceClaim(structs.replace(meta, resourceVersion=WRITTEN)) for meta in named]
 

@@ -159,8 +159,8 @@ def test_kubeadms_files_are_understood(
     values: dict[str, object],
 ) -> None:
     (file := tmp_path / "config.yaml").write_text(text)
-    found = declared().parse_or_raise([f"--config={file}"])
-    assert {name: found[name] for name in values} == values
+    parsed = declared().parse_or_raise([f"--config={file}"])
+    assert {name: parsed[name] for name in values} == values
     assert capsys.readouterr().err == ""
 
 
@@ -169,8 +169,8 @@ def test_a_taint_needs_a_key_and_no_thresholds_mean_none(tmp_path: Path) -> None
         "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nevictionHard: {}\n"
         "registerWithTaints: [{key: a, value: null, effect: NoSchedule}]"
     )
-    found = kubelet_flags().parse_or_raise([f"--config={file}"])
-    assert (found["register-with-taints"], found["eviction-hard"]) == (("a=:NoSchedule",), "")
+    parsed = kubelet_flags().parse_or_raise([f"--config={file}"])
+    assert (parsed["register-with-taints"], parsed["eviction-hard"]) == (("a=:NoSchedule",), "")
     file.write_text(file.read_text().replace("key: a, ", ""))
     with pytest.raises(FlagError, match=r"registerWithTaints\[0\].key: Required value"):
         kubelet_flags().parse_or_raise([f"--config={file}"])
@@ -180,5 +180,5 @@ def test_a_taint_needs_a_key_and_no_thresholds_mean_none(tmp_path: Path) -> None
 def test_each_flag_of_a_schema_is_there(service: str) -> None:
     usage = {"kubelet": kubelet_flags, "kube_proxy": proxy_flags, "scheduler": scheduler_flags}[service]().usage()
     flags = re.findall(r"\bflag: ([\w-]+)", (Path(__file__).parents[3] / service / "config.yaml").read_text())
-    assert [one for one in flags if f"\n  --{one} " not in usage] == []
+    assert [flag for flag in flags if f"\n  --{flag} " not in usage] == []
     assert flags

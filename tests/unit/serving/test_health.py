@@ -1,4 +1,4 @@
-"""Health checks with upstream's messages, and the rights to read the other pages."""
+"""Health checks with upstream's messages, and the permissions to read the other pages."""
 
 import json
 from typing import Any
@@ -55,7 +55,7 @@ def auth(reviews: Reviews, clock: ManualClock) -> DelegatedAuth:
     return DelegatedAuth(RestClient(KubeConfig("http://memory"), transport=reviews), clock)
 
 
-async def ask(app: Any, path: str, token: str = "") -> httpx.Response:
+async def send_request(app: Any, path: str, token: str = "") -> httpx.Response:
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://x") as client:
         return await client.get(path, headers=headers)
@@ -63,19 +63,19 @@ async def ask(app: Any, path: str, token: str = "") -> httpx.Response:
 
 async def test_health_by_check() -> None:
     app = HealthApp()
-    assert (await ask(app, "/readyz")).text == "ok"
-    assert (await ask(app, "/readyz/ping")).text == "ok"
-    assert (await ask(app, "/readyz/nothing")).status_code == 404
-    assert (await ask(app, "/livez?verbose")).text == "[+]ping ok\nlivez check passed\n"
-    assert 'kubernetes_healthcheck{name="ping",type="readyz"} 1\n' in (await ask(app, "/metrics/slis")).text
+    assert (await send_request(app, "/readyz")).text == "ok"
+    assert (await send_request(app, "/readyz/ping")).text == "ok"
+    assert (await send_request(app, "/readyz/nothing")).status_code == 404
+    assert (await send_request(app, "/livez?verbose")).text == "[+]ping ok\nlivez check passed\n"
+    assert 'kubernetes_healthcheck{name="ping",type="readyz"} 1\n' in (await send_request(app, "/metrics/slis")).text
 
 
 async def test_metrics_require_authorization(auth: DelegatedAuth) -> None:
     app = HealthApp(auth)
-    assert (await ask(app, "/healthz")).status_code == 200, "health is for everybody"
-    assert (await ask(app, "/metrics")).status_code == 403
-    assert (await ask(app, "/metrics", "bad")).status_code == 401
-    assert "# HELP" in (await ask(app, "/metrics", "good")).text
+    assert (await send_request(app, "/healthz")).status_code == 200, "health is for everybody"
+    assert (await send_request(app, "/metrics")).status_code == 403
+    assert (await send_request(app, "/metrics", "bad")).status_code == 401
+    assert "# HELP" in (await send_request(app, "/metrics", "good")).text
 
 
 class Things:
@@ -94,10 +94,10 @@ class Things:
 
 async def test_api_is_served_alongside_health(auth: DelegatedAuth) -> None:
     app = HealthApp(auth, Things())
-    assert (await ask(app, "/apis/things")).status_code == 403
-    response = await ask(app, "/apis/things?a=b", "good")
+    assert (await send_request(app, "/apis/things")).status_code == 403
+    response = await send_request(app, "/apis/things?a=b", "good")
     assert response.json() == {"method": "GET", "query": {"a": "b"}, "accept": "*/*"}
-    missing = await ask(app, "/apis/other", "good")
+    missing = await send_request(app, "/apis/other", "good")
     assert (missing.status_code, missing.json()["reason"]) == (404, "NotFound")
 
 
@@ -118,8 +118,8 @@ async def test_new_clients_are_denied_without_apiserver(auth: DelegatedAuth, rev
     assert await auth.authenticate({"authorization": "Bearer good"}, None) is None
     with pytest.raises(AuthorizationUnavailableError):
         await auth.authorize(User("ann"), ResourceAttributes("get", "nodes"))
-    refused = await ask(HealthApp(auth), "/metrics")
-    assert refused.status_code == 500, "no 403: the user may have the right"
+    rejected = await send_request(HealthApp(auth), "/metrics")
+    assert rejected.status_code == 500, "no 403: the user may have the right"
     assert (await auth.authorize(User("root", ("system:masters",)), ResourceAttributes("get", "nodes")))[0]
     with pytest.raises(AuthorizationUnavailableError):  # the admin.conf of an earlier version may have been revoked
         await auth.authorize(User("kubernetes-admin", ("system:masters",)), ResourceAttributes("get", "nodes"))

@@ -92,8 +92,8 @@ def test_only_known_modules_splice() -> None:
     root = Path(__file__).parents[3]
     packages = [path.parent.name for path in root.glob("*/py.typed")]
     command = ["grep", "-rlE", "--include=*.py", r"serving(\.| import .*)splice", *packages]
-    found = subprocess.check_output(command, cwd=root, text=True).split()
-    assert sorted(found) == ["kube_proxy/http/tls.py", "serving/http_proxy.py"]
+    output = subprocess.check_output(command, cwd=root, text=True).split()
+    assert sorted(output) == ["kube_proxy/http/tls.py", "serving/http_proxy.py"]
 
 
 @asynccontextmanager

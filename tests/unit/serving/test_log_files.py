@@ -1,4 +1,4 @@
-"""A folder of log files, and the error pages of FastAPI applications: what a client sees, and what it must not see."""
+"""A log directory, and the error pages of FastAPI applications: what a client sees, and what it must not see."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def folder(tmp_path: Path) -> Path:
     return logs
 
 
-async def ask(directory: Path, path: str, **headers: str) -> httpx.Response:
+async def send_request(directory: Path, path: str, **headers: str) -> httpx.Response:
     app = plain_app("test")
     add_log_files(app, directory)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://x") as client:
@@ -35,22 +35,22 @@ async def ask(directory: Path, path: str, **headers: str) -> httpx.Response:
 
 
 async def test_serves_directories_and_files(folder: Path) -> None:
-    top = await ask(folder, "/logs/")
+    top = await send_request(folder, "/logs/")
     assert '<a href="containers/">containers/</a>\n' in top.text
-    assert '<a href="%3Ci%3E">&lt;i&gt;</a>' in (await ask(folder, "/logs/pods/")).text
-    led = await ask(folder, "/logs/pods")
+    assert '<a href="%3Ci%3E">&lt;i&gt;</a>' in (await send_request(folder, "/logs/pods/")).text
+    led = await send_request(folder, "/logs/pods")
     assert (led.status_code, led.headers["location"]) == (301, "pods/")
-    file = await ask(folder, "/logs/containers/web.log")
+    file = await send_request(folder, "/logs/containers/web.log")
     assert (file.text, file.headers["content-type"]) == ("line 1\nline 2\n", "text/plain; charset=utf-8")
-    end = await ask(folder, "/logs/containers/web.log", Range="bytes=-7")
+    end = await send_request(folder, "/logs/containers/web.log", Range="bytes=-7")
     assert (end.status_code, end.text) == (206, "line 2\n")
-    assert (await ask(folder, "/logs/pods/%3Ci%3E")).headers["content-type"] == "application/octet-stream"
+    assert (await send_request(folder, "/logs/pods/%3Ci%3E")).headers["content-type"] == "application/octet-stream"
 
 
 @pytest.mark.parametrize("name", ["way-out", "way-up/secret", "way-up/", "pipe", "none", "%2e%2e/secret", "a%00b"])
 async def test_path_traversal_is_denied(folder: Path, name: str) -> None:
     before = len(os.listdir("/proc/self/fd"))
-    response = await ask(folder, f"/logs/{name}")
+    response = await send_request(folder, f"/logs/{name}")
     assert (response.status_code, response.text) == (404, "404 page not found\n")
     assert len(os.listdir("/proc/self/fd")) == before
 

@@ -1,4 +1,4 @@
-"""Answers from one turn of the loop are sent together, in order with all other data."""
+"""Responses from one turn of the loop are sent together, in order with all other data."""
 
 from __future__ import annotations
 

@@ -10,9 +10,9 @@ from serving import component_flags, version
 
 
 def flag_set() -> FlagSet:
-    found = FlagSet("program", "does something")
-    component_flags.add_flags(found)
-    return found
+    flag_set = FlagSet("program", "does something")
+    component_flags.add_flags(flag_set)
+    return flag_set
 
 
 @pytest.mark.parametrize("flag", ["--version", "--version=true", "--version=raw"])

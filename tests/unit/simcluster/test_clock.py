@@ -56,7 +56,7 @@ async def test_cancelled_sleep_removes_deadline() -> None:
 
 async def test_expired_deadlines_leave_no_state() -> None:
     def waits() -> int:
-        return sum(type(one) is asyncio.Future for one in gc.get_objects())
+        return sum(type(obj) is asyncio.Future for obj in gc.get_objects())
 
     clock, before = ClusterClock(asyncio.get_running_loop()), waits()
     for _ in range(20):

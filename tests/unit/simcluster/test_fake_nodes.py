@@ -1,4 +1,4 @@
-"""Played nodes catch up after a request has failed."""
+"""Simulated nodes catch up after a request has failed."""
 
 import asyncio
 from unittest.mock import AsyncMock

@@ -1,4 +1,4 @@
-"""The statuses of a pod on a played node."""
+"""The statuses of a pod on a simulated node."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_unparsable_settings_are_ignored() -> None:
 
 def test_running_pod_is_ready_with_completed_init_containers() -> None:
     status = lived(pod())[1].status("now")
-    assert {one["type"]: one["status"] for one in status["conditions"]}["Ready"] == "True"
+    assert {cond["type"]: cond["status"] for cond in status["conditions"]}["Ready"] == "True"
     assert status["podIP"] == "10.244.0.1"
     assert "terminated" in status["initContainerStatuses"][0]["state"]
 
@@ -90,8 +90,8 @@ def test_rules_by_label() -> None:
     ]
     db, other = pod(**{LOGS: "its own"}), pod("Job")
     db.metadata.labels["app"] = "db"
-    found = resolve_behavior(db, rules)
-    assert (found.state, found.exit_after, found.exit_code) == ("Failed", 30.0, 137)
+    resolved = resolve_behavior(db, rules)
+    assert (resolved.state, resolved.exit_after, resolved.exit_code) == ("Failed", 30.0, 137)
     assert lived(other, 0, rules)[0] == ["Running", "Succeeded"]
     assert (resolve_behavior(db, rules).logs, resolve_behavior(other, rules).logs) == ("its own", "everybody")
     responses = [resolve_behavior(db, rules).exec_result(command) for command in (["cat", "/a b"], ["false"], ["true"])]
@@ -106,7 +106,7 @@ def test_later_rules_come_first_and_leave_the_rest() -> None:
         ),
         BehaviorRule(everybody, {"commands": {"cat *": "new"}, "ports": {80: 3}, "memory": Quantity.parse("1Mi")}),
     ]
-    found = resolve_behavior(pod(**{MEMORY: "2Mi"}), rules)
-    assert [found.exec_result(command) for command in (["cat", "/a"], ["ls"])] == ["new", "b"]
-    assert found.ports == {80: 3, 81: 2}
-    assert (str(found.cpu), str(found.memory)) == ("1", "2Mi")
+    resolved = resolve_behavior(pod(**{MEMORY: "2Mi"}), rules)
+    assert [resolved.exec_result(command) for command in (["cat", "/a"], ["ls"])] == ["new", "b"]
+    assert resolved.ports == {80: 3, 81: 2}
+    assert (str(resolved.cpu), str(resolved.memory)) == ("1", "2Mi")

@@ -14,5 +14,5 @@ async def test_only_own_ingress_classes_are_deleted() -> None:
         api.put(f"{addon.collection}/{name}", body)
     client = api.client()
     assert await addon.remove(client) == ["skiff", "nginx"]
-    assert [one["metadata"]["name"] for one in api.objects.values()] == ["theirs"]
+    assert [obj["metadata"]["name"] for obj in api.objects.values()] == ["theirs"]
     assert await addon.classes(client) == []

@@ -1,4 +1,4 @@
-"""The archives that `skiff restore` accepts, and that it leaves no files when it refuses one."""
+"""The archives that `skiff restore` accepts, and that it leaves no files when it rejects one."""
 
 from __future__ import annotations
 

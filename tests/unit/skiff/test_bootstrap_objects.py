@@ -65,8 +65,8 @@ class Store:
         elif path not in self.objects:
             return httpx.Response(404, json={"kind": "Status", "reason": "NotFound", "code": 404})
         elif request.method == "PATCH":
-            found = self.objects[path]
-            self.objects[path] = {**found, **body, "data": {**found.get("data", {}), **body.get("data", {})}}
+            stored = self.objects[path]
+            self.objects[path] = {**stored, **body, "data": {**stored.get("data", {}), **body.get("data", {})}}
         elif request.method == "DELETE":
             return httpx.Response(200, json=self.objects.pop(path))
         return httpx.Response(200, json=self.objects[path])

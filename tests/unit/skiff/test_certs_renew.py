@@ -1,4 +1,4 @@
-"""`skiff certs renew` on a master whose apiserver does not answer."""
+"""`skiff certs renew` on a control plane node whose apiserver does not respond."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_services_start_again_also_if_the_renewal_was_interrupted(
     monkeypatch.setattr(launch, "restart_readers", restart)
     for _ in range(3):
         CliRunner().invoke(root, ["certs", "renew", "--due", f"--state-dir={tmp_path}"])
-    assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]
+    assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, True, False]
 
 
 def test_kubeconfig_write_is_retried_without_renewal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -88,7 +88,7 @@ def test_kubeconfig_write_is_retried_without_renewal(tmp_path: Path, monkeypatch
     monkeypatch.setattr(launch, "restart_readers", restart)
     each_day = ["certs", "renew", "--due", f"--state-dir={tmp_path}"]
     days = [CliRunner().invoke(root, each_day) for _ in range(2)]
-    assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, False]
+    assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, False]
     assert all(day.exit_code == 1 and str(context) in day.stderr for day in days)
     in_the_way.rmdir()
     assert CliRunner().invoke(root, each_day).exit_code == 0

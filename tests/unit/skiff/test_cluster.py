@@ -104,8 +104,8 @@ def test_settings_survive_the_disk(layout: Layout) -> None:
 
 
 def test_runtime_is_configured_with_mirrors() -> None:
-    given = {"quay.io": "https://m/q", "docker.io": "http://m:5000"}
-    shim = plan.cri_shim(wanted(registry_mirrors=given), Layout.of(Path("/x")))
+    mirror_urls = {"quay.io": "https://m/q", "docker.io": "http://m:5000"}
+    shim = plan.cri_shim(wanted(registry_mirrors=mirror_urls), Layout.of(Path("/x")))
     assert "--registry-mirrors=docker.io=http://m:5000,quay.io=https://m/q" in shim.argv
     assert not any("mirror" in argument for argument in plan.cri_shim(wanted(), Layout.of(Path("/x"))).argv)
 
@@ -119,7 +119,9 @@ def test_components_get_extra_flags() -> None:
     assert not any("--v=" in flag for flag in created["etcd"])
     assert parse_extra_config([""]) == {}
     configured = wanted(extra_config={"apiserver.authorization-config": "/file"})
-    (apiserver,) = [one for one in plan.processes(configured, Layout.of(Path("/x"))) if one.name == "apiserver"]
+    (apiserver,) = [
+        process for process in plan.processes(configured, Layout.of(Path("/x"))) if process.name == "apiserver"
+    ]
     assert not any(flag.startswith("--authorization-mode") for flag in apiserver.argv), "they do not go together"
 
 
@@ -235,7 +237,7 @@ def test_only_expiring_certificates_are_reissued(layout: Layout) -> None:
 
 
 def test_missing_file_does_not_regenerate_ca_or_token_key(layout: Layout) -> None:
-    """People take the key of an authority off the host. The next daily renewal must not make all others strangers."""
+    """People take the key of a CA off the host. The next daily renewal must not make all others untrusted."""
     certificates.ensure(wanted(), layout, ManualClock(NOW))
     before = [(layout.pki / name).read_bytes() for name in ("ca.crt", "sa.key")]
     (layout.pki / "sa.pub").unlink()
@@ -252,7 +254,7 @@ def test_control_plane_nodes_share_encryption_key(layout: Layout) -> None:
     first = file.read_bytes()
     (entry,) = configuration.parse(first).resources
     assert entry.resources == ("secrets",)
-    assert [one.aesgcm is not None for one in entry.providers] == [True, False]
+    assert [provider.aesgcm is not None for provider in entry.providers] == [True, False]
     file.unlink()
     with pytest.raises(SettingsError, match="Secrets cannot be read without it"):
         certificates.ensure(wanted(), layout, ManualClock(NOW))
@@ -318,8 +320,8 @@ def test_nodes_write_no_endpoint_slices() -> None:
 
 def test_only_the_admin_may_do_everything(layout: Layout) -> None:
     certificates.ensure(wanted(), layout, ManualClock(NOW))
-    masters = [e.name for e in certificates.expiries(layout, ManualClock(NOW)) if "system:masters" in e.subject]
-    assert masters == ["super-admin.conf"]
+    superusers = [e.name for e in certificates.expiries(layout, ManualClock(NOW)) if "system:masters" in e.subject]
+    assert superusers == ["super-admin.conf"]
 
 
 def test_private_files_are_private(layout: Layout) -> None:
@@ -340,7 +342,7 @@ def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_d
     assert (logs / "containers").samefile(logs / "skiff" / "containers")
     assert not (logs / "pods").is_symlink()
     removal.remove(layout)
-    assert [one.name for one in logs.iterdir()] == ["pods"]
+    assert [entry.name for entry in logs.iterdir()] == ["pods"]
 
 
 def test_overlong_socket_path_is_rejected(tmp_path: Path) -> None:
@@ -359,7 +361,7 @@ def test_the_recipes_account_reads_and_changes_nothing() -> None:
     account = {"kind": "ServiceAccount", "name": "default", "namespace": "kube-system"}
     granted = {b["roleRef"]["name"] for b in bindings if account in b["subjects"]}
     assert granted == {"skiff:path-reader", "view"}
-    admins = [one["name"] for b in bindings if b["roleRef"]["name"] == "cluster-admin" for one in b["subjects"]]
+    admins = [subject["name"] for b in bindings if b["roleRef"]["name"] == "cluster-admin" for subject in b["subjects"]]
     assert admins == [certificates.ADMINS]
     without = manifests.objects(wanted(classic_tokens=False), "PEM", "PEM", "https://10.0.0.1:6443")
     assert not [body for _, body in without if account in body.get("subjects", ())]
@@ -454,7 +456,13 @@ def test_next_steps_refer_to_started_cluster(folder: str, status: str, capsys: p
 def test_history_retention_is_configurable() -> None:
     for seconds, flags in ((0, []), (parse_history("1h"), ["--etcd-compaction-interval=3600s"])):
         apiserver = plan.processes(wanted(history=seconds), Layout.of(Path("/x")))
-        found = [flag for one in apiserver if one.name == "apiserver" for flag in one.argv if "compaction" in flag]
+        found = [
+            flag
+            for process in apiserver
+            if process.name == "apiserver"
+            for flag in process.argv
+            if "compaction" in flag
+        ]
         assert found == flags
     for text in ("30s", "25h", "long", "0"):
         with pytest.raises(settings.SettingsError, match="--history"):

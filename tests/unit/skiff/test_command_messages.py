@@ -39,7 +39,7 @@ def test_a_missing_dockerfile(tmp_path: Path) -> None:
 
 
 def test_ordinary_users_learn_whether_there_is_a_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "access", lambda _path, mode: mode == os.X_OK)  # as /var/lib answers them
+    monkeypatch.setattr(os, "access", lambda _path, mode: mode == os.X_OK)  # as /var/lib does for them
     missing = tmp_path / "skiff"
     assert f"there is no cluster in {missing}; `skiff up` creates one" in said("status", f"--state-dir={missing}")
     assert f"creating {missing} needs root; run `sudo" in said("restore", __file__, f"--state-dir={missing}")

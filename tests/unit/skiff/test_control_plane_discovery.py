@@ -1,4 +1,4 @@
-"""What hosts ask and answer when masters have moved; tests/integration/masters shows that they find each other."""
+"""Discovery after control plane nodes have moved; tests/integration/masters shows that they find each other."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ class Wire(asyncio.DatagramTransport):
 
 
 def hear(data: bytes, own: str = OWN, sender: str = "10.0.0.2") -> tuple[list[tuple[bytes, object]], list[str]]:
-    """What is answered, and which URLs are looked at."""
-    heard: asyncio.Queue[str] = asyncio.Queue(8)
-    ear, wire = _DiscoveryProtocol(CLUSTER, own, heard), Wire()
+    """The response, and which URLs are looked at."""
+    received: asyncio.Queue[str] = asyncio.Queue(8)
+    ear, wire = _DiscoveryProtocol(CLUSTER, own, received), Wire()
     ear.connection_made(wire)
     ear.datagram_received(data, (sender, 5000))
-    return wire.sent, [heard.get_nowait() for _ in range(heard.qsize())]
+    return wire.sent, [received.get_nowait() for _ in range(received.qsize())]
 
 
 def test_control_plane_responds_to_discovery() -> None:
@@ -87,7 +87,7 @@ async def test_reassigned_control_plane_ip_triggers_discovery(tmp_path: Path) ->
     layout, clock = Layout.of(tmp_path), ManualClock(time.time())
     own = CertificateAuthority.create("kubernetes", clock=clock)
     own.key_pair().write(layout.pki / "ca.crt", layout.pki / "ca.key")
-    found = {}
+    collected = {}
     for name, ca in (("ours", own), ("other", CertificateAuthority.create("kubernetes", clock=clock))):
         shown = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
         ca.issue("master", (), (), ("127.0.0.1",), Usage.SERVER).write(*shown)
@@ -98,5 +98,5 @@ async def test_reassigned_control_plane_ip_triggers_discovery(tmp_path: Path) ->
             expected = ClusterSettings(
                 node_name="w", node_ip="127.0.0.1", role="worker", server=f"https://127.0.0.1:{port}"
             )
-            found[name] = await ControlPlaneDiscovery(expected, layout, clock)._needs_discovery()
-    assert found == {"ours": False, "other": True}
+            collected[name] = await ControlPlaneDiscovery(expected, layout, clock)._needs_discovery()
+    assert collected == {"ours": False, "other": True}

@@ -1,4 +1,4 @@
-"""The data that a further master gets from the cluster, and how its services are started."""
+"""The data that a further control plane node gets from the cluster, and how its services are started."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ async def test_concurrent_joins_learn_member_names(monkeypatch: pytest.MonkeyPat
 
 
 async def test_interrupted_recovery_clears_its_flag(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With it, each later start of the store would throw out the masters that have joined since."""
+    """With it, each later start of the datastore would remove the control plane nodes that have joined since."""
     layout, forced = Layout.of(tmp_path), list[bool]()
     layout.run.mkdir()
 
@@ -158,7 +158,7 @@ async def test_interrupted_recovery_clears_its_flag(tmp_path: Path, monkeypatch:
 async def test_half_joined_member_is_removed_by_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its member has never told its name, and no other master can join beside it."""
+    """Its member has never published its name, and no other control plane node can join alongside it."""
     first = Member(1, "m1", ("https://10.0.0.1:2380",), ("https://10.0.0.1:2379",), False)
     store = AsyncMock(EtcdClient)
     store.__aenter__.return_value = store

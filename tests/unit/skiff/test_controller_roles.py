@@ -1,4 +1,4 @@
-"""Accounts of controllers may patch what upstream's role lets them update; few have further rights."""
+"""Accounts of controllers may patch what upstream's role lets them update; few have further permissions."""
 
 from __future__ import annotations
 

@@ -37,12 +37,12 @@ class Api:
             self.objects[f"{path}/{body['metadata']['name']}"] = body
             return httpx.Response(201, json=body)
         if request.method == "DELETE":
-            found = self.objects.pop(path, None)
-            return httpx.Response(200 if found else 404, json=found or {"kind": "Status", "code": 404})
+            removed = self.objects.pop(path, None)
+            return httpx.Response(200 if removed else 404, json=removed or {"kind": "Status", "code": 404})
         label = request.url.params["labelSelector"]
         inside = [one for at, one in self.objects.items() if at.rpartition("/")[0] == path]
         return httpx.Response(
-            200, json={"items": [one for one in inside if label in one["metadata"].get("labels", {})]}
+            200, json={"items": [obj for obj in inside if label in obj["metadata"].get("labels", {})]}
         )
 
 
@@ -54,7 +54,7 @@ async def test_login_removes_only_own_leftovers() -> None:
         api.add(name, labels={dashboard.LABEL: ""}, annotations={dashboard.EXPIRES: timestamps.format(expires)})
     client = RestClient(KubeConfig("https://10.0.0.1:6443"), transport=httpx.MockTransport(api.answer))
     assert await dashboard.create_temporary_admin(client, "dashboard-admin-new", 600) == "secret"
-    kept = ["dashboard-admin", "dashboard-admin-new", "dashboard-admin-other"]
-    assert api.names == sorted(kept * 2)
+    retained = ["dashboard-admin", "dashboard-admin-new", "dashboard-admin-other"]
+    assert api.names == sorted(retained * 2)
     await dashboard.delete_temporary_admin(client, "dashboard-admin-new")
     assert "dashboard-admin-new" not in api.names

@@ -104,7 +104,7 @@ def test_down_with_external_etcd_removes_node_and_version(
     monkeypatch.setattr(RestClient, "delete", delete := AsyncMock())
     assert CliRunner().invoke(root, ["delete", "--yes", f"--state-dir={layout.state}"]).exit_code == 0
     assert forget.await_count == has_kubeconfig
-    assert [one.args for one in delete.await_args_list] == [("/api/v1/nodes/a",)] * has_kubeconfig
+    assert [call.args for call in delete.await_args_list] == [("/api/v1/nodes/a",)] * has_kubeconfig
 
 
 def test_files_of_others_stay(layout: Layout) -> None:
@@ -125,15 +125,15 @@ def test_remaining_nodes_are_listed(layout: Layout) -> None:
 
 def test_delete_hint_warns_of_data_loss() -> None:
     """All strings except docstrings; most of them use `settings.PURGE`."""
-    found = []
+    collected = []
     for path in Path(skiff.__file__).parent.rglob("*.py"):
         tree = ast.parse(path.read_text())
         docstrings = {ast.get_docstring(node, clean=False) for node in ast.walk(tree) if isinstance(node, _DOCUMENTED)}
         texts = [
             node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)
         ]
-        found += [text for text in texts if COSTLY.search(text) and text not in docstrings and "data" not in text]
-    assert not found
+        collected += [text for text in texts if COSTLY.search(text) and text not in docstrings and "data" not in text]
+    assert not collected
 
 
 COSTLY = re.compile("down --purge|skiff delete")

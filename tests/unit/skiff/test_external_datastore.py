@@ -51,8 +51,8 @@ def test_one_year_certificates_are_renewed(tmp_path: Path) -> None:
     external_etcd.import_certificates(layout, directory)
 
     def advice() -> list[str]:
-        found = health.inspect_cluster(WANTED, layout, late)
-        return [each.hint for each in found if each.subject == "certificates" and not each.ok]
+        findings = health.inspect_cluster(WANTED, layout, late)
+        return [each.hint for each in findings if each.subject == "certificates" and not each.ok]
 
     assert [each.partition(",")[0] for each in advice()] == ["run `skiff certs etcd` with its DIRECTORY"]
     assert names(external_etcd.generate(directory, MEMBERS, late), directory) == ["client.crt"]

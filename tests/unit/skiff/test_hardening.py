@@ -47,12 +47,12 @@ def test_other_settings_cannot_silently_undo_the_profile(tmp_path: Path) -> None
 
 async def test_ca_data_replaces_anonymous_discovery_if_it_matches_the_hash() -> None:
     ours, other = (CertificateAuthority.create(name).certificate_pem for name in "ab")
-    given = "127.0.0.1:1", "abcdef.0123456789abcdef", spki_hash(ours)
-    invited = token_discovery.parse_join_target(*given, base64.b64encode(ours + other).decode())
+    join_args = "127.0.0.1:1", "abcdef.0123456789abcdef", spki_hash(ours)
+    invited = token_discovery.parse_join_target(*join_args, base64.b64encode(ours + other).decode())
     assert await token_discovery.discover(invited, SystemClock()) == ours
     for wrong in (base64.b64encode(other).decode(), "cut off"):
         with pytest.raises(SettingsError, match="--ca-data"):
-            token_discovery.parse_join_target(*given, wrong)
+            token_discovery.parse_join_target(*join_args, wrong)
 
 
 @pytest.mark.parametrize(

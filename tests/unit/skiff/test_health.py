@@ -1,4 +1,4 @@
-"""What `skiff doctor` says about a cluster, and what `skiff up` mends."""
+"""What `skiff doctor` says about a cluster, and what `skiff up` repairs."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_clock_rollback_is_reported_and_certificates_renewed(layout: Layout) -> 
 
 
 def test_a_clock_that_has_not_been_set_makes_no_certificates(tmp_path: Path) -> None:
-    """Those of 1970 would have ended when NTP answers, the authorities among them."""
+    """Those of 1970 would have expired when NTP answers, the CAs among them."""
     with pytest.raises(settings.SettingsError, match="the clock says 1970-01-02: set it first"):
         certificates.ensure(WANTED, Layout.of(tmp_path), ManualClock(DAY))
     assert not list(tmp_path.iterdir())
@@ -75,7 +75,7 @@ def test_ca_expiry_warns_a_year_ahead(layout: Layout) -> None:
     late = ManualClock(NOW + 3400 * DAY)
     certificates.ensure(WANTED, layout, late)  # what it issues now ends with it
     assert wrong(layout, late.now()) == {"certificates": "ca expires in 250 days"}
-    assert any("`skiff certs rotate-ca`" in one.hint for one in health.inspect_cluster(WANTED, layout, late))
+    assert any("`skiff certs rotate-ca`" in finding.hint for finding in health.inspect_cluster(WANTED, layout, late))
 
 
 def test_missing_prerequisites_are_reported(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -108,7 +108,7 @@ async def test_expired_worker_gets_rejoin_instructions(layout: Layout) -> None:
 def test_a_damaged_certificate_is_named(
     layout: Layout, name: str, command: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.cluster.membership.leaders.TIMEOUT_SECONDS", 0.0)  # nobody answers
+    monkeypatch.setattr("skiff.cluster.membership.leaders.TIMEOUT_SECONDS", 0.0)  # nobody responds
     (layout.state / name).write_bytes(b"")
     layout.run.mkdir()
     status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))

@@ -79,17 +79,17 @@ def test_doctor_reports_optional_prerequisites(able: bool, tmp_path: Path, monke
         (tmp_path / "cgroup.controllers").write_text("cpuset cpu io memory pids")
     for name in ("cpu", "memory", "pids"):
         (tmp_path / name).mkdir()
-    found = {one.subject: one for one in preflight.inspect_host()}
+    findings = {finding.subject: finding for finding in preflight.inspect_host()}
     for subject, advice in ADVICE.items():
-        assert found[subject].ok is able
-        assert able or advice in found[subject].hint
-        assert not found[subject].fatal
+        assert findings[subject].ok is able
+        assert able or advice in findings[subject].hint
+        assert not findings[subject].fatal
 
 
 def test_doctor_knows_how_a_raspberry_pi_gets_limits_of_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "cgroup.controllers").write_text("cpuset cpu io pids")
     monkeypatch.setattr(preflight, "CGROUPS", tmp_path)
-    (found,) = (one for one in preflight.inspect_host() if one.subject == "cgroups")
+    (found,) = (finding for finding in preflight.inspect_host() if finding.subject == "cgroups")
     assert (found.ok, found.fatal) == (False, True)
     assert found.detail.startswith("v2, without memory")
     assert "`cgroup_enable=memory`" in found.hint

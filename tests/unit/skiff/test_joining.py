@@ -55,7 +55,7 @@ def invited(authority: CertificateAuthority) -> JoinTarget:
 
 
 def client(*responses: tuple[str, int, dict[str, Any]]) -> RestClient:
-    """Answers by the end of the path; all other paths give 404."""
+    """Responds by the end of the path; all other paths give 404."""
 
     def answer(request: httpx.Request) -> httpx.Response:
         for end, code, body in responses:
@@ -188,7 +188,7 @@ async def test_agents_request_own_certificates(authority: CertificateAuthority, 
 
 
 def test_a_host_that_joins_keeps_past_states_for_as_long_as_the_others() -> None:
-    """Any master may compact the store next, with its own interval."""
+    """Any control plane node may compact the datastore next, with its own interval."""
     published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, history=3600))["data"]
     learnt = token_discovery.worker_settings(published, SERVER, "m2")
     assert control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443)).history == 3600
@@ -303,8 +303,8 @@ async def test_suspended_worker_resumes_with_next_certificate(
     monkeypatch.setattr(join, "_request_certificates", AsyncMock())
     monkeypatch.setattr(launch, "restart_readers", restart_readers)
     monkeypatch.setattr(preflight, "require_tools", lambda _: None)
-    wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
-    assert await asyncio.to_thread(join.join_node, layout, wish, clock, print) == worker
+    join_options = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
+    assert await asyncio.to_thread(join.join_node, layout, join_options, clock, print) == worker
     assert not worker_certificates.has_expired(layout, clock)
 
 
@@ -317,15 +317,15 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     settings.save(layout.settings, ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(preflight, "require_tools", lambda _: None)
-    wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
+    join_options = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
     published = {"clusterID": "another"}
     monkeypatch.setattr(join, "discover", AsyncMock(return_value=authority.certificate_pem))
     monkeypatch.setattr(join, "_request_certificates", requested := AsyncMock())
     monkeypatch.setattr(config_maps, "read", AsyncMock(return_value=published))
     with pytest.raises(SettingsError, match="--ca-hash: this host belongs to another cluster"):
-        await asyncio.to_thread(join.join_node, layout, wish, clock, print)
+        await asyncio.to_thread(join.join_node, layout, join_options, clock, print)
     published["retiredCAs"] = spki_hash((layout.pki / "ca.crt").read_bytes())  # its own cluster, after a rotation
-    await asyncio.to_thread(join.join_node, layout, wish, clock, print)
+    await asyncio.to_thread(join.join_node, layout, join_options, clock, print)
     requested.assert_awaited_once()
 
 

@@ -154,9 +154,9 @@ def test_control_plane_nodes_restart_one_by_one_and_workers_in_batches() -> None
 def test_a_new_encryption_key_is_readable_before_it_is_used_and_old_data_stay_readable(first: Layout) -> None:
     def loaded() -> providers.Providers:
         parsed = configuration.parse((first.pki / encryption.FILE).read_bytes())
-        found = providers.build(parsed, lambda _: providers.Identity()).for_resource("", "secrets")
-        assert found is not None
-        return found
+        transformer = providers.build(parsed, lambda _: providers.Identity()).for_resource("", "secrets")
+        assert transformer is not None
+        return transformer
 
     stages = [loaded()]
     for primary in (False, True):
@@ -181,7 +181,7 @@ def test_keys_that_are_kept_elsewhere_are_not_rotated(first: Layout, content: st
 
 def test_an_earlier_admin_kubeconfig_stays_in_system_masters_until_its_binding_exists(first: Layout) -> None:
     def subject() -> str:
-        return next(one.subject for one in certificates.expiries(first, CLOCK) if one.name == "admin.conf")
+        return next(expiry.subject for expiry in certificates.expiries(first, CLOCK) if expiry.name == "admin.conf")
 
     ca = certificates.load_ca(first.pki, "ca", CLOCK)
     earlier = ca.issue("kubernetes-admin", ["system:masters"])

@@ -90,6 +90,6 @@ def test_base_image_includes_required_packages() -> None:
     [(["up", "huge"], "unknown lab 'huge'"), (["sideways", "small"], "usage: compose.sh")],
 )
 def test_script_rejects_unknown_arguments(arguments: list[str], sentence: str) -> None:
-    refused = subprocess.run([SCRIPT, *arguments], capture_output=True, text=True, check=False)
-    assert refused.returncode == 1
-    assert sentence in refused.stderr
+    rejected = subprocess.run([SCRIPT, *arguments], capture_output=True, text=True, check=False)
+    assert rejected.returncode == 1
+    assert sentence in rejected.stderr

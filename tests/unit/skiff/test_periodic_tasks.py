@@ -20,12 +20,12 @@ WANTED = ClusterSettings(node_name="n1", node_ip="10.0.0.1", server="https://10.
 
 @pytest.fixture
 def layout(tmp_path: Path) -> Layout:
-    """The folder of a cluster that was created 320 days ago."""
-    found = Layout.of(tmp_path)
-    found.run.mkdir()
-    settings.save(found.settings, WANTED)
-    certificates.ensure(WANTED, found, ManualClock(SystemClock().now() - 320 * 86_400))
-    return found
+    """The directory of a cluster that was created 320 days ago."""
+    state_layout = Layout.of(tmp_path)
+    state_layout.run.mkdir()
+    settings.save(state_layout.settings, WANTED)
+    certificates.ensure(WANTED, state_layout, ManualClock(SystemClock().now() - 320 * 86_400))
+    return state_layout
 
 
 @pytest.mark.parametrize("sleeps", [False, True])

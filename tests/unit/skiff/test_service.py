@@ -1,4 +1,4 @@
-"""Where `skiff service` says that an application answers."""
+"""Where `skiff service` says that an application is reachable."""
 
 from __future__ import annotations
 
@@ -26,5 +26,5 @@ NODES = [
 )
 def test_the_address_that_is_reached_from_farthest_away(spec: Any, balancer: Any, expected: str) -> None:
     ports = [{"port": 80, "nodePort": spec.pop("nodePort", None)}, {"port": 53, "protocol": "UDP"}]
-    found = {"spec": {**spec, "ports": ports}, "status": {"loadBalancer": {"ingress": balancer}}}
-    assert [address for _, address in service_addresses(found, NODES)] == ([expected] if expected else [])
+    service_obj = {"spec": {**spec, "ports": ports}, "status": {"loadBalancer": {"ingress": balancer}}}
+    assert [address for _, address in service_addresses(service_obj, NODES)] == ([expected] if expected else [])

@@ -1,4 +1,4 @@
-"""Storage drivers in pods need the kubelet's folder to be a shared mount."""
+"""Storage drivers in pods need the kubelet's directory to be a shared mount."""
 
 from __future__ import annotations
 

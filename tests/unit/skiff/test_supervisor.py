@@ -42,10 +42,10 @@ class AlwaysReady:
 
 @pytest.fixture
 def layout(tmp_path: Path) -> Layout:
-    found = Layout.of(tmp_path)
-    found.run.mkdir()
-    found.logs.mkdir()
-    return found
+    state_layout = Layout.of(tmp_path)
+    state_layout.run.mkdir()
+    state_layout.logs.mkdir()
+    return state_layout
 
 
 def supervisor(layout: Layout, *processes: Process) -> Supervisor:
@@ -53,9 +53,9 @@ def supervisor(layout: Layout, *processes: Process) -> Supervisor:
 
 
 def state(layout: Layout, name: str) -> status.ProcessStatus:
-    found = status.read(layout.status)
-    assert found is not None
-    return next(p for p in found.processes if p.name == name)
+    current = status.read(layout.status)
+    assert current is not None
+    return next(p for p in current.processes if p.name == name)
 
 
 async def test_dependencies_start_first_and_crashes_restart(layout: Layout) -> None:
@@ -85,7 +85,7 @@ async def test_components_start_without_log_directory(layout: Layout) -> None:
 
 
 async def test_independent_components_stop_together(layout: Layout, tmp_path: Path) -> None:
-    """Each of the two ends only after both were told."""
+    """Each of the two ends only after both were signalled."""
     program = f"""
 trap 'touch {tmp_path}/$0; until [ -e {tmp_path}/one -a -e {tmp_path}/two ]; do sleep 0.05; done; exit' TERM
 touch {tmp_path}/$0-runs; while true; do sleep 0.05; done"""
@@ -109,8 +109,13 @@ async def test_new_supervisor_adopts_components(layout: Layout) -> None:
     second = supervisor(layout, process)
     other = asyncio.ensure_future(second.run())
     await until(lambda: second._by_name["server"].state == "ready")
-    found = second._by_name["server"]
-    assert (found.pid, found.since, found.restarts, found.last_exit) == (pid, known.since, 1, "was killed by SIGKILL")
+    server_process = second._by_name["server"]
+    assert (server_process.pid, server_process.since, server_process.restarts, server_process.last_exit) == (
+        pid,
+        known.since,
+        1,
+        "was killed by SIGKILL",
+    )
     second.stop()
     await other
     assert not status.is_running(pid, list(SLEEP))
@@ -148,11 +153,11 @@ def test_failed_or_outdated_components_restart(layout: Layout, monkeypatch: pyte
         ("failed", "config", "backoff", 9),
     ]
     read = file.stat().st_mtime
-    found = [
+    collected = [
         status.ProcessStatus(name=name, state=state, since=read + later, argv=["it", f"--{flag}={file}"])
         for name, flag, state, later in expected
     ]
-    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=1, started=0.0, processes=found))
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=1, started=0.0, processes=collected))
     assert [process.name for process in launch.stale_components(layout)] == ["old", "audited", "failed"]
 
 
@@ -337,7 +342,7 @@ def test_a_reused_pid_is_not_ours() -> None:
 async def test_a_start_does_not_keep_the_command_lines_of_an_interrupted_command(
     layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`skiff upgrade` notes those of the earlier version, and `skiff down` leaves the folder."""
+    """`skiff upgrade` notes those of the earlier version, and `skiff down` leaves the directory."""
     status.write_json(layout.held_back, {"etcd": ["/earlier/bin/python"]})
     found, nothing = list[str](), AsyncMock(return_value=[])
     monkeypatch.setattr(launch, "start_supervisor", lambda _: found.append(layout.held_back.read_text()))
@@ -405,7 +410,7 @@ async def test_services_get_their_new_certificates_also_after_an_interrupted_sta
         with suppress(InterruptedError):
             expected = ClusterSettings(node_name="a", node_ip="192.0.2.1")
             await start(expected, layout, wait=False)
-    assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]
+    assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, True, False]
 
 
 async def test_components_request_their_oom_scores_and_start_where_that_is_denied(
@@ -414,10 +419,10 @@ async def test_components_request_their_oom_scores_and_start_where_that_is_denie
     denied = Mock(return_value=False)
     monkeypatch.setattr(privileges, "set_oom_score_adj", denied)
     planned = plan.processes(ClusterSettings(node_name="a", node_ip="10.0.0.1"), layout)
-    running = supervisor(layout, *(replace(one, argv=("sleep", "300")) for one in planned))
+    running = supervisor(layout, *(replace(process, argv=("sleep", "300")) for process in planned))
     task = asyncio.ensure_future(running.run())
     await until(lambda: running.status.all_ready)
-    names = {one.pid: one.name for one in running.status.processes}
+    names = {process.pid: process.name for process in running.status.processes}
     core_limit = resource.prlimit(state(layout, "kubelet").pid, resource.RLIMIT_CORE)
     running.stop()
     await task

@@ -21,15 +21,15 @@ def test_only_own_pod_cgroups_are_removed(tmp_path: Path) -> None:
     root = tmp_path / "cgroup"
     gone = [root / "kubepods/podours", root / "memory/kubepods/podours", root / "cpu/kubepods/burstable/podours"]
     gone.append(root / "cpu/chosen/kubepods/burstable/podours")
-    kept = [root / "memory/kubepods/podother", root / "cpu/kubepods/burstable/podother"]
-    for directory in (*gone, *kept):
+    retained = [root / "memory/kubepods/podother", root / "cpu/kubepods/burstable/podother"]
+    for directory in (*gone, *retained):
         (directory / "container").mkdir(parents=True)
     busy = root / "pids/kubepods/podours/container/process"
     busy.parent.mkdir(parents=True)
     busy.write_text("1")
     containers.remove_cgroups(layout, root)
     assert not any(directory.exists() for directory in gone)
-    assert all(directory.exists() for directory in kept)
+    assert all(directory.exists() for directory in retained)
     assert busy.exists()
 
 

@@ -36,18 +36,18 @@ def plan(layout: Layout, version: str, **others: list[str]) -> None:
 @pytest.fixture
 async def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Layout]:
     """A cluster that runs version 1."""
-    found = Layout.of(tmp_path)
-    found.run.mkdir()
-    found.logs.mkdir()
-    settings.save(found.settings, ClusterSettings(node_name="a", node_ip="127.0.0.1"))
+    state_layout = Layout.of(tmp_path)
+    state_layout.run.mkdir()
+    state_layout.logs.mkdir()
+    settings.save(state_layout.settings, ClusterSettings(node_name="a", node_ip="127.0.0.1"))
     monkeypatch.setattr(launch, "supervisor_command", small_supervisor.command)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    plan(found, "1")
-    await launch.replace_supervisor(found, SystemClock())
-    async for _ in launch.watch_startup(found, SystemClock(), 60):
+    plan(state_layout, "1")
+    await launch.replace_supervisor(state_layout, SystemClock())
+    async for _ in launch.watch_startup(state_layout, SystemClock(), 60):
         pass
-    yield found
-    await launch.stop_supervisor(found)
+    yield state_layout
+    await launch.stop_supervisor(state_layout)
 
 
 def running(layout: Layout) -> dict[str, tuple[str, int]]:
@@ -103,7 +103,7 @@ async def test_unready_component_rolls_back_all(layout: Layout, monkeypatch: pyt
 
 
 async def interrupted(layout: Layout) -> None:
-    """An upgrade that ends after it has changed the store."""
+    """An upgrade that ends after it has changed the datastore."""
 
     async def after(_: str) -> None:
         raise asyncio.CancelledError

@@ -17,7 +17,7 @@ _PAGES = (
 
 
 def make(rng: random.Random, number: int) -> Case:
-    """The first cases read each document once; later ones ask for it in other forms."""
+    """The first cases read each document once; later ones request it in other forms."""
     documents = [(page, "application/json") for page in _PAGES]
     documents += [("/api", _DISCOVERY), ("/apis", _DISCOVERY)]
     versions = [

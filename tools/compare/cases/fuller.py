@@ -1,7 +1,7 @@
 """Objects and statuses with most of the fields that they may have, in dry runs.
 
 The other cases change a place or two, and rarely reach fields that lie deep in others. Here one part of a valid object
-is made anew with half of its possible fields, at every depth.
+is recreated with half of its possible fields, at every depth.
 """
 
 import copy

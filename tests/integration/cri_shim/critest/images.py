@@ -38,7 +38,7 @@ PLAIN = ("latest:latest", "tag:test", "tag:all", "1:latest", "2:latest", "3:late
 
 def privileges() -> bytes:
     """A program that prints `Effective uid: ` with 0, or else 1000. It must be one of its own: busybox gives up the
-    rights of its file's owner.
+    permissions of its file's owner.
     """
     texts = b"Effective uid: 0\n", b"Effective uid: 1000\n"
     code = bytes.fromhex(

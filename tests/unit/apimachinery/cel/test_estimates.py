@@ -1,4 +1,4 @@
-"""The estimated worst costs of rules are those of Kubernetes 1.36, which refuses definitions by them."""
+"""The estimated worst costs of rules are those of Kubernetes 1.36, which rejects definitions by them."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ class GrpcChannel:
         try:
             return await call(request, timeout=timeout, metadata=_pairs(metadata))
         except grpc.aio.AioRpcError as error:
-            raise _refusal(error) from None
+            raise _to_rpc_error(error) from None
 
     async def stream(
         self,
@@ -71,7 +71,7 @@ class GrpcChannel:
             async for response in call:
                 yield response
         except grpc.aio.AioRpcError as error:
-            raise _refusal(error) from None
+            raise _to_rpc_error(error) from None
         finally:
             call.cancel()
 
@@ -80,8 +80,8 @@ class GrpcChannel:
 
     def _callable(self, method: MethodDescriptor) -> Any:
         path = rpc.method_path(method)
-        found = self._calls.get(path)
-        if found is None:
+        stub = self._calls.get(path)
+        if stub is None:
             make = {
                 (False, False): self._channel.unary_unary,
                 (False, True): self._channel.unary_stream,
@@ -89,8 +89,8 @@ class GrpcChannel:
                 (True, True): self._channel.stream_stream,
             }[(bool(method.client_streaming), bool(method.server_streaming))]
             decode = rpc.response_class(method).FromString
-            found = self._calls[path] = make(path, request_serializer=_encode, response_deserializer=decode)
-        return found
+            stub = self._calls[path] = make(path, request_serializer=_encode, response_deserializer=decode)
+        return stub
 
 
 def _encode(message: Any) -> bytes:
@@ -109,5 +109,5 @@ def _credentials(tls: ClientTls) -> grpc.ChannelCredentials:
     )
 
 
-def _refusal(error: grpc.aio.AioRpcError) -> RpcError:
+def _to_rpc_error(error: grpc.aio.AioRpcError) -> RpcError:
     return RpcError(Code(error.code().value[0]), error.details() or "")

@@ -1,6 +1,6 @@
 """Hosts `rpc.Service` objects on grpcio's asyncio server, on TCP and unix sockets, with or without TLS.
 
-A handler whose method is missing answers UNIMPLEMENTED. An exception that is no RpcError is logged and answered
+A handler whose method is missing returns UNIMPLEMENTED. An exception that is no RpcError is logged and answered
 INTERNAL without its text. Cancellation by the peer cancels the handler's task.
 """
 

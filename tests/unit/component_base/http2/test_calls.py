@@ -37,7 +37,7 @@ class Odd(IntEnum):
 
 
 class Handler:
-    """The request's key decides the answer."""
+    """The request's key decides the response."""
 
     def __init__(self) -> None:
         self.hangs = asyncio.Event()
@@ -215,7 +215,7 @@ async def test_a_caller_that_leaves_cancels_the_handler(ends: ClientAndServer) -
 
 async def test_streams_in_both_directions(ends: ClientAndServer) -> None:
     assert [response.ID async for response in ends.keep_alive(1, 2, 3)] == [1, 2, 3]
-    # Send nothing after a request that is refused: grpcio may report its own failed write instead of the refusal.
+    # Send nothing after a request that is rejected: grpcio may report its own failed write instead of the error.
     responses = ends.keep_alive(1, 13, then=asyncio.Event().wait())
     assert (await anext(responses)).ID == 1
     with pytest.raises(RpcError) as caught:
@@ -315,10 +315,10 @@ async def test_certificates_on_both_sides(tmp_path: Path, channel_type: type) ->
     assert await ends.put(b"k", b"value" * 100_000) == b"value" * 100_000
     assert handler.certificate
     await channel.close()
-    stranger = Http2Channel(f"127.0.0.1:{port}", ClientTls(files["ca"]))
+    untrusted = Http2Channel(f"127.0.0.1:{port}", ClientTls(files["ca"]))
     with pytest.raises(RpcError):
-        await ClientAndServer(stranger, handler).put(b"k")
-    await stranger.close()
+        await ClientAndServer(untrusted, handler).put(b"k")
+    await untrusted.close()
     host.is_peer_allowed = lambda certificate: certificate is None
     unwanted = channel_type(f"127.0.0.1:{port}", ClientTls(files["ca"], files["client.crt"], files["client.key"]))
     with pytest.raises(RpcError):
@@ -425,10 +425,10 @@ async def test_nothing_is_left_of_a_connection_that_is_over() -> None:
         writer.close()
         await channel.close()
         for _ in range(1000):
-            if all(one() is None for one in known):
+            if all(ref() is None for ref in known):
                 break
             await asyncio.sleep(0.01)
-        assert [one() for one in known] == [None, None]
+        assert [ref() for ref in known] == [None, None]
     finally:
         gc.enable()
     await host.stop(0)

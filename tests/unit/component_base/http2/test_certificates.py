@@ -59,7 +59,7 @@ async def test_new_client_ca_is_added_to_old(tmp_path: Path) -> None:
     await host.start()
     server = tmp_path / "old/ca.crt"
     of_old, of_new = (
-        ClientTls(server, tmp_path / one / "ann.crt", tmp_path / one / "ann.key") for one in ("old", "new")
+        ClientTls(server, tmp_path / subdir / "ann.crt", tmp_path / subdir / "ann.key") for subdir in ("old", "new")
     )
     try:
         with pytest.raises(RpcError):

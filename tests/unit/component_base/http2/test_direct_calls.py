@@ -1,4 +1,4 @@
-"""Calls that their handler answers without a task, beside calls that it passes to the ordinary method."""
+"""Calls that their handler answers without a task, alongside calls that it passes to the ordinary method."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KV = rpc_pb2.DESCRIPTOR.services_by_name["KV"]
 
 
 class Handler:
-    """Handles requests without a task, except those that ask for one; the test answers the calls in `hold`."""
+    """Handles requests without a task, except those that request one; the test answers the calls in `hold`."""
 
     def __init__(self) -> None:
         self.held: list[DirectCall] = []
@@ -39,11 +39,11 @@ class Handler:
         elif request.key == b"refuse later":
             asyncio.get_running_loop().call_soon(call.fail, RpcError(Code.ABORTED, "not now"))
         else:
-            asyncio.get_running_loop().call_soon(call.respond, answer(request.value))
+            asyncio.get_running_loop().call_soon(call.respond, make_response(request.value))
         return True
 
 
-def answer(value: bytes) -> bytes:
+def make_response(value: bytes) -> bytes:
     return rpc_pb2.PutResponse(prev_kv={"value": value}).SerializeToString()
 
 
@@ -107,7 +107,7 @@ async def test_response_to_departed_client_is_dropped(ends: ClientAndServer) -> 
     asking.cancel()
     assert await ends.put(b"k", b"behind the reset") == b"behind the reset"
     assert call.cancelled()
-    call.respond(answer(b"late"))
+    call.respond(make_response(b"late"))
     call.fail(RpcError(Code.ABORTED, "late"))
     assert await ends.put(b"k", b"still") == b"still"
 
@@ -118,7 +118,7 @@ async def test_response_after_deadline(ends: ClientAndServer) -> None:
             await ends.put(b"hold", timeout=0.05)
         assert caught.value.code is Code.DEADLINE_EXCEEDED
     for call in ends.handler.held:
-        call.respond(answer(b"late"))
+        call.respond(make_response(b"late"))
     assert await ends.put(b"k", b"still") == b"still"
 
 
@@ -130,7 +130,7 @@ async def test_stop_waits_for_response(ends: ClientAndServer) -> None:
         await asyncio.sleep(0)
     assert ends.host.is_stopping
     assert not stopping.done()
-    ends.handler.held[0].respond(answer(b"in time"))
+    ends.handler.held[0].respond(make_response(b"in time"))
     assert await asyncio.wait_for(asking, 30) == b"in time"
     await asyncio.wait_for(stopping, 30)
 
@@ -145,16 +145,16 @@ async def test_stop_aborts_slow_calls(ends: ClientAndServer) -> None:
 
 
 async def test_no_byte_leaves_a_host_that_was_cut_off(ends: ClientAndServer) -> None:
-    """Not even the answer of a call that was answered just before."""
+    """Not even the response to a call that was answered just before."""
     await ends.put(b"connects")
     requested = [asyncio.ensure_future(ends.put(b"hold")) for _ in range(2)]
     await asyncio.sleep(0)
     await ends.put(b"comes after them")
     assert len(ends.handler.held) == 2
-    ends.handler.held[0].respond(answer(b"a secret"))
+    ends.handler.held[0].respond(make_response(b"a secret"))
     ends.host.abort()
-    for one in requested:
+    for pending_call in requested:
         with pytest.raises(RpcError) as caught:
-            await one
+            await pending_call
         assert caught.value.code is Code.UNAVAILABLE
     assert (await ends.refusal(b"other"))[0] is Code.UNAVAILABLE

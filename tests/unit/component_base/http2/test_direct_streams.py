@@ -16,7 +16,7 @@ PEER = peer_pb2.DESCRIPTOR.services_by_name["Peer"]
 
 
 class Handler:
-    """Answers every tenth message; it refuses number 13 and fails at 14."""
+    """Responds to every tenth message; it rejects number 13 and fails at 14."""
 
     def __init__(self) -> None:
         self.seen: list[int] = []

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="ne
 
 
 async def _lose_the_network() -> list[Code]:
-    """How calls end that wait for an answer, and streams that nobody sends anything on."""
+    """How calls end that wait for a response, and streams that nobody sends anything on."""
     handler = Handler()
     host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0")
@@ -28,12 +28,12 @@ async def _lose_the_network() -> list[Code]:
     watch = idle.keep_alive(1, then=asyncio.Event().wait())
     await anext(watch)
     subprocess.run(["ip", "link", "set", "lo", "down"], check=True)  # noqa: ASYNC221 - it takes a moment
-    found = []
+    results = []
     for call in (busy.put(b"k"), anext(watch)):
         with pytest.raises(RpcError) as refused:
             await asyncio.wait_for(call, 25)  # the channel's own pings take 40 s
-        found.append(refused.value.code)
-    return found
+        results.append(refused.value.code)
+    return results
 
 
 def test_calls_and_streams_to_lost_host_fail() -> None:

@@ -26,9 +26,9 @@ async def echo(request: PlainRequest) -> PlainResponse:
 @pytest.fixture
 async def port() -> AsyncIterator[int]:
     host = GrpcServer([], max_message_bytes=50_000, http_handler=echo)
-    found = host.add_listener("127.0.0.1:0")
+    bound = host.add_listener("127.0.0.1:0")
     await host.start()
-    yield found
+    yield bound
     await host.stop(0)
 
 
@@ -87,12 +87,12 @@ async def test_the_same_over_http2_as_curl_sends_it_with_tls(port: int, path: st
     writer.write(encode_frame(DATA, 0, 1, b"\0\0\0\0\1") + encode_frame(DATA, END_STREAM, 1, b"abc"))
     body, ended = b"", False
     while not ended:
-        found = await reader.readexactly(9)
-        payload = await reader.readexactly(int.from_bytes(found[:3], "big"))
-        if found[3] == HEADERS:
+        frame_header = await reader.readexactly(9)
+        payload = await reader.readexactly(int.from_bytes(frame_header[:3], "big"))
+        if frame_header[3] == HEADERS:
             assert (":status", "200") in hpack.HeaderDecoder().decode(payload)
-        if found[3] == DATA:
+        if frame_header[3] == DATA:
             body += payload
-            ended = bool(found[4] & END_STREAM)
+            ended = bool(frame_header[4] & END_STREAM)
     assert body == times * b"\0\0\0\0\1abc"
     writer.close()

@@ -1,4 +1,4 @@
-"""Arbitrary bytes from a peer: the connection answers by the protocol or closes; it never raises."""
+"""Arbitrary bytes from a peer: the connection responds by the protocol or closes; it never raises."""
 
 from __future__ import annotations
 
@@ -221,7 +221,7 @@ class LongResponses:
 
 
 def asking_for(answer: bytes, wire: Wire) -> ServerConnection:
-    """A connection with one call that waits for an answer."""
+    """A connection with one call that waits for a response."""
     services = [RpcService(rpc_pb2.DESCRIPTOR.services_by_name["Lease"], LongResponses(answer))]
     connection = ServerConnection(GrpcServer(services, keepalive=Keepalive(min_ping_seconds=5.0)))
     connection.connection_made(wire)  # type: ignore[arg-type]
@@ -325,8 +325,8 @@ def test_blocks_of_another_encoder_are_read(blocks: list[list[tuple[str, str]]],
 
 @given(block=BLOCKS)
 def test_another_decoder_reads_our_blocks(block: list[tuple[str, str]]) -> None:
-    found = Decoder().decode(hpack.encode(tuple(block)), raw=True)
-    assert [(name.decode("latin-1"), value.decode("latin-1")) for name, value in found] == block
+    decoded = Decoder().decode(hpack.encode(tuple(block)), raw=True)
+    assert [(name.decode("latin-1"), value.decode("latin-1")) for name, value in decoded] == block
 
 
 @given(block=st.binary(max_size=60))

@@ -1,4 +1,4 @@
-"""Applies requests to a StoreMachine as the log does, and reads the answers as a client does."""
+"""Applies requests to a StoreMachine as the log does, and reads the responses as a client does."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PREFIX_END = b"\xff"
 
 
 class StoreClient:
-    """Applies requests at once. A refused request raises its Refusal."""
+    """Applies requests at once. A rejected request raises its error."""
 
     def __init__(self, store: StoreMachine | None = None, term: int = 1) -> None:
         self.store = store or StoreMachine()
@@ -64,7 +64,7 @@ class StoreClient:
 
 
 class Reader:
-    """The receiving end of a watch. After `room` batches it refuses more, as a full stream does."""
+    """The receiving end of a watch. After `room` batches it rejects more, as a full stream does."""
 
     def __init__(self, store: StoreMachine, room: int = 1_000_000) -> None:
         self.store = store

@@ -1,4 +1,4 @@
-"""Snapshots are read back as they were written, in all formats that a data folder may have."""
+"""Snapshots are read back as they were written, in all formats that a data directory may have."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def test_values_round_trip_across_chunk_boundaries(boundary: int, tmp_path: Path
     assert all(isinstance(record.payload, Chunk) for record in again.live.values()), "values are not copied"
     while space.must_prune:
         space.prune(100)
-    kept = [*space.live.values(), *(record for records in space.past.values() for record in records)]
-    assert again.size == space.size == sum(len(record.field) for record in kept)
+    retained = [*space.live.values(), *(record for records in space.past.values() for record in records)]
+    assert again.size == space.size == sum(len(record.field) for record in retained)
 
 
 def test_loads_legacy_data_directory() -> None:
@@ -53,8 +53,8 @@ def test_loads_legacy_data_directory() -> None:
     stream += [request(b"b", b"b" * 300, 3), encode_item(b"\0"), request(b"c", b"c", 4), encode_item(b"")]
     client = StoreClient()
     client.store.restore(stream)
-    found = client.range(b"a", b"d")
-    assert [(kv.key, kv.value, kv.mod_revision) for kv in found.kvs] == [
+    result = client.range(b"a", b"d")
+    assert [(kv.key, kv.value, kv.mod_revision) for kv in result.kvs] == [
         (b"a", b"old", 2),
         (b"b", b"b" * 300, 3),
         (b"c", b"c", 4),

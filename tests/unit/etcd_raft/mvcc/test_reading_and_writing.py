@@ -102,7 +102,7 @@ def test_leased_keys_use_little_memory(client: StoreClient) -> None:
         record.payload for record in client.store.keyspace.live.values() if isinstance(record.payload, CompressedValue)
     ]
     assert len(packed) == 19, "all but the model"
-    assert sum(len(one.data) for one in packed) < sum(map(len, values.values())) / 10
+    assert sum(len(record.data) for record in packed) < sum(map(len, values.values())) / 10
     assert {kv.key: kv.value for kv in client.range(b"event", b"f").kvs} == values
     other = StoreMachine()
     other.restore(client.store.snapshot())

@@ -124,7 +124,7 @@ def test_a_snapshot_does_not_keep_all_that_it_has_read_mapped(
 ) -> None:
     def mapped() -> int:
         reported = Path("/proc/self/smaps").read_text().split(str(tmp_path))[1:]
-        return sum(int(one.partition("Rss:")[2].split()[0]) > 0 for one in reported)
+        return sum(int(mapping.partition("Rss:")[2].split()[0]) > 0 for mapping in reported)
 
     monkeypatch.setattr("etcd_raft.store.mvcc.dump.CHUNK_BYTES", 5000)
     for number in range(700):  # a hundred files

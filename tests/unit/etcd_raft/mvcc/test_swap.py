@@ -67,9 +67,9 @@ def test_fast_and_general_paths_agree(
 def test_apiserver_write_takes_fast_path() -> None:
     for gets in (True, False):
         data = b"T" + written(b"/registry/pods/a/b", b"value", 300, 2**40, gets).SerializeToString()
-        found = swap.parse(data)
-        assert found is not None
-        key, revision, start, end, lease = found
+        parsed = swap.parse(data)
+        assert parsed is not None
+        key, revision, start, end, lease = parsed
         assert (key, revision, data[start:end], lease) == (b"/registry/pods/a/b", 300, b"value", 2**40)
 
 

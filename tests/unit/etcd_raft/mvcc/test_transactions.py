@@ -125,5 +125,5 @@ def test_compacted_read_fails_transaction_on_all_members(client: StoreClient) ->
 def test_the_highest_limit_is_like_none(client: StoreClient) -> None:
     """An exception here would stop every member, and again at each start, since the request is in the log."""
     past = get(b"a", b"\0", revision=3, limit=2**63 - 1, sort_target="MOD")
-    found = client.txn(success=[put(b"c"), past]).responses[1].response_range
-    assert ([kv.key for kv in found.kvs], found.more) == ([b"a", b"b"], False)
+    result = client.txn(success=[put(b"c"), past]).responses[1].response_range
+    assert ([kv.key for kv in result.kvs], result.more) == ([b"a", b"b"], False)

@@ -49,5 +49,5 @@ def test_a_plain_request_whose_fields_come_in_another_way_is_read_the_long_way()
     for request in (value + key, key + key + value, key + value + value, key + value + b"\x50\x01"):
         assert plain_key(b"P" + request) is None
     assert plain_key(b"P" + key + b"\x12\x81\x80\x80\x00v") == b"k"
-    for size in (b"\x81\x80\x80\x80\x80\x00", b"\xff", b"\xff" * 100_000):  # protobuf refuses these
+    for size in (b"\x81\x80\x80\x80\x80\x00", b"\xff", b"\xff" * 100_000):  # protobuf rejects these
         assert plain_key(b"P" + key + b"\x12" + size + b"v") is None

@@ -1,4 +1,4 @@
-"""Users, roles, tokens, and their rights."""
+"""Users, roles, tokens, and their permissions."""
 
 from __future__ import annotations
 

@@ -70,10 +70,10 @@ class Pair:
 
 @pytest.fixture
 async def pair() -> AsyncIterator[Pair]:
-    found = Pair()
-    await found.start()
-    yield found
-    await found.stop()
+    member_pair = Pair()
+    await member_pair.start()
+    yield member_pair
+    await member_pair.stop()
 
 
 def put(key: bytes, value: bytes) -> bytes:

@@ -114,8 +114,8 @@ async def test_watch_streams_lines_until_disconnect(store: Store) -> None:
 async def test_a_stream_of_requests_is_a_body_of_several_objects(store: Store) -> None:
     await store.post("/v3/lease/grant", {"TTL": 50, "ID": 7})
     response = await store.client.post("/v3/lease/keepalive", content='{"ID": 7} {"ID": "8"}')
-    found = [json.loads(line)["result"] for line in response.text.splitlines()]
-    assert [(each["ID"], each.get("TTL")) for each in found] == [("7", "50"), ("8", None)]
+    results = [json.loads(line)["result"] for line in response.text.splitlines()]
+    assert [(each["ID"], each.get("TTL")) for each in results] == [("7", "50"), ("8", None)]
     assert (await store.client.post("/v3/lease/keepalive", content="")).text == ""
 
 
@@ -127,8 +127,8 @@ async def test_a_token_stands_in_the_authorization_header(store: Store) -> None:
     token = (await store.post("/v3/auth/authenticate", {"name": "root", "password": "r"}))[1]["token"]
     assert (await store.post("/v3/kv/range", {"key": b64("k")}))[0] == 400
     assert (await store.post("/v3/kv/range", {"key": b64("k")}, Authorization=token))[0] == 200
-    refused = await store.client.post("/v3/kv/range", json={"key": b64("k")}, headers={"Authorization": "x"})
-    assert (refused.status_code, refused.headers["WWW-Authenticate"]) == (401, "etcdserver: invalid auth token")
+    rejected = await store.client.post("/v3/kv/range", json={"key": b64("k")}, headers={"Authorization": "x"})
+    assert (rejected.status_code, rejected.headers["WWW-Authenticate"]) == (401, "etcdserver: invalid auth token")
 
 
 async def test_cors_headers(store: Store) -> None:

@@ -372,7 +372,7 @@ async def test_events_larger_than_a_message_are_sent_in_fragments(store: Connect
 
 
 async def test_many_revisions_at_once_are_sent_in_several_responses(store: Connected) -> None:
-    """Most gRPC clients refuse a message of more than 4 MB. A client resumes after the revision in the header."""
+    """Most gRPC clients reject a message of more than 4 MB. A client resumes after the revision in the header."""
     requested: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
     responses = store.watch(requested)
     requested.put_nowait(create(key=b"k", range_end=b"l"))

@@ -41,7 +41,7 @@ def pair(tmp_path: Path) -> tuple[Path, Path]:
     return write_pair(tmp_path, ec.generate_private_key(ec.SECP256R1()))
 
 
-def refusal(tokens: SignedTokens, token: str) -> tuple[int, str]:
+def get_rejection(tokens: SignedTokens, token: str) -> tuple[int, str]:
     with pytest.raises(EtcdError) as caught:
         tokens.caller(token)
     return caught.value.code, caught.value.message
@@ -76,7 +76,7 @@ def test_token_expires(pair: tuple[Path, Path]) -> None:
     clock.advance(59.0)
     assert tokens.caller(token).user == "ann"
     clock.advance(1.0)
-    assert refusal(tokens, token) == INVALID
+    assert get_rejection(tokens, token) == INVALID
 
 
 def test_foreign_tokens_are_rejected(pair: tuple[Path, Path], tmp_path: Path) -> None:
@@ -97,7 +97,7 @@ def test_foreign_tokens_are_rejected(pair: tuple[Path, Path], tmp_path: Path) ->
         jwt.encode({**claims, "nbf": int(START) + 30}, own, "ES256"),
         jwt.encode({"exp": int(START) + 60}, own, "ES256"),
     ):
-        assert refusal(tokens, token) == INVALID
+        assert get_rejection(tokens, token) == INVALID
     # As in etcd, a token that was signed elsewhere need not have an end.
     assert tokens.caller(jwt.encode({"username": "ann", "revision": 1}, own, "ES256")).user == "ann"
 
@@ -140,8 +140,8 @@ def test_mismatched_key_error_names_file(pair: tuple[Path, Path], tmp_path: Path
 
 
 def test_auth_token_flag(capsys: pytest.CaptureFixture[str]) -> None:
-    found = parse_token_flag("jwt,sign-method=RS256,pub-key=/a,priv-key=/b,ttl=10m")
-    assert found == SigningOptions("RS256", Path("/a"), Path("/b"), 600.0)
+    parsed = parse_token_flag("jwt,sign-method=RS256,pub-key=/a,priv-key=/b,ttl=10m")
+    assert parsed == SigningOptions("RS256", Path("/a"), Path("/b"), 600.0)
     assert parse_token_flag("simple") is None
     for text, words in (
         ("jwt", "needs sign-method"),

@@ -1,4 +1,4 @@
-"""A definition is refused if a default in it would be invalid in an object."""
+"""A definition is rejected if a default in it would be invalid in an object."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kinds.custom.schema import Schema
 
 def complaints(field: Obj) -> list[str]:
     schema = {"type": "object", "properties": {"f": field}}
-    return [str(one) for one in schemas.validate_openapi_schema({"openAPIV3Schema": schema}, False, Path("schema"))]
+    return [str(error) for error in schemas.validate_openapi_schema({"openAPIV3Schema": schema}, False, Path("schema"))]
 
 
 WHERE = "schema.openAPIV3Schema.properties[f].default"
@@ -98,8 +98,8 @@ def test_a_default_makes_valid_metadata(schema: Obj, part: str, complaint: str) 
 
 
 def ruled(kind: str, default: Any, *rules: Obj | str, **more: Any) -> Obj:
-    given = [{"rule": rule} if isinstance(rule, str) else rule for rule in rules]
-    return {"type": kind, "default": default, "x-kubernetes-validations": given, **more}
+    validations = [{"rule": rule} if isinstance(rule, str) else rule for rule in rules]
+    return {"type": kind, "default": default, "x-kubernetes-validations": validations, **more}
 
 
 OPTIONAL: Obj = {"rule": "oldSelf.hasValue() || self > 2", "optionalOldSelf": True}
@@ -137,8 +137,8 @@ def test_a_default_must_pass_as_a_new_value_and_as_an_old_one(field: Obj, compla
 
 
 def test_invalid_default_is_reported_with_other_errors() -> None:
-    found = complaints({"type": "string", "default": 1, "uniqueItems": True})
-    assert [text.partition(":")[0] for text in found] == [WHERE, WHERE.replace("default", "uniqueItems")]
+    errors = complaints({"type": "string", "default": 1, "uniqueItems": True})
+    assert [text.partition(":")[0] for text in errors] == [WHERE, WHERE.replace("default", "uniqueItems")]
 
 
 @pytest.mark.parametrize("more", [{"$schema": "http://json-schema.org/schema#"}, {"metadata": {"required": []}}])

@@ -32,8 +32,8 @@ def spec(version: CustomVersion, **given: Any) -> tuple[Obj, list[str]]:
     findings = DecodeReport()
     obj = version.prune({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": given}, findings)
     version.set_defaults(obj)
-    found: Obj = obj["spec"]
-    return found, findings.unknown
+    decoded_spec: Obj = obj["spec"]
+    return decoded_spec, findings.unknown
 
 
 def test_unknown_fields_are_dropped_and_named_in_order() -> None:
@@ -45,19 +45,19 @@ def test_unknown_fields_are_dropped_and_named_in_order() -> None:
 
 def test_preserve_unknown_fields_still_prunes_known_fields() -> None:
     free = {**OBJECT, "x-kubernetes-preserve-unknown-fields": True, "properties": {"known": OBJECT}}
-    given = {"any": {"thing": [1, {"x": None}]}, "known": {"not": 1}}
-    assert spec(kind(free=free), free=given)[0] == {"free": {"any": {"thing": [1, {"x": None}]}, "known": {}}}
+    submitted = {"any": {"thing": [1, {"x": None}]}, "known": {"not": 1}}
+    assert spec(kind(free=free), free=submitted)[0] == {"free": {"any": {"thing": [1, {"x": None}]}, "known": {}}}
 
 
 @pytest.mark.parametrize("depth", [1, 2, 3])
 def test_items_of_a_list_that_preserves_unknown_fields_keep_theirs(depth: int) -> None:
     item: Obj = {**OBJECT, "properties": {"known": {**OBJECT, "properties": {"a": TEXT}}}}
-    given: Any = {"known": {"a": "x", "no": 1}, "raw": [{"x": [None, 1]}]}
-    kept: Any = {"known": {"a": "x"}, "raw": [{"x": [None, 1]}]}
+    submitted: Any = {"known": {"a": "x", "no": 1}, "raw": [{"x": [None, 1]}]}
+    expected: Any = {"known": {"a": "x"}, "raw": [{"x": [None, 1]}]}
     for _ in range(depth):
-        item, given, kept = {"type": "array", "items": item}, [given], [kept]
-    found, unknown = spec(kind(free={**item, "x-kubernetes-preserve-unknown-fields": True}), free=given)
-    assert found == {"free": kept}
+        item, submitted, expected = {"type": "array", "items": item}, [submitted], [expected]
+    found, unknown = spec(kind(free={**item, "x-kubernetes-preserve-unknown-fields": True}), free=submitted)
+    assert found == {"free": expected}
     assert unknown == [f'unknown field "spec.free{"[0]" * depth}.known.no"']
 
 
@@ -69,11 +69,11 @@ def test_maps_prune_their_values() -> None:
 
 
 def test_the_given_object_is_left_alone() -> None:
-    given = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": {"deep": {"x": [1]}, "no": 1}}
+    submitted = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": {"deep": {"x": [1]}, "no": 1}}
     version = kind(deep={**OBJECT, "x-kubernetes-preserve-unknown-fields": True})
-    copy = version.prune(given, DecodeReport())
+    copy = version.prune(submitted, DecodeReport())
     copy["spec"]["deep"]["x"].append(2)
-    assert given["spec"] == {"deep": {"x": [1]}, "no": 1}
+    assert submitted["spec"] == {"deep": {"x": [1]}, "no": 1}
 
 
 def test_nulls_vanish_unless_they_mean_something() -> None:
@@ -105,14 +105,14 @@ def test_defaults_are_pruned_themselves() -> None:
 
 def test_embedded_resources_keep_standard_fields() -> None:
     template = {"type": "object", "x-kubernetes-embedded-resource": True, "properties": {"spec": OBJECT}}
-    given = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "what": 1}, "spec": {}, "more": 1}
-    found, unknown = spec(kind(template=template), template=given)
+    submitted = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "what": 1}, "spec": {}, "more": 1}
+    found, unknown = spec(kind(template=template), template=submitted)
     assert found["template"] == {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": {}}
     assert unknown == ['unknown field "spec.template.more"', 'unknown field "spec.template.metadata.what"']
     with pytest.raises(DecodeError, match=r"^spec\.template\.metadata: .*ObjectMeta\.labels"):
-        spec(kind(template=template), template={**given, "metadata": {"labels": 1}})
+        spec(kind(template=template), template={**submitted, "metadata": {"labels": 1}})
     with pytest.raises(DecodeError, match="cannot unmarshal array into Go value of type"):
-        spec(kind(template=template), template={**given, "metadata": [1]})
+        spec(kind(template=template), template={**submitted, "metadata": [1]})
 
 
 def test_malformed_embedded_fields_are_dropped_on_read() -> None:
@@ -120,9 +120,9 @@ def test_malformed_embedded_fields_are_dropped_on_read() -> None:
     template = {**OBJECT, "x-kubernetes-embedded-resource": True, "x-kubernetes-preserve-unknown-fields": True}
     inner = {"apiVersion": 1, "kind": "Pod", "metadata": {"name": "a", "labels": 1}}
     stored = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": {"a": inner, "b": [inner]}}
-    found = kind(a=template, b={"type": "array", "items": template}).read(stored)["spec"]
-    assert found["a"] == {"kind": "Pod", "metadata": {"name": "a"}}
-    assert found["b"] == [found["a"]]
+    decoded_spec = kind(a=template, b={"type": "array", "items": template}).read(stored)["spec"]
+    assert decoded_spec["a"] == {"kind": "Pod", "metadata": {"name": "a"}}
+    assert decoded_spec["b"] == [decoded_spec["a"]]
 
 
 def test_unstorable_numbers_are_rejected() -> None:
@@ -163,8 +163,8 @@ def test_scalars_of_the_wrong_kind_cannot_be_applied() -> None:
     typed = kind(**texts, size={"type": "integer"}, on={"type": "boolean"}, port={INT_OR_STRING: True}).apply_type
     assert not schema_errors({"spec": {"name": "a", "day": 5, "size": 1.5, "on": True, "port": "x"}}, typed)
     wrong = {"name": 5, "day": [], "size": "x", "on": "y"}
-    found = [schema_errors({"spec": {name: value}}, typed) for name, value in wrong.items()]
-    assert found == [
+    errors = [schema_errors({"spec": {name: value}}, typed) for name, value in wrong.items()]
+    assert errors == [
         ".spec.name: expected string, got 5",
         ".spec.day: expected any scalar, got []",
         ".spec.size: expected numeric (int or float), got string",
@@ -182,8 +182,8 @@ def test_scalars_of_the_wrong_kind_cannot_be_applied() -> None:
 )
 def test_partial_owner_owns_newly_atomic_field(part: Obj, mark: str, first: Any, second: Any) -> None:
     before, after = (
-        ResourceInfo("example.com", "v1", "Thing", "things", custom=kind(part=one))
-        for one in (part, {**part, f"x-kubernetes-{mark}-type": "atomic"})
+        ResourceInfo("example.com", "v1", "Thing", "things", custom=kind(part=variant))
+        for variant in (part, {**part, f"x-kubernetes-{mark}-type": "atomic"})
     )
     expected = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
     live = apply(before, None, {**expected, "spec": {"part": first}}, "a", False, "2026-01-01T00:00:01Z")

@@ -1,4 +1,4 @@
-"""Regular expressions in schemas: a definition is refused if objects could not be checked with its patterns."""
+"""Regular expressions in schemas: a definition is rejected if objects could not be checked with its patterns."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kinds.apiextensions.custom_resource_definition import schemas
 
 def complaints(pattern: str) -> list[str]:
     schema = {"type": "object", "properties": {"f": {"type": "string", "pattern": pattern}}}
-    return [str(one) for one in schemas.validate_openapi_schema({"openAPIV3Schema": schema}, False, Path("schema"))]
+    return [str(error) for error in schemas.validate_openapi_schema({"openAPIV3Schema": schema}, False, Path("schema"))]
 
 
 @pytest.mark.parametrize(

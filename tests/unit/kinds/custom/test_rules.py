@@ -24,8 +24,8 @@ def numbers(most: int) -> Obj:
 
 
 def node(kind: str, *rules: str | Obj, **more: Any) -> Obj:
-    given = [{"rule": rule} if isinstance(rule, str) else rule for rule in rules]
-    return {"type": kind, "x-kubernetes-validations": given, **more}
+    validations = [{"rule": rule} if isinstance(rule, str) else rule for rule in rules]
+    return {"type": kind, "x-kubernetes-validations": validations, **more}
 
 
 def field(name: str, schema: Obj) -> Obj:
@@ -33,11 +33,11 @@ def field(name: str, schema: Obj) -> Obj:
 
 
 def refusals(schema: Obj) -> list[str]:
-    return [str(one) for one in validate_openapi_schema({"openAPIV3Schema": schema}, False, Path())]
+    return [str(error) for error in validate_openapi_schema({"openAPIV3Schema": schema}, False, Path())]
 
 
 def complaints(schema: Obj, value: Obj, old: Any = ABSENT) -> list[str]:
-    return [str(one) for one in evaluate_rules(Schema(schema), value, old, Path()) if not one.tolerated]
+    return [str(error) for error in evaluate_rules(Schema(schema), value, old, Path()) if not error.tolerated]
 
 
 def costs(schema: Obj) -> list[int]:
@@ -89,11 +89,11 @@ def test_old_self_restrictions() -> None:
 
 def test_expensive_rules_are_rejected() -> None:
     texts = {"type": "array", "items": node("array", "self.all(s, s == 'string constant')", items=STRING)}
-    found = refusals(field("x", texts))
-    assert "estimated rule cost exceeds budget by factor of more than 100x (try simplifying the rule" in found[0]
+    errors = refusals(field("x", texts))
+    assert "estimated rule cost exceeds budget by factor of more than 100x (try simplifying the rule" in errors[0]
     assert (
         "openAPIV3Schema: Forbidden: x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema"
-        in found[-1]
+        in errors[-1]
     )
 
 
@@ -182,9 +182,9 @@ def test_costly_warning_does_not_abort_validation() -> None:
     costly = {"rule": "size(self) < 2", "messageExpression": "self.all(a, self.all(b, a == b)) ? 'x' : 'y'"}
     properties = {"old": node("array", costly, items=INTEGER), "new": node("integer", "self > 5")}
     old = {"old": [1] * 1000, "new": 6}
-    found = list(evaluate_rules(Schema({"type": "object", "properties": properties}), {**old, "new": 1}, old, Path()))
-    assert [(one.path, one.tolerated) for one in found] == [("old", True), ("new", False)]
-    assert "cost exceeds limit" in found[0].detail
+    errors = list(evaluate_rules(Schema({"type": "object", "properties": properties}), {**old, "new": 1}, old, Path()))
+    assert [(error.path, error.tolerated) for error in errors] == [("old", True), ("new", False)]
+    assert "cost exceeds limit" in errors[0].detail
 
 
 def test_values_are_of_their_declared_types() -> None:
@@ -241,8 +241,10 @@ def test_rules_read_metadata_as_its_schema_declares_it_in_full() -> None:
 
 def test_a_field_that_is_null_is_absent_and_a_key_of_a_map_is_not() -> None:
     text = {**STRING, "nullable": True}
-    kept = {"type": "object", "additionalProperties": text}
-    schema = node("object", "!has(self.a) || self.a == 'x'", "'k' in self.map", properties={"a": text, "map": kept})
+    map_schema = {"type": "object", "additionalProperties": text}
+    schema = node(
+        "object", "!has(self.a) || self.a == 'x'", "'k' in self.map", properties={"a": text, "map": map_schema}
+    )
     assert complaints(schema, {"a": None, "map": {"k": None}}) == []
 
 

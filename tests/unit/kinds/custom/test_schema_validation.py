@@ -177,8 +177,8 @@ def test_a_keyed_list_in_another_order_is_unchanged() -> None:
     rules = {"x-kubernetes-validations": [{"rule": "size(self.all) < 2"}]}
     kind = version({"f": {"type": "object", "properties": {"all": {**keyed, "maxItems": 1}}, **rules}})
     old, moved, other = ({"f": {"all": [{"k": key} for key in keys]}} for keys in ("ab", "ba", "ac"))
-    assert [one.tolerated for one in kind.validate_object(moved, old)] == [True]
-    assert not any(one.tolerated for one in kind.validate_object(other, old))
+    assert [error.tolerated for error in kind.validate_object(moved, old)] == [True]
+    assert not any(error.tolerated for error in kind.validate_object(other, old))
     assert complaints({"type": "array", "maxItems": 1, "items": item}, moved["f"]["all"], old["f"]["all"])
 
 
@@ -191,7 +191,7 @@ def test_sets_and_maps_hold_nothing_twice() -> None:
     tags = {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "string"}}
     kind = version({"tags": tags})
     twice = {"tags": ["a", "b", "a", "a"]}
-    assert [str(one) for one in kind.validate_object(twice)] == ['tags[2]: Duplicate value: "a"']
+    assert [str(error) for error in kind.validate_object(twice)] == ['tags[2]: Duplicate value: "a"']
     assert kind.validate_object({"tags": ["a", "a", "c"]}, twice) == []  # the old object had the same value
     assert len([*kind.validate_object(twice, {"tags": ["a"]})]) == 1
 
@@ -199,16 +199,16 @@ def test_sets_and_maps_hold_nothing_twice() -> None:
 def test_embedded_resources_require_type_meta() -> None:
     template = {"type": "object", "x-kubernetes-embedded-resource": True, "x-kubernetes-preserve-unknown-fields": True}
     kind = version({"t": template})
-    found = kind.validate_object({"t": {"kind": "no good", "metadata": {"name": "a/b", "labels": {"-": ""}}}})
-    assert [(one.path, one.kind.value) for one in found] == [
+    errors = kind.validate_object({"t": {"kind": "no good", "metadata": {"name": "a/b", "labels": {"-": ""}}}})
+    assert [(error.path, error.kind.value) for error in errors] == [
         ("t.apiVersion", "FieldValueRequired"),
         ("t.kind", "FieldValueInvalid"),
         ("t.metadata.name", "FieldValueInvalid"),
         ("t.metadata.labels", "FieldValueInvalid"),
     ]
     text = "json: cannot unmarshal number into Go struct field ObjectMeta.labels of type map[string]string"
-    found = kind.validate_object({"t": {"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": 5}}})
-    assert [str(one) for one in found] == [f't.metadata: Invalid value: {{"labels":5}}: {text}']
+    errors = kind.validate_object({"t": {"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": 5}}})
+    assert [str(error) for error in errors] == [f't.metadata: Invalid value: {{"labels":5}}: {text}']
 
 
 def test_replicas_are_numbers_in_range() -> None:
@@ -216,8 +216,8 @@ def test_replicas_are_numbers_in_range() -> None:
     free = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     kind = version({"spec": free, "status": free}, subresources={"scale": scale})
     assert kind.validate_object({"spec": {"n": 3}, "status": {}}) == []
-    found = kind.validate_object({"spec": {"n": -1}, "status": {"n": 1 << 31, "s": 1}})
-    assert [str(one) for one in found] == [
+    errors = kind.validate_object({"spec": {"n": -1}, "status": {"n": 1 << 31, "s": 1}})
+    assert [str(error) for error in errors] == [
         ".spec.n: Invalid value: -1: should be a non-negative integer",
         ".status.n: Invalid value: 2147483648: should be less than or equal to 2147483647",
         '.status.s: Invalid value: "": .status.s accessor error: 1 is of the type int64, expected string',
@@ -238,7 +238,7 @@ def test_replicas_below_a_null_are_absent() -> None:
 
 def test_status_is_validated_separately() -> None:
     kind = version({"spec": {"type": "string"}, "status": {"type": "object", "required": ["a"]}})
-    assert [str(one) for one in kind.validate_status_update({"spec": 1, "status": {}}, {"spec": 1})] == [
+    assert [str(error) for error in kind.validate_status_update({"spec": 1, "status": {}}, {"spec": 1})] == [
         "status.a: Required value"
     ]
 

@@ -99,8 +99,8 @@ def test_invalid_resource_arguments(known: RESTMapper, words: list[str]) -> None
 
 def test_kubectl_s_spellings_of_flags() -> None:
     options = [click.Option(["--wait/--no-wait"]), click.Option(["--all"], is_flag=True), click.Option(["-o"])]
-    given = ["-o=json", "--wait=false", "--all=true", "--all=false", "x", "--", "-o=kept"]
-    assert normalize_arguments(given, options) == ["-o", "json", "--no-wait", "--all", "x", "--", "-o=kept"]
+    argv = ["-o=json", "--wait=false", "--all=true", "--all=false", "x", "--", "-o=kept"]
+    assert normalize_arguments(argv, options) == ["-o", "json", "--no-wait", "--all", "x", "--", "-o=kept"]
 
 
 def test_mistyped_commands_and_flags(capsys: pytest.CaptureFixture[str]) -> None:
@@ -114,14 +114,14 @@ def test_mistyped_commands_and_flags(capsys: pytest.CaptureFixture[str]) -> None
 
 def test_every_command_shows_its_help() -> None:
     def all_of(group: click.Group, above: list[str]) -> list[list[str]]:
-        found = []
+        collected = []
         ctx = click.Context(group)
         for name in group.list_commands(ctx):
             command = group.get_command(ctx, name)
-            found.append([*above, name])
+            collected.append([*above, name])
             if isinstance(command, click.Group):
-                found += all_of(command, [*above, name])
-        return found
+                collected += all_of(command, [*above, name])
+        return collected
 
     commands = all_of(root, [])
     assert len(commands) > 60
@@ -190,9 +190,9 @@ def test_changes_of_labels() -> None:
 def test_data_of_config_maps_and_secrets(tmp_path: Path) -> None:
     (tmp_path / "f").write_bytes(b"\xff")
     (tmp_path / "env").write_text("# x\nA=1\n\nB=2=3\n")
-    found = load_data_sources(("k='v'",), (str(tmp_path / "f"), f"g={tmp_path / 'f'}"), (str(tmp_path / "env"),))
-    assert found == {"k": b"'v'", "f": b"\xff", "g": b"\xff", "A": b"1", "B": b"2=3"}
-    assert base64.b64encode(found["f"]) == b"/w=="
+    loaded = load_data_sources(("k='v'",), (str(tmp_path / "f"), f"g={tmp_path / 'f'}"), (str(tmp_path / "env"),))
+    assert loaded == {"k": b"'v'", "f": b"\xff", "g": b"\xff", "A": b"1", "B": b"2=3"}
+    assert base64.b64encode(loaded["f"]) == b"/w=="
     with pytest.raises(CommandError, match="already exists"):
         load_data_sources(("a=1", "a=2"), (), ())
 
@@ -231,11 +231,11 @@ def test_which_pods_a_drain_moves() -> None:
         owners = [{"kind": owner, "controller": True}] if owner else []
         return {"metadata": {"name": name, "namespace": "n", "ownerReferences": owners}, "spec": spec}
 
-    given = {"ignore_daemonsets": True, "delete_emptydir_data": False, "force": False}
-    leaving, ignored, problems = filter_pods_for_drain([pod("a", "ReplicaSet"), pod("b", "DaemonSet")], given)
-    assert ([one["metadata"]["name"] for one in leaving], ignored, problems) == (["a"], ["n/b"], [])
+    drain_options = {"ignore_daemonsets": True, "delete_emptydir_data": False, "force": False}
+    leaving, ignored, problems = filter_pods_for_drain([pod("a", "ReplicaSet"), pod("b", "DaemonSet")], drain_options)
+    assert ([obj["metadata"]["name"] for obj in leaving], ignored, problems) == (["a"], ["n/b"], [])
     volumes = [{"name": "v", "emptyDir": {}}]
-    _, _, problems = filter_pods_for_drain([pod("c"), pod("d", "ReplicaSet", volumes=volumes)], given)
+    _, _, problems = filter_pods_for_drain([pod("c"), pod("d", "ReplicaSet", volumes=volumes)], drain_options)
     assert len(problems) == 2
 
 

@@ -20,12 +20,12 @@ def test_a_new_certificate_takes_the_place_of_the_old_one(tmp_path: Path, monkey
     run(["config", "set-cluster", "lab", ca])
     run(["config", "set-credentials", "ann", *pair])
     run(["config", "set-credentials", "ann", *pair, "--embed-certs"])
-    found = yaml.safe_load(config.read_text())
-    assert [one["cluster"] for one in found["clusters"]] == [
+    parsed = yaml.safe_load(config.read_text())
+    assert [entry["cluster"] for entry in parsed["clusters"]] == [
         {"server": "https://shop", "certificate-authority": str(pem)},
         {"certificate-authority": str(pem)},
     ]
-    assert found["users"][0]["user"] == {"client-certificate-data": "bmV3", "client-key-data": "bmV3"}
+    assert parsed["users"][0]["user"] == {"client-certificate-data": "bmV3", "client-key-data": "bmV3"}
 
 
 def test_single_properties_and_names_can_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -47,11 +47,11 @@ def test_single_properties_and_names_can_change(tmp_path: Path, monkeypatch: pyt
         "unset contexts.new.user",
     ):
         assert run(["config", *words.split()]) == 0, words
-    found = yaml.safe_load(config.read_text())
-    assert found["clusters"] == [{"name": "my.home", "cluster": {"certificate-authority": str(pem)}}]
-    assert found["users"] == [{"name": "ann", "user": {"client-key-data": "a2V5"}}]
-    assert found["contexts"] == [{"name": "new", "context": {"cluster": "my.home"}}]
-    assert found["current-context"] == "new"
+    parsed = yaml.safe_load(config.read_text())
+    assert parsed["clusters"] == [{"name": "my.home", "cluster": {"certificate-authority": str(pem)}}]
+    assert parsed["users"] == [{"name": "ann", "user": {"client-key-data": "a2V5"}}]
+    assert parsed["contexts"] == [{"name": "new", "context": {"cluster": "my.home"}}]
+    assert parsed["current-context"] == "new"
     assert [
         run(["config", *words.split()]) for words in ("set clusters.x 1", "set a.b.token 1", "rename-context a b")
     ] == [1] * 3
@@ -66,9 +66,9 @@ def test_a_flat_kubeconfig_needs_no_other_file(
     run(["config", "set-credentials", "ann", "--token=secret"])
     capsys.readouterr()
     assert run(["config", "view", "--flatten"]) == 0
-    found = yaml.safe_load(capsys.readouterr().out)
-    assert found["clusters"][0]["cluster"] == {"certificate-authority-data": "bmV3"}
-    assert found["users"][0]["user"] == {"token": "secret"}
+    parsed = yaml.safe_load(capsys.readouterr().out)
+    assert parsed["clusters"][0]["cluster"] == {"certificate-authority-data": "bmV3"}
+    assert parsed["users"][0]["user"] == {"token": "secret"}
 
 
 def test_lists_that_kubectl_has_left_empty_get_entries(tmp_path: Path) -> None:
@@ -89,9 +89,9 @@ def test_an_empty_flag_clears_its_field(tmp_path: Path, monkeypatch: pytest.Monk
         "set-cluster lab --server=https://lab",
     ):
         assert run(["config", *words.split()]) == 0
-    found = yaml.safe_load(config.read_text())
-    assert (found["contexts"][0]["context"], found["users"][0]["user"]) == ({"user": "ann"}, {})
-    assert found["clusters"][0]["cluster"] == {"insecure-skip-tls-verify": True, "server": "https://lab"}
+    parsed = yaml.safe_load(config.read_text())
+    assert (parsed["contexts"][0]["context"], parsed["users"][0]["user"]) == ({"user": "ann"}, {})
+    assert parsed["clusters"][0]["cluster"] == {"insecure-skip-tls-verify": True, "server": "https://lab"}
 
 
 def test_certificates_are_checked_again(tmp_path: Path) -> None:
@@ -104,7 +104,7 @@ def test_certificates_are_checked_again(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["n", "012345678901", "1e3", "12:30"])
 def test_names_stay_texts_for_all_readers(name: str, tmp_path: Path) -> None:
-    """kubectl refuses the whole file for one name that it takes for a boolean or a number."""
+    """kubectl rejects the whole file for one name that it takes for a boolean or a number."""
     config = tmp_path / "config"
     assert run(["config", "set-context", name, f"--kubeconfig={config}"]) == 0
     for found in (yaml_body.parse(config.read_bytes())[0], yaml.safe_load(config.read_text())):

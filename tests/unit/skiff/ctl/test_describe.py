@@ -36,7 +36,7 @@ def test_a_pod() -> None:
     event = {"type": "Warning", "reason": "BackOff", "message": "m\n", "count": 3, "source": {"component": "kubelet"}}
     event |= {"firstTimestamp": "2026-01-02T02:50:00Z", "lastTimestamp": "2026-01-02T02:59:00Z"}
     state = {"name": "c", "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "restartCount": 4, "ready": False}
-    found = described("Pod", "", pod(phase="Running", hostIP="1.2.3.4", containerStatuses=[state]), events=[event])
+    output = described("Pod", "", pod(phase="Running", hostIP="1.2.3.4", containerStatuses=[state]), events=[event])
     for line in (
         "Node:         n/1.2.3.4",
         "Labels:       a=1",
@@ -47,7 +47,7 @@ def test_a_pod() -> None:
         "QoS Class:          BestEffort",
         "  Warning  BackOff  60s (x3 over 10m)  kubelet  m",
     ):
-        assert line in found
+        assert line in output
 
 
 def test_an_object_of_an_unknown_type_is_an_outline() -> None:
@@ -57,9 +57,9 @@ def test_an_object_of_an_unknown_type_is_an_outline() -> None:
         "metadata": META,
         "spec": {"someField": [{"a": True}, {"a": None}], "l": [1]},
     }
-    found = described("Thing", "x.io", obj)
-    assert found[:3] == ["Name:         x", "Namespace:    d", "Labels:       a=1"]
-    assert found[-6:] == ["Spec:", "  L:", "    1", "  Some Field:", "    A:  true", "    A:  <nil>"]
+    output = described("Thing", "x.io", obj)
+    assert output[:3] == ["Name:         x", "Namespace:    d", "Labels:       a=1"]
+    assert output[-6:] == ["Spec:", "  L:", "    1", "  Some Field:", "    A:  true", "    A:  <nil>"]
 
 
 def test_a_stateful_set_shows_how_it_is_updated() -> None:
@@ -70,14 +70,14 @@ def test_a_stateful_set_shows_how_it_is_updated() -> None:
         "template": {"spec": {"containers": []}},
     }
     obj = {"kind": "StatefulSet", "metadata": META, "spec": spec}
-    found = [line.split() for line in described("StatefulSet", "apps", obj)]
-    assert ["Partition:", "0"] in found
-    assert ["MaxUnavailable:", "1"] in found
+    output = [line.split() for line in described("StatefulSet", "apps", obj)]
+    assert ["Partition:", "0"] in output
+    assert ["MaxUnavailable:", "1"] in output
 
 
 def test_a_secret_shows_sizes_only() -> None:
-    found = described("Secret", "", {"kind": "Secret", "metadata": META, "type": "Opaque", "data": {"p": "c2VjcmV0"}})
-    assert "p:  6 bytes" in found
+    output = described("Secret", "", {"kind": "Secret", "metadata": META, "type": "Opaque", "data": {"p": "c2VjcmV0"}})
+    assert "p:  6 bytes" in output
 
 
 def test_node_sums_pod_requests() -> None:
@@ -87,9 +87,9 @@ def test_node_sums_pod_requests() -> None:
         return {**one, "spec": {"containers": [{"name": "c", "image": "i", "resources": requests}]}}
 
     node = {"metadata": {"name": "n"}, "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "10"}}}
-    found = described("Node", "", node, pods=[asking("250m", "64Mi"), asking("750m", "64Mi")])
-    assert "  cpu                1 (50%)      0 (0%)" in found
-    assert "  memory             128Mi (12%)  0 (0%)" in found
+    output = described("Node", "", node, pods=[asking("250m", "64Mi"), asking("750m", "64Mi")])
+    assert "  cpu                1 (50%)      0 (0%)" in output
+    assert "  memory             128Mi (12%)  0 (0%)" in output
 
 
 def test_endpoints_of_a_service() -> None:
@@ -98,8 +98,8 @@ def test_endpoints_of_a_service() -> None:
         {"addresses": ["10.1.0.9"], "conditions": {"ready": False}}
     ]
     slices = [{"ports": [{"name": "h", "port": 8080}], "endpoints": endpoints}]
-    found = described("Service", "", {"kind": "Service", "metadata": META, "spec": spec}, endpoint_slices=slices)
-    assert "Endpoints:         10.1.0.0:8080,10.1.0.1:8080,10.1.0.2:8080 + 1 more..." in found
+    output = described("Service", "", {"kind": "Service", "metadata": META, "spec": spec}, endpoint_slices=slices)
+    assert "Endpoints:         10.1.0.0:8080,10.1.0.1:8080,10.1.0.2:8080 + 1 more..." in output
 
 
 def deployment(generation: int = 1, **status: Any) -> dict[str, Any]:

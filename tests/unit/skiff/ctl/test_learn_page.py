@@ -1,4 +1,4 @@
-"""What `learn page` answers without a cluster, and its shell."""
+"""What `learn page` serves without a cluster, and its shell."""
 
 from __future__ import annotations
 
@@ -36,28 +36,30 @@ async def page_server() -> AsyncIterator[Any]:
             yield server
 
 
-async def answer(path: str, *headers: str, host: str = "127.0.0.1:8000") -> str:
+async def get_response(path: str, *headers: str, host: str = "127.0.0.1:8000") -> str:
     async with page_server() as server:
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
         writer.write("\r\n".join([f"GET {path} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
-        found = await reader.read()
+        response = await reader.read()
         writer.close()
-    return found.decode()
+    return response.decode()
 
 
 async def test_page_never_serves_cluster_content() -> None:
-    assert '<div id="page">' in await answer("/secret/ui/", "Sec-Fetch-Mode: navigate")
-    assert (await answer("/secret/ui/main.js")).startswith("HTTP/1.1 200 ")
-    assert (await answer("/guessed/ui/")).startswith("HTTP/1.1 404 ")
+    assert '<div id="page">' in await get_response("/secret/ui/", "Sec-Fetch-Mode: navigate")
+    assert (await get_response("/secret/ui/main.js")).startswith("HTTP/1.1 200 ")
+    assert (await get_response("/guessed/ui/")).startswith("HTTP/1.1 404 ")
     pod = "/secret/api/v1/namespaces/default/pods/web/proxy/"
-    assert (await answer(pod, "Sec-Fetch-Mode: navigate")).startswith("HTTP/1.1 404 ")
+    assert (await get_response(pod, "Sec-Fetch-Mode: navigate")).startswith("HTTP/1.1 404 ")
 
 
 async def test_other_sites_are_denied_even_with_the_secret() -> None:
-    assert (await answer("/secret/ui/", host="localhost.example.org:8000")).startswith("HTTP/1.1 403 ")
+    assert (await get_response("/secret/ui/", host="localhost.example.org:8000")).startswith("HTTP/1.1 403 ")
     for origin in ("https://example.org", "http://127.0.0.1:8001", "null"):
-        assert (await answer("/secret/learn/shell", f"Origin: {origin}")).startswith("HTTP/1.1 403 ")
-    assert (await answer("/secret/ui/", "Origin: http://localhost:9", host="localhost:9")).startswith("HTTP/1.1 200 ")
+        assert (await get_response("/secret/learn/shell", f"Origin: {origin}")).startswith("HTTP/1.1 403 ")
+    assert (await get_response("/secret/ui/", "Origin: http://localhost:9", host="localhost:9")).startswith(
+        "HTTP/1.1 200 "
+    )
 
 
 @pytest.fixture
@@ -81,7 +83,7 @@ async def terminal() -> AsyncIterator[ClientConnection]:
 
     async with page_server() as server, contextlib.AsyncExitStack() as stack:
         stack.enter_context(patch.object(learn_app, "_serve_shell", shell))
-        # Without a limit: the answer to a close stands behind all that nobody has read.
+        # Without a limit: the reply to a close is queued behind all that nobody has read.
         browser = await connect(f"ws://127.0.0.1:{server.port}/secret/learn/shell", max_queue=None)
         await browser.send(frame(RESIZE, json.dumps({"Width": 80, "Height": 24}).encode()))
         async with asyncio.timeout(30):

@@ -21,7 +21,7 @@ V1 = "client.authentication.k8s.io/v1"
 
 
 def kubeconfig(directory: Path, answer: Any, code: int = 0, **rest: Any) -> Path:
-    """One whose program notes what it gets, writes `answer` and ends with `code`."""
+    """One whose plugin records its input, writes `answer` and ends with `code`."""
     program = directory / "bin" / "sso"
     program.parent.mkdir(exist_ok=True)
     (directory / "answer").write_text(answer if isinstance(answer, str) else json.dumps(answer))
@@ -60,8 +60,8 @@ def test_exec_plugin_input_matches_kubectl(tmp_path: Path) -> None:
 
 
 def test_a_certificate_counts_as_the_users(tmp_path: Path) -> None:
-    found = chosen(kubeconfig(tmp_path, credential(clientCertificateData="certificate", clientKeyData="key")))
-    assert (found.client_certificate, found.client_key, found.token) == (b"certificate", b"key", None)
+    selected = chosen(kubeconfig(tmp_path, credential(clientCertificateData="certificate", clientKeyData="key")))
+    assert (selected.client_certificate, selected.client_key, selected.token) == (b"certificate", b"key", None)
 
 
 async def test_exec_plugin_reruns_on_expiry_or_rejection(tmp_path: Path) -> None:
@@ -84,7 +84,7 @@ async def test_exec_plugin_reruns_on_expiry_or_rejection(tmp_path: Path) -> None
         good = "Bearer t-4"
         with pytest.raises(StatusError):
             await client.get("/version")
-    assert [one[-1] for one in seen] == ["1", "1", "1", "2", "2", "3", "3"]
+    assert [entry[-1] for entry in seen] == ["1", "1", "1", "2", "2", "3", "3"]
 
 
 def test_explicit_token_skips_exec_plugin(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""`skiffctl migrate ingress`: what becomes of Ingresses, and which answers differ."""
+"""`skiffctl migrate ingress`: what becomes of Ingresses, and which responses differ."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def ingress(*paths: dict[str, Any], host: str = "a.example", name: str = "shop",
 def made(*objects: dict[str, Any]) -> tuple[dict[str, Any], dict[str, dict[str, Any]], list[str]]:
     """The Gateway's listeners and the specs of the others, by name; then comments."""
     (front, *others), comments = migrate(objects, FRONT, "skiff")
-    listeners = {one["name"]: one for one in front["spec"]["listeners"]}
-    return listeners, {one["metadata"]["name"]: one["spec"] for one in others}, comments
+    listeners = {listener["name"]: listener for listener in front["spec"]["listeners"]}
+    return listeners, {obj["metadata"]["name"]: obj["spec"] for obj in others}, comments
 
 
 def redirect(**where: Any) -> dict[str, Any]:
@@ -62,10 +62,10 @@ def test_protected_routes_stay_protected(guard: str) -> None:
 
 
 def test_cors_does_not_expose_credentialed_responses() -> None:
-    """Gateways name the origin that asks, where ingress-nginx says `*`, with which browsers send none."""
+    """Gateways name the requesting origin, where ingress-nginx says `*`, with which browsers send none."""
     for origins, trusts in (("", False), ("https://b.example", True)):
-        given = {"enable-cors": "true", "cors-allow-origin": origins}
-        _, routes, _ = made(ingress(path(), nginx=given))
+        cors_annotations = {"enable-cors": "true", "cors-allow-origin": origins}
+        _, routes, _ = made(ingress(path(), nginx=cors_annotations))
         assert routes["shop.a.example"]["rules"][0]["filters"][0]["cors"]["allowCredentials"] is trusts
 
 
@@ -125,7 +125,7 @@ def test_unconvertible_features_are_reported() -> None:
         "one label",
         "no Secret",
     ):
-        assert [text in one for one in comments].count(True) == 1, text
+        assert [text in comment for comment in comments].count(True) == 1, text
 
 
 def test_a_canary_shares_the_rule_of_the_other_ingress() -> None:
@@ -135,7 +135,7 @@ def test_a_canary_shares_the_rule_of_the_other_ingress() -> None:
     by_header, others = routes["shop.a.example"]["rules"]
     assert by_header["matches"][0]["headers"] == [{"name": "x-new", "value": "yes"}]
     assert by_header["backendRefs"] == [{"name": "next", "port": 80}]
-    assert [one["weight"] for one in others["backendRefs"]] == [90, 10]
+    assert [ref["weight"] for ref in others["backendRefs"]] == [90, 10]
     assert (list(routes), comments) == (["shop.a.example"], [])
     assert "needs another Ingress" in made(new)[2][0]
 
@@ -149,7 +149,7 @@ def test_hosts_share_listeners_and_older_ingresses_win() -> None:
     assert listeners["https.a.example"]["tls"]["certificateRefs"] == [{"name": "a-tls", "namespace": "shop"}]
     assert specs["a-tls"]["from"][0]["namespace"] == "default"
     assert comments == ["default/new: a.example/a belongs to shop/shop, which is older"]
-    sections = {name: [one["sectionName"] for one in spec.get("parentRefs", ())] for name, spec in specs.items()}
+    sections = {name: [ref["sectionName"] for ref in spec.get("parentRefs", ())] for name, spec in specs.items()}
     both = ["http", "https.a.example"]
     assert sections == {
         "a-tls": [],
@@ -158,12 +158,12 @@ def test_hosts_share_listeners_and_older_ingresses_win() -> None:
         "new.a.example": both,
         "new": both[:1],
     }
-    assert [one["matches"][0]["path"]["value"] for one in specs["new.a.example"]["rules"]] == ["/b", "/"]
+    assert [rule["matches"][0]["path"]["value"] for rule in specs["new.a.example"]["rules"]] == ["/b", "/"]
 
 
 def test_more_paths_than_a_route_can_have() -> None:
     _, routes, _ = made(ingress(*(path(f"/{number}") for number in range(20))))
-    assert [len(one["rules"]) for one in routes.values()] == [16, 4]
+    assert [len(route["rules"]) for route in routes.values()] == [16, 4]
 
 
 @pytest.mark.parametrize(
@@ -206,7 +206,7 @@ async def test_responses_are_compared(capsys: pytest.CaptureFixture[str]) -> Non
         for server in (old, new):
             threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
-            addresses = [f"127.0.0.1:{one.server_port}" for one in (old, new)]
+            addresses = [f"127.0.0.1:{server.server_port}" for server in (old, new)]
             one = ingress(path("/a")) | {"status": {"loadBalancer": {"ingress": [{"ip": addresses[0]}]}}}
             assert await command.compare([one], {"status": {"addresses": [{"value": addresses[1]}]}}) == 1
         finally:

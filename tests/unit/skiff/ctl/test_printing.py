@@ -49,7 +49,7 @@ ODD = [
 @pytest.mark.parametrize("write", [to_yaml, to_kyaml])
 def test_texts_come_back_as_texts(write: Any) -> None:
     value = {
-        "data": {f"k{one}": one for one in ODD if "\n" not in one},
+        "data": {f"k{text}": text for text in ODD if "\n" not in text},
         "all": ODD,
         "n": [1, [2.5], {}, [], None, True],
     }
@@ -153,7 +153,7 @@ def test_invalid_template_is_rejected(template: str) -> None:
 def test_custom_columns() -> None:
     columns = CustomColumns("NAME:.metadata.name,N:{.status.n},NONE:.x.y")
     assert columns.names == ["NAME", "N", "NONE"]
-    assert [columns.row(one) for one in DOCUMENT["items"]] == [["a", "3", "<none>"], ["b", "<none>", "<none>"]]
+    assert [columns.row(obj) for obj in DOCUMENT["items"]] == [["a", "3", "<none>"], ["b", "<none>", "<none>"]]
     with pytest.raises(ValueError):
         CustomColumns("NAME")
 

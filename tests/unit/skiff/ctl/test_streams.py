@@ -107,7 +107,7 @@ def test_cp_uses_container_working_directory(tmp_path: Path) -> None:
                 archive.addfile(tarfile.TarInfo(name))
         packed.seek(0)
         unpack(packed, ".", tmp_path / "copy")
-    assert [one for one in tmp_path.rglob("*") if one.is_file()] == [tmp_path / "copy/a/b"]
+    assert [entry for entry in tmp_path.rglob("*") if entry.is_file()] == [tmp_path / "copy/a/b"]
 
 
 @pytest.mark.parametrize("close_code", [1000, 1011])
@@ -121,7 +121,7 @@ async def test_close_without_exit_code_is_failure(tmp_path: Path, close_code: in
 
 
 async def test_a_stream_outlasts_a_reader_that_pauses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Pings and their answers wait behind the data, as long as a process or a local client does not read."""
+    """Pings and their responses wait behind the data, as long as a process or a local client does not read."""
 
     async def late(socket: ServerConnection) -> None:
         socket.transport.pause_reading()

@@ -56,8 +56,8 @@ def test_containers_merge_by_name() -> None:
     )
     expected = deployment(template=pods({"name": "c", "image": "3"}, {"name": "a", "image": "2"}))
     _, after = applied(before, expected, current)
-    found = {one["name"]: one["image"] for one in after["spec"]["template"]["spec"]["containers"]}
-    assert found == {"c": "3", "a": "2", "injected": "x"}
+    images = {container["name"]: container["image"] for container in after["spec"]["template"]["spec"]["containers"]}
+    assert images == {"c": "3", "a": "2", "injected": "x"}
 
 
 def test_elements_with_the_same_key_that_have_not_changed_are_left_alone() -> None:

@@ -49,7 +49,7 @@ def event(reason: str, message: str) -> dict[str, Any]:
 
 def cause(pod: dict[str, Any], *warnings: dict[str, Any]) -> str:
     """As the command chooses it."""
-    words, container = min(causes.pod_problems(pod, warnings, NOW), key=lambda one: causes.rank(one[0]))
+    words, container = min(causes.pod_problems(pod, warnings, NOW), key=lambda problem: causes.rank(problem[0]))
     return causes.explain(words, causes.pod_placeholders(pod, container))
 
 
@@ -242,9 +242,9 @@ def test_node_without_status_has_no_capacity() -> None:
 
 
 def with_sidecar(state: dict[str, Any], sidecar: dict[str, Any], phase: str) -> dict[str, Any]:
-    found = pod(state, initContainers=[{"name": "side", "image": "side", "restartPolicy": "Always"}])
-    found["status"] |= {"phase": phase, "initContainerStatuses": [{"name": "side", "ready": False, **sidecar}]}
-    return found
+    sidecar_pod = pod(state, initContainers=[{"name": "side", "image": "side", "restartPolicy": "Always"}])
+    sidecar_pod["status"] |= {"phase": phase, "initContainerStatuses": [{"name": "side", "ready": False, **sidecar}]}
+    return sidecar_pod
 
 
 def test_a_sidecar_that_is_stopped_after_the_work_has_not_crashed() -> None:

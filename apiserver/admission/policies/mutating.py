@@ -1,7 +1,7 @@
 """MutatingAdmissionPolicies: their expressions return a JSON patch, or a configuration to apply."""
 
 from collections.abc import Iterator
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from apimachinery import Obj
@@ -184,10 +184,7 @@ async def _invoke(
     for index, mutation in enumerate(policy.spec["mutations"]):
         if request.obj is None:
             break
-        result = await evaluate_with_authorizer(
-            lambda position=index, current=variables: policy.evaluate_mutation(position, current),
-            authorizer_cache,  # type: ignore[misc]
-        )
+        result = await evaluate_with_authorizer(partial(policy.evaluate_mutation, index, variables), authorizer_cache)
         await _apply_mutation(mutation["patchType"], result, invocation.matched_resource, request)
         variables = await build_policy_variables(invocation, request, authorizer_cache, objects)
     if canonical_json(request.obj) != before:

@@ -10,13 +10,14 @@ from apimachinery.conditions import find_condition
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.patch import merge_patch
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
+from apimachinery.selectable import PEER_ANNOTATION
 from component_base.clock import Clock
 from controller_manager import entry
 from kubeclient.contracts.pod_network import BACKEND_KEY, VXLAN
 from kubeclient.contracts.volumes import CLASSES, StorageClass, default_class
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.addons import gateway_api, manifests
-from skiff.cluster.config.settings import ClusterSettings
+from skiff.cluster.config.settings import ClusterSettings, SettingsError
 
 POLL_INTERVAL_SECONDS = 0.2
 
@@ -52,8 +53,8 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
         if (name := body["metadata"]["name"]) in existing_names[collection]:
             await patch_if_changed(client, f"{collection}/{name}", body)
         else:
-            if name == manifests.CLUSTER_SETTINGS:  # only a new cluster gets the default backend
-                body["data"][BACKEND_KEY] = settings.network_backend or VXLAN
+            if name == manifests.CLUSTER_SETTINGS:
+                body["data"][BACKEND_KEY] = settings.network_backend or await _default_backend(client)
             created += await _create_if_missing(client, collection, body)
     disabled = [] if settings.classic_tokens else manifests.load_section("classic")
     for collection, body in disabled + (manifests.scrape_targets(settings) if settings.metrics == "host" else []):
@@ -65,6 +66,20 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
                 await client.delete(path)
     created += await _add_classes(client)
     return created + await _register_metrics_api(client, settings)
+
+
+async def _default_backend(client: RestClient) -> str:
+    """Returns the network backend of a new cluster.
+
+    Raises SettingsError if nodes already use a backend, since the default could silently turn encryption off.
+    """
+    nodes = (await client.get("/api/v1/nodes"))["items"]
+    if any(PEER_ANNOTATION in (node["metadata"].get("annotations") or {}) for node in nodes):
+        raise SettingsError(
+            f"ConfigMap kube-system/{manifests.CLUSTER_SETTINGS} was deleted, so the network backend is unknown; "
+            "run `skiff up --network-backend=NAME` with vxlan, wireguard or host-gw"
+        )
+    return VXLAN
 
 
 async def _add_classes(client: RestClient) -> int:

@@ -10,6 +10,7 @@ from kube_proxy.pod_network import wireguard_keys
 from kubeclient.contracts.pod_network import BACKEND_KEY, SETTINGS, PeerRecord
 from kubeclient.contracts.revocations import Revocation
 from kubeclient.kubeconfig import KubeConfig
+from skiff.cluster.addons import bootstrap_objects
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import pod_network
@@ -76,3 +77,12 @@ async def test_a_restored_node_object_does_not_readmit_a_removed_node(tmp_path: 
     nodes = [node["metadata"] for node in (await client.get("/api/v1/nodes"))["items"]]
     assert [node["name"] for node in nodes if node["annotations"].get(PEER_ANNOTATION)] == ["kept"]
     assert "skiff node remove stolen" in messages[0]
+
+
+async def test_deleting_the_settings_does_not_switch_to_an_unencrypted_backend() -> None:
+    client = MemoryApi().client()
+    await client.create("/api/v1/nodes", {"metadata": {"name": "cp", "annotations": {PEER_ANNOTATION: "{}"}}})
+    node = ClusterSettings(node_name="cp", node_ip="192.0.2.1")
+    with pytest.raises(SettingsError, match="skiff up --network-backend"):
+        await bootstrap_objects.apply(client, node, "", "", node.server)
+    assert BACKEND_KEY not in await config_maps.read(client, SETTINGS)

@@ -16,6 +16,7 @@ from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import pod_network
 from skiff.cluster.pki import config_maps, revocation
 from tests.unit.kubeclient.memory_api import MemoryApi
+from tests.unit.skiff.test_bootstrap_objects import Store
 
 
 @pytest.fixture(autouse=True)
@@ -80,7 +81,7 @@ async def test_a_restored_node_object_does_not_readmit_a_removed_node(tmp_path: 
 
 
 async def test_deleting_the_settings_does_not_switch_to_an_unencrypted_backend() -> None:
-    client = MemoryApi().client()
+    client = Store().client()
     await client.create("/api/v1/nodes", {"metadata": {"name": "cp", "annotations": {PEER_ANNOTATION: "{}"}}})
     node = ClusterSettings(node_name="cp", node_ip="192.0.2.1")
     with pytest.raises(SettingsError, match="skiff up --network-backend"):

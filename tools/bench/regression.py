@@ -5,6 +5,7 @@ row has their medians and the ratio of this checkout to the baseline.
 
 - creates: the cases of `tools.bench.creates`, with the CPU time of the whole control plane.
 - fixture: from the start of the test fixture's process until its first cluster is ready, and the next cluster.
+  Here both sides start at once, since other load varies by more than they differ.
 - idle (as root): all components of `skiff up` in a network namespace, before and after a request for the dashboard.
 """
 
@@ -16,6 +17,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -55,6 +57,11 @@ def compare(
     for number in range(rounds):
         for index in (1, 0) if number % 2 else (0, 1):
             results[index].append(measure(sides[index]))
+    print_medians(titles, results)
+
+
+def print_medians(titles: Sequence[str], results: Sequence[Sequence[Sequence[float]]]) -> None:
+    """`results` is indexed by side, round and title."""
     for title, old, new in zip(titles, comparison.medians(results[0]), comparison.medians(results[1]), strict=True):
         print(f"{title:52}{old:10.2f}{new:10.2f}{new / old:8.2f}", flush=True)
 
@@ -75,7 +82,7 @@ def compare_creates(pythons: Sequence[Path], rounds: int, names: Sequence[str]) 
 
 
 def compare_fixture(pythons: Sequence[Path], rounds: int) -> None:
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory() as directory, ThreadPoolExecutor() as pool:
         Path(directory, "test_start.py").write_text(FIXTURE_TESTS)
         env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "XDG_CACHE_HOME": directory}
 
@@ -84,12 +91,12 @@ def compare_fixture(pythons: Sequence[Path], rounds: int) -> None:
             output = subprocess.check_output(argv, cwd=directory, env=env, text=True)
             return [float(value) for value in re.findall(r"milliseconds: (\S+)", output)]
 
-        for python in pythons:
-            measure(python)
+        list(pool.map(measure, pythons))
         cache = Path(directory, "skiff-testing")  # background processes write it; file names are 16 hex digits
         eventually(lambda: len(list(cache.glob("[0-9a-f]" * 16))) == len(pythons), "both import caches are written")
         titles = "fixture: first cluster, ms", "  CPU ms", "fixture: next cluster, ms"
-        compare(titles, pythons, measure, 3 * rounds)
+        pairs = [list(pool.map(measure, pythons)) for _ in range(3 * rounds)]
+        print_medians(titles, list(zip(*pairs, strict=True)))
 
 
 def measure_idle(python: Path) -> list[float]:

@@ -96,6 +96,9 @@ def test_cluster_recovers_after_all_ips_change(masters: list[Host]) -> None:
         assert f"this host no longer has {first.address}, which the cluster uses" in reported
         assert f"`skiff up` changes it to {masters[0].address}" in reported
         list(pool.map(lambda host: host.skiff("up", "--no-kubeconfig"), masters))
+    for host in masters:  # only the tunnel endpoints change
+        key = f"peer.{host.name}"
+        before[key] = re.sub('"address":"[^"]+"', f'"address":"{host.address}"', before[key])
     assert cluster_settings(masters[0]) == before
     eventually(lambda: "no response" not in masters[0].skiff("status").stdout, "all members at their new addresses")
     test_nodes_discover_all_control_plane_nodes(masters)

@@ -77,17 +77,20 @@ def is_before(release: str) -> bool:
 
 
 def is_default() -> bool:
-    """Returns whether this process serves RELEASE with its default gates."""
+    """Returns whether this process emulates no older Kubernetes release and uses the default feature gates."""
     return not _selection.gates
 
 
 def is_disabled(gate: str) -> bool:
-    """Returns whether a gate that is on by default in RELEASE is off, or is unknown to the emulated release."""
+    """Returns whether a feature gate is turned off or is unknown to the emulated Kubernetes release.
+
+    Only for gates that are on by default in the release that skiff implements (`RELEASE`).
+    """
     return not _selection.gates.get(gate, _selection.version == RELEASE)
 
 
 def is_opted_in(gate: str) -> bool:
-    """Returns whether a gate that is off by default in RELEASE is on."""
+    """Returns whether a feature gate that is off by default in the implemented Kubernetes release has been enabled."""
     return _selection.gates.get(gate, False)
 
 
@@ -97,7 +100,10 @@ def newer_kinds() -> frozenset[str]:
 
 
 def holds(condition: str) -> bool:
-    """Evaluates the `when(...)` condition of a line in a rule file: `Gate`, `!Gate` or `<1.36`."""
+    """Returns whether the `when(...)` condition of a line in a rule file is true for this process.
+
+    `Gate` requires an enabled feature gate, `!Gate` a disabled one, and `<1.36` an emulated release before 1.36.
+    """
     if condition.startswith("<"):
         return is_before(condition[1:])
     return is_disabled(condition.removeprefix("!")) == condition.startswith("!")

@@ -168,7 +168,7 @@ _FORMATS: dict[str, Callable[[str], bool]] = {
 
 
 def known_format(name: str, types: tuple[str, ...]) -> str:
-    """The format if it is checked for values of these types, otherwise ""."""
+    """Returns `name` if this OpenAPI schema format is validated for values of the JSON `types`, otherwise ""."""
     if name.startswith("k8s") and features.is_before("1.35"):
         return ""
     match types:

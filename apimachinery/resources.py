@@ -101,7 +101,10 @@ class ResourceInfo:
 
     @property
     def storage_version_hash(self) -> str:
-        """Part of discovery, so that clients notice when the storage version changes."""
+        """Returns the resource's `storageVersionHash` for API discovery, or "" if the resource is not stored.
+
+        Clients use it to notice that the storage version has changed.
+        """
         if not self.is_stored:
             return ""
         text = f"{self.storage_group}/{self.storage_version}/{self.kind}"
@@ -111,7 +114,10 @@ class ResourceInfo:
         return self._subresources.get(name)
 
     def convert(self, obj: Obj, api_version: str) -> Obj:
-        """The object in another version. The given one is not changed, and is returned if no conversion is needed."""
+        """Returns `obj` converted to another API version, without mutating it.
+
+        Returns `obj` itself if it has that version.
+        """
         if obj["apiVersion"] == api_version:
             return obj
         return self.strategy.conversions.get(api_version, dict)(obj) | {"apiVersion": api_version}

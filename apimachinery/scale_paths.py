@@ -55,7 +55,10 @@ def _names(path: str) -> list[str]:
 
 
 def nested_value(obj: Obj, path: str, expected_type: type) -> Any:
-    """The value at a path of names, None if absent or below a null. Raises WrongTypeError."""
+    """Returns the value at a dotted path such as `.spec.replicas`, or None if it is absent or below a null.
+
+    Raises WrongTypeError if the value is not of `expected_type`.
+    """
     value: Any = obj
     prefix = ""
     for name in _names(path):

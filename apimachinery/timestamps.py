@@ -81,7 +81,7 @@ def parse(text: str) -> float:
 
 
 def parse_or(text: object, default: float) -> float:
-    """The time in a field, or `default` if the field is absent or unreadable."""
+    """Parses an RFC 3339 timestamp to Unix seconds. Returns `default` if `text` is missing or invalid."""
     if not isinstance(text, str) or not text:
         return default
     try:

@@ -61,7 +61,10 @@ class Catalog:
         return (group, version) in self._builtin
 
     def groups(self) -> list[tuple[str, list[str]]]:
-        """(group, versions with the preferred one first) in discovery's order; the core group is ""."""
+        """Returns the served API groups in discovery order as (group, versions), preferred version first.
+
+        The core group is "".
+        """
         versions_by_group: dict[str, list[str]] = {}
         for entry in GROUP_VERSIONS:
             if (entry.group, entry.version) in self._by_version:

@@ -57,7 +57,10 @@ class ReloadableFile:
         return orjson.dumps({file.name: text for file in files if (text := file.read_text(errors="replace"))})
 
     def load_initial(self, apply: Callable[[bytes], T]) -> T:
-        """Returns `apply(content)` for the initial load. Adds the flag and path to any ValueError."""
+        """Passes the configuration file's initial content to `apply` and returns its result.
+
+        Adds the flag name and file path to any ValueError.
+        """
         try:
             return apply(self.content)
         except ValueError as error:

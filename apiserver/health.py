@@ -127,7 +127,7 @@ class PostStartHooks:
     """Provides upstream's `poststarthook/*` health checks, backed by startup steps and background tasks."""
 
     def __init__(self, registered: asyncio.Event, openapi: Check) -> None:
-        """The caller sets the events in `steps` as the steps finish."""
+        """Creates one event in `steps` for each apiserver startup step. The caller sets it when that step finishes."""
         self.steps = {OBJECTS: asyncio.Event(), ADDRESSES: asyncio.Event(), SERVICE: asyncio.Event()}
         self.steps[REGISTERED] = registered
         self._openapi = openapi

@@ -231,7 +231,7 @@ class Objects(Protocol):
     async def update_raw(
         self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None]
     ) -> Obj:
-        """Like `update`, but stores the result of `change` unchanged, including its status."""
+        """Updates an object with the result of `change`, including its status, without defaulting or validation."""
 
     async def delete(self, info: ResourceInfo, namespace: str, name: str) -> None:
         """Deletes an object; does nothing if it does not exist."""

@@ -93,7 +93,10 @@ class KubernetesService:
             await self._clock.sleep(RENEW_SECONDS)
 
     async def withdraw(self) -> None:
-        """Removes this apiserver's address. The last one leaves the endpoints, for clients that wait for its return."""
+        """Removes this apiserver's address from the endpoints of the `kubernetes` Service at shutdown.
+
+        The last apiserver keeps its address there, for clients that wait for it to restart.
+        """
         lease = self._lease
         self._lease = 0
         self._reconciles_endpoints = False
@@ -236,7 +239,10 @@ def with_secondary_cidr(service_cidr: Obj, cidrs: list[str]) -> Obj | None:
 
 
 def with_ready(service_cidr: Obj, cidrs: Sequence[str], now: float) -> Obj | None:
-    """Adds the condition Ready; None if it is set already, or the object is being deleted or not that of the flag."""
+    """Returns the default ServiceCIDR with a Ready condition added.
+
+    Returns None if it already has one, is being deleted, or differs from `cidrs` (`--service-cluster-ip-range`).
+    """
     if find_condition(service_cidr, "Ready") or service_cidr["metadata"].get("deletionTimestamp"):
         return None
     if service_cidr["spec"]["cidrs"] != list(cidrs):

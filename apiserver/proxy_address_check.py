@@ -52,13 +52,15 @@ def _is_unicast(address: IPv4Address | IPv6Address) -> bool:
 
 
 def require_proxyable_ip(address: str) -> None:
-    """Raises StatusError 400 if the address is not allowed."""
+    """Raises StatusError 400 if the apiserver must not proxy to this IP, such as a loopback or link-local address."""
     if not is_proxyable_ip(address):
         raise errors.bad_request("address not allowed")
 
 
 async def require_proxyable_host(host: str) -> None:
-    """Checks an address, or all addresses of a name. Raises StatusError 400."""
+    """Raises StatusError 400 if `host` is, or resolves to, an IP that the apiserver must not proxy to (SSRF
+    protection).
+    """
     try:
         ip_address(host)
     except ValueError:

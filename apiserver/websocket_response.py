@@ -103,7 +103,9 @@ class WebSocketResponse:
                 self._protocol.send_binary(message)
 
     async def receive(self) -> Any:
-        """Returns when the client has disconnected."""
+        """Implements ASGI `receive` for the WebSocket: ignores client messages and returns once the client has
+        disconnected.
+        """
         while True:
             try:
                 data = await self._reader.read(READ_BYTES)

@@ -65,7 +65,9 @@ class Worker(msgspec.Struct, frozen=True):
 
     @property
     def is_first(self) -> bool:
-        """Whether it does the work that is needed once per apiserver, such as compaction."""
+        """Whether this is the first worker process, which runs the tasks needed once per apiserver, such as etcd
+        compaction.
+        """
         return self.index == 0
 
     @property
@@ -219,10 +221,11 @@ _SAMPLE = re.compile(r"([\w:]+)(\{?)(.*)")
 
 
 def open_mailboxes(count: int) -> tuple[tuple[int, int], ...]:
-    """Returns the descriptors of a socket pair for each worker: the end that it reads, and the end for the others.
+    """Creates the socket pairs over which apiserver worker processes request each other's metrics.
 
-    To request a worker's metrics, another one sends it a socket to write them to. The pairs have no address and are
-    only inherited, so no other process can reach a worker or pose as one.
+    Returns (receiving descriptor, sending descriptor) for each of `count` workers. A requester sends a socket to which
+    the worker writes its metrics. The pairs have no address and are only inherited, so no other process can reach a
+    worker or pose as one.
     """
     pairs = (socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) for _ in range(count))
     return tuple((own.detach(), others.detach()) for own, others in pairs)
@@ -254,7 +257,10 @@ async def _send_metrics(connection: socket.socket) -> None:
 
 
 def accepting_workers(loads: int) -> list[int]:
-    """Returns the indexes of the workers that take clients. `loads` is `Worker.loads`."""
+    """Returns the indexes of the apiserver worker processes that accept connections.
+
+    `loads` is the descriptor of the shared file in which each worker publishes its load.
+    """
     rows = _ROW.iter_unpack(os.pread(loads, os.fstat(loads).st_size, 0))
     return [index for index, (takes_clients, _, _) in enumerate(rows) if takes_clients]
 
@@ -285,7 +291,10 @@ async def _fetch_metrics(worker: Worker, index: int) -> str:
 
 
 def merge_metrics(texts: Iterable[tuple[int, str]]) -> str:
-    """Labels samples with their worker, and groups them by metric name, as the format demands."""
+    """Merges the Prometheus texts of several worker processes, given as (worker index, text), into one.
+
+    Labels each sample with its worker and groups the samples by metric name, as the text format requires.
+    """
     families: dict[str, list[str]] = {}
     for index, text in texts:
         for block in f"\n{text}".split("\n# HELP ")[1:]:

@@ -111,7 +111,7 @@ class Rewrite:
 
 @dataclass(slots=True)
 class ServerBlock:
-    """The rules for one zone."""
+    """The rewrite, hosts and forward directives for one DNS zone, as in a server block of a CoreDNS Corefile."""
 
     zone: str = ""
     rewrites: list[Rewrite] = field(default_factory=list)
@@ -122,7 +122,10 @@ class ServerBlock:
 
 @dataclass(slots=True)
 class Config:
-    """`default` comes from the `*.override` keys of the ConfigMap, and `servers` (by zone) from its `*.server` keys."""
+    """The custom DNS configuration parsed from the `coredns-custom` ConfigMap.
+
+    `default` comes from its `*.override` keys, and `servers`, keyed by zone, from its `*.server` keys.
+    """
 
     default: ServerBlock = field(default_factory=ServerBlock)
     servers: dict[str, ServerBlock] = field(default_factory=dict)
@@ -136,7 +139,11 @@ class Config:
         return self.default
 
     def forward_for(self, name: str, block: ServerBlock) -> Forward:
-        """Returns the most specific `forward` of `block`, or else of the block that a rewrite has led to."""
+        """Returns the Corefile `forward` rule with the longest zone that matches a DNS name.
+
+        Searches the server block `block`, then the block of `name` itself (which differs after a rewrite), then the
+        default block.
+        """
         for source in (block, self.block_for(name), self.default):
             if matching := [forward for forward in source.forwards if forward.matches(name)]:
                 forward = max(matching, key=lambda forward: len(forward.zone))

@@ -47,7 +47,10 @@ class _Directive:
 
 
 def parse_config(data: Mapping[str, str]) -> Config:
-    """Parses the data of the ConfigMap. Raises ConfigError."""
+    """Parses the Corefile fragments in the data of the `coredns-custom` ConfigMap.
+
+    Raises ConfigError if any is invalid.
+    """
     config = Config()
     for key in sorted(data):
         if key.endswith(KEY_SUFFIXES):
@@ -58,7 +61,7 @@ def parse_config(data: Mapping[str, str]) -> Config:
 
 
 def parse_valid_keys(data: Mapping[str, str]) -> Config:
-    """Like `parse_config`, but skips the keys that have errors."""
+    """Parses the Corefile fragments in the data of the `coredns-custom` ConfigMap, skipping keys that have errors."""
     config = Config()
     for key in sorted(data):
         if key.endswith(KEY_SUFFIXES):

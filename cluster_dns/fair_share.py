@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 
 class ShareExceededError(Exception):
-    """The client already holds its fair share of slots."""
+    """A DNS client already uses its fair share of the server's concurrent forwarded queries or TCP connections."""
 
 
 class FairShareLimiter:

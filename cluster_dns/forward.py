@@ -41,7 +41,10 @@ log = logging.getLogger(__name__)
 
 
 class Request(NamedTuple):
-    """A question and where it goes. As a cache key, it stops matching when the configuration changes."""
+    """A DNS question with the forwarding rule and upstream resolvers that apply to it.
+
+    It is also the answer cache's key, so cached answers stop matching when the configuration changes.
+    """
 
     question: Question
     forward: Forward
@@ -203,7 +206,10 @@ class Forwarder:
                 health.is_looping = False
 
     def detect_loop(self, name: str) -> bool:
-        """Returns whether a received HINFO query is one of our probes. If so, the probed resolver is skipped."""
+        """Returns whether a received HINFO query for `name` is a loop detection probe that this DNS server sent itself.
+
+        If so, the probed upstream resolver forwards back to this server, and is skipped.
+        """
         if (probe := self._probes.pop(name, None)) is not None:
             self._mark_looping(*probe)
         return probe is not None

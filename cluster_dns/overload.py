@@ -61,7 +61,7 @@ class LoadShedder:
         self._next_check = 0.0
 
     def should_drop(self, client: str) -> bool:
-        """Counts a query from this IP, and returns whether to drop it."""
+        """Records a DNS query from a client IP, and returns whether to drop it because the server is overloaded."""
         if self._total == _WINDOW:
             self._queries = {ip: count // 2 for ip, count in self._queries.items() if count > 1}
             self._total = sum(self._queries.values())

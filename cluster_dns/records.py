@@ -31,7 +31,7 @@ class Record(Struct, frozen=True, gc=False):
 
 
 class Answer(Struct, frozen=True, gc=False):
-    """The part of a response that is the same for every client. `flags` may contain AA, TC and AD."""
+    """The client-independent part of a DNS response: response code, records, and the header flags AA, TC and AD."""
 
     rcode: int
     flags: int = 0
@@ -49,7 +49,9 @@ class Answer(Struct, frozen=True, gc=False):
 
 
 class Question(Struct, frozen=True, gc=False):
-    """Everything about a query that is sent upstream, and so everything that the response can depend on."""
+    """The name, record type and flags of a DNS query: all that is sent to an upstream resolver and can affect its
+    answer.
+    """
 
     name: str
     type: int
@@ -81,7 +83,7 @@ def is_subdomain(name: str, zone: str) -> bool:
 
 
 def suffixes(name: str) -> Iterator[str]:
-    """Yields a name and its parents, without the root."""
+    """Yields a DNS name and each of its parent domains, excluding the root."""
     while name:
         yield name
         name = name.partition(".")[2]

@@ -24,7 +24,10 @@ Transform = Callable[[Answer], Answer]
 
 
 class Referral(Struct, frozen=True):
-    """Says that `name` has to be forwarded, and how the upstream's answer becomes the client's."""
+    """The decision to forward a DNS name to an upstream resolver.
+
+    `transforms` turn its answer into the client's answer.
+    """
 
     name: str
     forward: Forward

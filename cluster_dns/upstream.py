@@ -44,7 +44,10 @@ class ResolvConf:
         self._logged_errno: int | None = None
 
     def upstreams(self) -> tuple[Upstream, ...]:
-        """Returns the nameservers in the file's order; the previous ones while it is unreadable."""
+        """Returns the nameservers listed in resolv.conf, in order.
+
+        While it is unreadable, returns the last known ones.
+        """
         try:
             status = self._path.stat()
             version = status.st_mtime_ns, status.st_ino, status.st_size  # timestamps alone may be too coarse
@@ -71,7 +74,10 @@ def parse_resolv_conf(text: str) -> tuple[Upstream, ...]:
 
 
 async def exchange(upstream: Upstream, question: Question, rng: Rng, force_tcp: bool = False) -> Answer:
-    """Queries one resolver until it responds; the caller sets the timeout. Raises one of EXCHANGE_ERRORS."""
+    """Sends a DNS question to one upstream resolver and returns its answer.
+
+    The caller must apply a timeout. Raises one of `EXCHANGE_ERRORS` on failure.
+    """
     send = _exchange_tcp if force_tcp else _exchange_udp
     for use_edns in (True, False):  # old routers reject EDNS (RFC 6891, 7)
         answer = await send(upstream, question, rng.getrandbits(16), use_edns)

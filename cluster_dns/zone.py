@@ -74,9 +74,10 @@ class Target(Struct, frozen=True):
 
 
 class Zone:
-    """An index that informers update and lookups read. All names are in lower case without the final dot.
+    """The cluster's DNS zone: an in-memory index of Service, endpoint and node names that informers keep up to date.
 
-    `own_address` is the name server's address while Service kube-dns does not exist.
+    Names are lowercase, without the trailing dot. `own_address` is the name server's IP while the Service kube-dns does
+    not exist.
     """
 
     def __init__(self, domain: str, own_address: str = "", is_synced: bool = True) -> None:
@@ -125,7 +126,10 @@ class Zone:
         self.on_change()
 
     def set_node(self, name: str, node: views.Node | None) -> None:
-        """Publishes a node's name, but not its Hostname address, which a kubelet can set to any domain."""
+        """Publishes DNS records for a Node's name, or removes them if `node` is None.
+
+        Its Hostname address is not published, since a kubelet can set that to any domain.
+        """
         old = self._node_ips.pop(name, [])
         is_reserved = name == "localhost" or name.endswith(self._suffix)
         new = [] if node is None or is_reserved else _node_ips(node)

@@ -38,7 +38,7 @@ class _Finder:
 
 
 def checksum(source: str) -> int:
-    """The checksum of a file below the root; 0 if the file is gone."""
+    """Returns the CRC-32 of a source file, given relative to the project root, or 0 if the file does not exist."""
     try:
         with open(os.path.join(ROOT, source), "rb") as file:
             return zlib.crc32(file.read())

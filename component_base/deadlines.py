@@ -12,7 +12,10 @@ T = TypeVar("T", bound=Hashable)
 
 
 class Deadlines(Generic[T]):
-    """Calls `on_expired` with each item that has not ended `timeout` seconds after it began."""
+    """Tracks the timeouts of many concurrent operations with a single timer.
+
+    Calls `on_expired` with each item for which `end` is not called within `timeout` seconds of `begin`.
+    """
 
     def __init__(self, timeout: float, on_expired: Callable[[T], None]) -> None:
         self._timeout = timeout

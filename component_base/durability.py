@@ -42,9 +42,10 @@ def sync_filesystem(directory: Path) -> None:
 
 @contextmanager
 def synced_cache(directory: Path, discard: Callable[[], None]) -> Iterator[None]:
-    """Guards a cache that is written without fsync: flushes it when the block ends.
+    """A context manager for writing to a cache directory without fsync; flushes the writes to disk on exit.
 
-    Calls `discard` first if an earlier block never ended, as after a power loss, and no other is running.
+    If an earlier writer never finished, as after a power loss, and no other is running, first calls `discard` to drop
+    the possibly corrupt contents.
     """
     make_directories(directory)
     with (directory / "unsynced.lock").open("w") as lock:

@@ -43,9 +43,10 @@ LAG = DurationHistogram("skiff_event_loop_lag_seconds", "How late a timer of the
 
 
 def monitor_long_steps(clock: Clock) -> Callable[[], None]:
-    """Counts long steps of the running event loop from now on; call the returned function before the loop is closed.
+    """Starts counting callbacks that block the running event loop for long, and returns a function that stops it.
 
-    A timer of CPU time (setitimer(2)) never wakes an idle process. Call it in the main thread.
+    Call it in the main thread, and stop before the loop is closed. It uses a CPU-time timer (setitimer(2)), which never
+    wakes an idle process.
     """
     loop = asyncio.get_running_loop()
     sampled_at: float | None = None
@@ -93,10 +94,11 @@ def _innermost_skiff_function(frame: FrameType | None) -> str:
 
 
 def monitor_gc(clock: Clock) -> Callable[[], None]:
-    """Measures garbage collections from now on, and makes slow ones rarer; call the returned function to stop.
+    """Starts measuring Python's garbage collection pauses, and returns a function that stops it.
 
-    The threshold counts objects made minus objects freed, but a collection visits all that have replaced others, too.
-    With the connections of 5000 nodes that takes a sixth of a second, and finds next to nothing.
+    Also makes collections rarer if they are slow. The GC threshold counts only net allocations, but a collection also
+    visits objects that replaced freed ones: with the connections of 5000 nodes that takes a sixth of a second and frees
+    almost nothing.
     """
     started_at = longest_pause = 0.0
     min_threshold = gc.get_threshold()[0]

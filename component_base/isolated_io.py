@@ -32,10 +32,10 @@ class _DaemonThreads(Executor):
 
 
 async def run_isolated(key: Hashable, work: Callable[..., Result], *arguments: Any) -> Result:
-    """Calls `work` in a thread of its own, after earlier calls with the same `key` have returned.
+    """Runs a filesystem call that may hang in a dedicated thread, and returns its result.
 
-    A cancelled caller continues at once, while its call keeps the key. So retries never add threads, and a cleanup
-    cannot overtake the setup that it undoes.
+    Calls with the same `key` run one at a time. A cancelled caller continues at once, but later calls still wait for
+    its thread. So retries never add threads, and a cleanup cannot overtake the setup that it undoes.
     """
     loop = asyncio.get_running_loop()
     while (earlier := _running.get((loop, key))) is not None:
@@ -52,7 +52,10 @@ async def run_isolated(key: Hashable, work: Callable[..., Result], *arguments: A
 
 
 async def probe(path: str, work: Callable[..., Result], *arguments: Any, timeout: float | None = None) -> Result:
-    """Like `run_isolated`, for a short call on `path`. Raises TimeoutError, an OSError, after `timeout` seconds."""
+    """Runs a short filesystem call on `path`, which may hang, in a dedicated thread, and returns its result.
+
+    Calls for one path run one at a time. Raises TimeoutError, an OSError, after `timeout` seconds.
+    """
     try:
         async with asyncio.timeout(timeout or PROBE_SECONDS):
             return await run_isolated(path, work, *arguments)

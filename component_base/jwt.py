@@ -86,14 +86,17 @@ def parse(token: str) -> UnverifiedToken | None:
 
 
 def is_signed(token: UnverifiedToken, key: Any, algorithm: str) -> bool:
-    """Whether the key made the signature; `algorithm` is one that fits the key."""
+    """Returns whether a JWT's signature verifies with `key`. `algorithm` is the JWS algorithm for that key's type."""
     if token.header.get("alg") != algorithm:
         return False
     return bool(api_jws.get_algorithm_by_name(algorithm).verify(token.signed, key, token.signature))
 
 
 def is_signed_by_any(token: UnverifiedToken, keys: Sequence[VerificationKey]) -> bool:
-    """Whether one of the keys made the signature. A `kid` in the header limits which keys are tried."""
+    """Returns whether a JWT's signature verifies with any of `keys`.
+
+    If the token has a `kid`, only that key is tried.
+    """
     kid = token.header.get("kid")
     return any(
         is_signed(token, candidate.key, candidate.algorithm) for candidate in keys if not kid or candidate.key_id == kid

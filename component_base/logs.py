@@ -20,7 +20,10 @@ def escape_control_chars(text: str) -> str:
 
 
 class TextFormatter(logging.Formatter):
-    """`2026-01-02T03:04:05.678Z INFO etcd_raft.member.node message key=value`; lines of a traceback follow indented."""
+    """Formats log records as text: `2026-01-02T03:04:05.678Z INFO etcd_raft.member.node message key=value`.
+
+    Traceback lines follow, indented.
+    """
 
     def format(self, record: logging.LogRecord) -> str:
         extra = "".join(f" {k}={v}" for k, v in vars(record).items() if k not in _STANDARD_RECORD_FIELDS)

@@ -24,7 +24,7 @@ class MeasurementCache(Generic[Key, Measurement]):
     """A per-key cache of slow measurements, refreshed in the background."""
 
     def __init__(self, measure: Callable[[Key], Awaitable[Measurement | None]], clock: Clock, period: float) -> None:
-        """`period` is the minimum interval between two measurements of a key, in seconds."""
+        """Creates a cache that calls `measure` for each key at most once every `period` seconds."""
         self._measure = measure
         self._clock = clock
         self._period = period

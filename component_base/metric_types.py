@@ -38,7 +38,7 @@ class Counter:
 
 
 class Gauge(Counter):
-    """A value that rises and falls."""
+    """A Prometheus gauge: a metric whose value can be set, and can rise and fall."""
 
     kind = "gauge"
 
@@ -47,7 +47,7 @@ class Gauge(Counter):
 
 
 class DurationHistogram:
-    """A histogram of seconds, published like a `Counter`."""
+    """A Prometheus histogram of durations in seconds. Create it once per process: it registers itself."""
 
     def __init__(
         self, name: str, help_text: str, labels: Sequence[str] = (), buckets: Sequence[float] = DEFAULT_BUCKETS

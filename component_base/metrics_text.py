@@ -62,7 +62,10 @@ _collectors: list[Collector] = []
 
 
 def register_collector(source: Collector) -> Collector:
-    """Registers `source`. Another thread calls it, so it must copy containers that may change meanwhile."""
+    """Registers a function that yields Prometheus metrics for `/metrics`, and returns it.
+
+    It is called from another thread, so it must copy any collection that may change meanwhile.
+    """
     _collectors.append(source)
     return source
 

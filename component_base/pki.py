@@ -216,7 +216,7 @@ def common_name(subject: x509.Name) -> str:
 
 
 def organizations(subject: x509.Name) -> tuple[str, ...]:
-    """The organizations, which are the user's groups in Kubernetes."""
+    """Returns the organization (O) values of an X.509 subject, which Kubernetes treats as the user's groups."""
     return tuple(str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
 
 

@@ -46,9 +46,9 @@ def uuid4() -> str:
 
 
 def random_suffix(rng: Rng) -> str:
-    """Five characters that make a name unique.
+    """Returns a random five-character suffix for a generated object name.
 
-    Drawn as one number, since each read from the operating system is a system call.
+    It is drawn as one number, since each read of system entropy is a system call.
     """
     return safe_encode(rng.randrange(len(_NAME_ALPHABET) ** 5), 5)
 

@@ -64,7 +64,7 @@ class Code(IntEnum):
 
 
 class RpcError(Exception):
-    """An error status: handlers raise it, callers receive it. Clients match on both code and text."""
+    """A gRPC error status, raised by handlers and received by callers. Clients match on both code and message."""
 
     def __init__(self, code: Code, message: str) -> None:
         super().__init__(f"{code.name}: {message}")
@@ -88,7 +88,7 @@ async def ignore_missing(call: Awaitable[T]) -> T | None:
 
 
 class CallContext(Protocol):
-    """What a handler can learn about its call."""
+    """The context that a gRPC handler receives: the call's metadata and the client's certificate."""
 
     @property
     def metadata(self) -> Mapping[str, str]: ...
@@ -109,13 +109,16 @@ class DirectCall(CallContext, Protocol):
 
 
 class DirectStream(CallContext, Protocol):
-    """A streaming call without a task. It ends after its last request, or with an RpcError."""
+    """A streaming gRPC call served without an asyncio task.
+
+    It ends after the client's last message, or with an RpcError.
+    """
 
     def send(self, response: bytes) -> None:
         """Sends a response, unless the call has ended. There is no flow control, so send only a few small ones."""
 
     def fail(self, error: Exception) -> None:
-        """Ends the call as if the handler had raised this."""
+        """Ends the gRPC call as if its handler had raised `error`."""
 
 
 @runtime_checkable
@@ -123,7 +126,10 @@ class PushContext(Protocol):
     """A call context that sends stream responses without the handler's task, saving two event-loop iterations."""
 
     def push(self, response: bytes) -> bool:
-        """Queues a response without writing to the socket. Returns False if there is no room; yield it instead."""
+        """Queues an encoded message of a streaming gRPC response without writing to the socket.
+
+        Returns False if there is no room for it; the handler must then yield the message instead.
+        """
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +165,9 @@ class ClientTls:
 
 
 def service_in_package(service: ServiceDescriptor, package: str) -> ServiceDescriptor:
-    """The same service as part of another package, for peers that only know its earlier name."""
+    """Returns a copy of a gRPC service descriptor in another protobuf package, for peers that use the service's older
+    name.
+    """
     file_proto = FileDescriptorProto(name=f"{package}/{service.name}", package=package, dependency=[service.file.name])
     service.CopyToProto(file_proto.service.add())
     return Default().AddSerializedFile(file_proto.SerializeToString()).services_by_name[service.name]

@@ -36,7 +36,10 @@ _queues: WeakKeyDictionary[asyncio.AbstractEventLoop, TimeSliceQueue] = WeakKeyD
 
 
 async def next_time_slice() -> None:
-    """Yields to the event loop until the caller's next slice, which should take at most a millisecond."""
+    """Pauses a long computation until its next turn on the event loop; one such computation resumes per iteration.
+
+    The work between two calls should take at most a millisecond.
+    """
     loop = asyncio.get_running_loop()
     queue = _queues.get(loop)
     if queue is None:

@@ -30,7 +30,10 @@ class TokenBuckets:
         return tokens >= 1
 
     def prune(self, now: float) -> bool:
-        """Drops full buckets. Returns whether there are others."""
+        """Drops the least recently used token buckets that have refilled completely.
+
+        Returns whether any bucket remains.
+        """
         while self.buckets and self._tokens(next(iter(self.buckets)), now) >= self._burst:
             self.buckets.popitem(last=False)
         return bool(self.buckets)

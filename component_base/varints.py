@@ -45,5 +45,5 @@ def bytes_field(tag: bytes, payload: bytes) -> bytes:
 
 
 def varint_field(tag: bytes, value: int) -> bytes:
-    """A varint field; 0 is the default and is left out."""
+    """Encodes a protobuf varint field with the given encoded tag. Returns b"" for 0, the default value."""
     return tag + varint(value) if value else b""

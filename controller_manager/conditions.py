@@ -17,7 +17,9 @@ def to_json(conditions: Sequence[Condition]) -> list[dict[str, Any]]:
 
 
 def plan_status_update(obj: Any, collection: str, new: Any) -> list[Action]:
-    """Returns a patch that sets the object's status to `new`, omitting empty fields; no patch if it is up to date."""
+    """Returns a list with the patch action that sets an object's status to `new`, without empty fields; empty if it is
+    up to date.
+    """
     if new == obj.status:
         return []
     body = {key: value for key, value in msgspec.to_builtins(new).items() if value is not None}

@@ -96,7 +96,11 @@ def construct_history(
 
 
 def truncate_history(old: Sequence[ControllerRevision], live: set[str], limit: int | None) -> list[Action]:
-    """Deletes the oldest revisions beyond the limit, except those that pods still use (`live`: names)."""
+    """Returns the actions that delete the oldest ControllerRevisions beyond the revisionHistoryLimit `limit` (default
+    10).
+
+    Revisions named in `live` are still used by pods and are kept.
+    """
     excess = len(old) - (10 if limit is None else limit)
     unused = [r for r in old if r.metadata.name not in live]
     return [Delete(r.metadata.path(COLLECTION), r.metadata.uid) for r in unused[: max(excess, 0)]]

@@ -129,7 +129,10 @@ def by_controller(obj: Owned) -> list[str]:
 
 
 def controlled_by(informer: Informer[T], owner: Meta) -> list[T]:
-    """Returns the objects that `owner` controls. The informer needs the `by_controller` index."""
+    """Returns the cached objects whose controller ownerReference points to `owner`.
+
+    The informer needs the `index_by_controller` index.
+    """
     return informer.by_index("controller", f"{owner.namespace}/{owner.uid}")
 
 

@@ -263,7 +263,9 @@ def custom_count_limits(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> s
 def usage_of(
     live_quota: Obj, info: ResourceInfo, item: Obj, now: float, context: quota.ResourceClaimContext
 ) -> ResourceList:
-    """The usage of an object, as far as the quota limits it."""
+    """Returns how much the object `item` counts against a ResourceQuota, for only the resources in the quota's
+    spec.hard.
+    """
     hard = (live_quota.get("spec") or {}).get("hard") or {}
     if not quota.quota_matches(live_quota, hard, info.group, info.plural, item):
         return {}

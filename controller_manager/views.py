@@ -23,7 +23,10 @@ _EMPTY: dict[str, str] = {}
 
 
 class AnyObject(Struct, frozen=True, gc=False):
-    """The metadata of any object, without labels and annotations: `kubectl apply` stores the whole object in one."""
+    """A view of any API object that holds only its metadata.
+
+    Labels and annotations are dropped, because `kubectl apply` stores a copy of the whole object in an annotation.
+    """
 
     metadata: Meta
 
@@ -33,7 +36,7 @@ class AnyObject(Struct, frozen=True, gc=False):
 
 
 class ObjectList(Struct, Generic[T], frozen=True):
-    """The response to a list request."""
+    """The response to a Kubernetes list request, with its items decoded as type `T`."""
 
     items: list[T] | None = None
 
@@ -188,7 +191,7 @@ class ReplicaSetSpec(Struct, frozen=True):
 
 
 class ReplicasStatus(Struct, frozen=True):
-    """What ReplicaSets, Deployments and StatefulSets all report."""
+    """The status fields that ReplicaSets, Deployments and StatefulSets have in common, such as replica counts."""
 
     observedGeneration: int = 0
     replicas: int = 0
@@ -254,7 +257,7 @@ class Deployment(Struct, frozen=True):
 
 
 def decode_raw(raw: msgspec.Raw) -> dict[str, Any]:
-    """A new, mutable copy of a raw part of an object."""
+    """Decodes a field that was kept as raw JSON, such as a pod template, into a new mutable dict."""
     return msgspec.json.decode(raw)
 
 
@@ -445,7 +448,9 @@ class CertificateSigningRequest(Struct, frozen=True):
 
 
 def available_at(pod: Pod, min_ready_seconds: int, now: float) -> float | None:
-    """When the pod has been ready for minReadySeconds without interruption; None while it is not ready."""
+    """Returns the time at which a pod becomes available, having been Ready for minReadySeconds; None if it is not
+    Ready.
+    """
     ready = find_condition(pod.status.conditions, "Ready")
     if ready is None or ready.status != "True":
         return None
@@ -458,7 +463,10 @@ def is_available(pod: Pod, min_ready_seconds: int, now: float) -> bool:
 
 
 def seconds_until_next_available(pods: Iterable[Pod], min_ready_seconds: int, now: float) -> float | None:
-    """Seconds until the next pod becomes available without any event."""
+    """Returns the seconds until the next Ready pod reaches minReadySeconds, or None if no pod is waiting for that.
+
+    No watch event marks that moment.
+    """
     if min_ready_seconds == 0:
         return None
     times = (available_at(pod, min_ready_seconds, now) for pod in pods)

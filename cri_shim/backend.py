@@ -13,7 +13,10 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 @dataclass(frozen=True, slots=True)
 class ContainerCreateRequest:
-    """A CreateContainer request with its sandbox and image resolved. It joins the PID namespace of `target`."""
+    """A CRI CreateContainer request with its sandbox and image resolved.
+
+    If the `target` field is set, the new container joins that container's PID namespace.
+    """
 
     sandbox: SandboxRecord
     config: cri.ContainerConfig
@@ -31,19 +34,27 @@ class OutputLogger(Protocol):
         """Waits until an exited container's output is in the log, or no more seems to arrive."""
 
     def close(self, *, remove: bool = False) -> None:
-        """Stops logging. `remove` means that the container has exited, so no state is kept for a shim restart."""
+        """Stops copying a container's output to its log.
+
+        Pass `remove` if the container has exited, so that no state is kept for a shim restart.
+        """
 
 
 class SandboxBackend(Protocol):
     """Manages a sandbox's namespaces and its pause container. On containerd, most pods need no pause container."""
 
     async def create(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
-        """Creates a sandbox, and sets the record's ID and `netns`. The record is saved first, so a crash
-        leaks nothing.
+        """Creates a pod sandbox and stores its ID and network namespace path in `record`.
+
+        The record is saved first, so that a crash leaks nothing.
         """
 
     async def start(self, record: SandboxRecord) -> None:
-        """Starts the pause container if it does not run yet, and sets `pid`; or sets `pinned` if there is none."""
+        """Starts a pod sandbox's pause container, unless it is already running, and stores its PID in `record.pid`.
+
+        For a sandbox without a pause container, sets `record.pinned` instead: its namespaces are kept alive by bind
+        mounts.
+        """
 
     async def stop(self, sandbox_id: str) -> None:
         """Kills the pause container and waits for it to exit; succeeds if there is none."""
@@ -53,13 +64,16 @@ class SandboxBackend(Protocol):
 
 class ContainerBackend(Protocol):
     async def create(self, record: ContainerRecord, request: ContainerCreateRequest) -> None:
-        """Creates a container, sets the record's ID and user, and saves it.
+        """Creates a container, stores its ID and user in `record`, and saves the record.
 
-        Also raises ValueError or OSError for an invalid config.
+        Raises RpcError, or ValueError or OSError for an invalid config.
         """
 
     async def start(self, record: ContainerRecord) -> OutputLogger:
-        """Starts the container's process and sets `pid`."""
+        """Starts a container's process and stores its PID in `record.pid`.
+
+        Returns the logger that writes its output to the log file.
+        """
 
     async def signal(self, container_id: str, signum: int) -> None:
         """Sends a signal to a container. Succeeds if the process has just exited or does not exist."""
@@ -76,7 +90,7 @@ class ContainerBackend(Protocol):
         """Returns the backend's description of a container, for verbose status output."""
 
     async def disk_usage(self, container_id: str) -> tuple[int, int]:
-        """Returns bytes and inodes of the writable layer."""
+        """Returns the disk usage of a container's writable layer as (bytes, inodes)."""
 
 
 class CommandBackend(Protocol):
@@ -86,9 +100,9 @@ class CommandBackend(Protocol):
         """Runs another process in the container and returns its exit code. A cancellation kills it."""
 
     async def attach(self, record: ContainerRecord, channels: CommandChannels, log_offset: int = -1) -> None:
-        """Attaches a client to the container's main process until either side closes.
+        """Attaches a client to a container's main process, until the client or the container closes the streams.
 
-        `log_offset` is how many bytes of the log the client has already read; -1 if unknown.
+        `log_offset` is how many bytes of the container's log the client has already read; -1 if unknown.
         """
 
 
@@ -99,10 +113,10 @@ class ImageBackend(Protocol):
         """Finds an image by ID, ID prefix, or any form of its name. Raises ValueError."""
 
     async def pull(self, name: str, credentials: Credentials | None) -> str:
-        """Pulls an image and returns its ID. Also raises ValueError or RegistryError."""
+        """Pulls a container image and returns its ID. Raises ValueError, RegistryError or RpcError."""
 
     async def remove(self, image: ImageInfo) -> None:
         """Removes all names of the image. Containers that use it keep running."""
 
     async def disk_usage(self) -> tuple[int, int]:
-        """Returns bytes and inodes of all images and writable layers."""
+        """Returns the disk usage of all images and containers' writable layers as (bytes, inodes)."""

@@ -120,7 +120,7 @@ class CgroupReader:
 
 
 def expand_slice(name: str) -> str:
-    """Adds the parents that systemd implies: `a-b.slice` is in `a.slice`."""
+    """Returns the cgroup path of a systemd slice, including its implied parents: `a-b.slice` is inside `a.slice`."""
     stem = name.removesuffix(".slice")
     if stem in ("", "-"):
         return "/"

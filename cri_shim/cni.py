@@ -37,7 +37,9 @@ class NetworkList:
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """The network settings of one sandbox, with the data that plugins may need."""
+    """The per-sandbox arguments of a CNI call: container ID, network namespace, interface name and other data for
+    plugins.
+    """
 
     container_id: str
     netns: str
@@ -47,7 +49,7 @@ class Attachment:
 
 
 def parse_network_list(text: str, source: str) -> NetworkList:
-    """Parses a .conflist, or a single plugin's .conf as a list of one."""
+    """Parses a CNI network configuration: a .conflist file, or a .conf file as a list with one plugin."""
     try:
         loaded = msgspec.json.decode(text, type=dict[str, Any])
         version = loaded.get("cniVersion") or "0.3.1"
@@ -63,7 +65,11 @@ def parse_network_list(text: str, source: str) -> NetworkList:
 
 
 def load_network_list(directory: str) -> NetworkList:
-    """Loads the first file by name, as every runtime does."""
+    """Loads the CNI network configuration from the alphabetically first config file in `directory`, as other runtimes
+    do.
+
+    Raises CniError.
+    """
     try:
         names = sorted(name for name in os.listdir(directory) if name.endswith((".conflist", ".conf", ".json")))
     except OSError as error:
@@ -81,7 +87,10 @@ def load_network_list(directory: str) -> NetworkList:
 def plugin_input(
     network: NetworkList, plugin: Mapping[str, Any], attachment: Attachment, previous: Mapping[str, Any] | None
 ) -> dict[str, Any]:
-    """Returns the JSON for a plugin's standard input."""
+    """Returns the network configuration that a CNI plugin reads as JSON from stdin.
+
+    `previous` is the preceding CNI result, if any.
+    """
     config = {key: value for key, value in plugin.items() if key != "capabilities"}
     config["name"] = network.name
     config["cniVersion"] = network.cniVersion
@@ -97,7 +106,9 @@ def plugin_input(
 
 
 def pod_ips(result: Mapping[str, Any]) -> list[str]:
-    """Returns the pod's own addresses: those on interfaces inside its namespace, in the plugin's order."""
+    """Returns the pod IPs from a CNI result: the addresses of interfaces in the pod's network namespace, in the
+    result's order.
+    """
     interfaces = result.get("interfaces") or []
     ips = []
     for entry in result.get("ips") or []:
@@ -113,7 +124,10 @@ class CniClient:
         self._path = ":".join(bin_directories)
 
     async def add(self, network: NetworkList, attachment: Attachment) -> dict[str, Any]:
-        """Runs the whole chain; if a plugin fails, undoes the work of the ones before it."""
+        """Runs CNI ADD for each plugin of the network and returns the final CNI result.
+
+        If a plugin fails, the earlier plugins' work is undone.
+        """
         result: dict[str, Any] | None = None
         for plugin in _active_plugins(network, attachment):
             try:
@@ -132,7 +146,7 @@ class CniClient:
     async def restore_port_mappings(
         self, network: NetworkList, attachment: Attachment, result: Mapping[str, Any]
     ) -> None:
-        """Repeats ADD for the portmap plugin only, which adds the rules that are missing. Raises CniError."""
+        """Restores a pod's missing hostPort rules by repeating CNI ADD for the portmap plugin only. Raises CniError."""
         for plugin in network.plugins:
             if plugin["type"] == "portmap":
                 await self._run("ADD", network, plugin, attachment, result)

@@ -152,9 +152,9 @@ class Containerd:
         return (await self.call(TASKS, "Create", request, pb.CreateTaskResponse, timeout=120.0)).pid
 
     async def start(self, container_id: str, exec_id: str = "") -> int:
-        """Starts a task or exec process and returns its PID.
+        """Starts a containerd task or exec process and returns its PID.
 
-        Shielded from cancellation, after which containerd would start no other process here for seconds.
+        The call is shielded from cancellation, because a cancelled start blocks further process starts for seconds.
         """
         request = pb.ProcessId(container_id=container_id, exec_id=exec_id)
         return (await run_shielded(self.call(TASKS, "Start", request, pb.StartResponse, timeout=120.0))).pid
@@ -267,7 +267,9 @@ class Containerd:
         await ignore_missing(self.call(LEASES, "Delete", pb.ObjectId(id=lease_id), Empty))
 
     async def drop_leases(self) -> None:
-        """Deletes leases of an earlier process; containerd then removes content that only they protected."""
+        """Deletes the containerd leases left by an earlier run of this client, so that containerd can garbage-collect
+        the content that only they protected.
+        """
         for lease in (await self.call(LEASES, "List", Empty(), pb.ListLeasesResponse)).leases:
             if lease.id.startswith(f"{self.lease_prefix}-"):
                 await self.delete_lease(lease.id)
@@ -281,6 +283,6 @@ class Containerd:
                 yield envelope
 
     async def publish_marker(self, value: str) -> None:
-        """Publishes an event that a subscriber recognises, which proves that the subscription works."""
+        """Publishes a marker event through containerd. Receiving it back proves that the event subscription works."""
         event = AnyMessage(type_url=MARK_TYPE, value=value.encode())
         await self.call(EVENTS, "Publish", pb.PublishRequest(topic=MARK_TOPIC, event=event), Empty)

@@ -32,7 +32,10 @@ class EventBroadcaster:
 
     @property
     def has_subscribers(self) -> bool:
-        """Whether there are subscribers: making an event needs a query of every container in the pod."""
+        """Whether any client is subscribed to container events.
+
+        Check it first: building an event queries every container in the pod.
+        """
         return bool(self._queues)
 
     def publish(self, event: cri.ContainerEventResponse) -> None:
@@ -63,7 +66,9 @@ T = TypeVar("T")
 
 
 class TransientState:
-    """State that exists only while this process runs: locks, open streams, waiters."""
+    """The in-memory state of one container or sandbox, lost when the shim restarts: its lock, open streams and exit
+    waiters.
+    """
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
@@ -74,7 +79,10 @@ class TransientState:
 
 
 class Store:
-    """Sandboxes and containers: read from their files at the start; changes are written there at once."""
+    """The CRI shim's sandbox and container records in memory.
+
+    They are loaded from disk at startup, and each change is saved immediately.
+    """
 
     def __init__(self, record_files: RecordFiles) -> None:
         self._record_files = record_files

@@ -31,7 +31,9 @@ T = TypeVar("T")
 
 
 async def in_fresh_thread(work: Callable[[], T]) -> T:
-    """Runs `work` in a new thread, which ends afterwards because its namespaces have changed."""
+    """Runs `work` in a single-use thread and returns its result, so that Linux namespace changes do not leak into
+    pooled threads.
+    """
     thread = ThreadPoolExecutor(1, "namespace")
     try:
         return await asyncio.get_running_loop().run_in_executor(thread, work)
@@ -118,7 +120,7 @@ def _bring_loopback_up() -> None:
 
 
 def pin_netns(pid: int, path: str) -> None:
-    """Keeps the network namespace of a process at `path`."""
+    """Bind-mounts the network namespace of process `pid` at `path`, so that it outlives the process."""
     os.makedirs(os.path.dirname(path), exist_ok=True)
     os.close(os.open(path, os.O_RDONLY | os.O_CREAT, 0o444))
     mount(f"/proc/{pid}/ns/net", path, "none", MS_BIND)

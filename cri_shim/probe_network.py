@@ -18,19 +18,22 @@ CONTAINER_ID = "skiff-connectivity-test"
 
 @dataclass(frozen=True, slots=True)
 class ProbeNetwork:
-    """A network namespace with pod IPs."""
+    """A temporary network namespace attached to the pod network, used to test connectivity as a pod sees it."""
 
     path: str
     ips: list[str]
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Runs blocking work in a thread inside the namespace."""
+        """Runs the blocking function `work` in a thread inside this network namespace, and returns its result."""
         return await linux_syscalls.in_netns(self.path, work)
 
 
 @asynccontextmanager
 async def attach_probe_network(conf_dir: Path, bin_dir: Path) -> AsyncIterator[ProbeNetwork]:
-    """Yields the namespace, of which a node can have one at a time. Raises OSError, also if a CNI plugin fails."""
+    """Creates a temporary network namespace, attaches it to the pod network through CNI, and yields it.
+
+    A node can have only one at a time. Raises OSError, also if a CNI plugin fails.
+    """
     cni = CniClient([str(bin_dir)])
     descriptor = await linux_syscalls.anonymous_netns()
     attachment = Attachment(CONTAINER_ID, f"/proc/{os.getpid()}/fd/{descriptor}", "eth0", {"IgnoreUnknown": "1"}, {})

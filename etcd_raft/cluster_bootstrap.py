@@ -142,10 +142,11 @@ def _check_data_dir_owner(settings: StoreSettings, recovered: RecoveredState) ->
 
 
 def force_new_cluster(storage: Storage, recovered: RecoveredState) -> RecoveredState:
-    """--force-new-cluster: the other members are lost for good; continues alone with this member's data.
+    """Implements etcd's --force-new-cluster: removes all other members, and returns the state from which this one
+    continues alone.
 
-    Without a majority, unacknowledged entries cannot be distinguished from others, so all are kept. This member
-    may have missed some that clients have seen, so the revision is raised: they notice, and read everything again.
+    All Raft log entries are kept, because without a quorum it is unknown which were committed. This member may lack
+    writes that clients have seen, so the revision is raised, which makes clients list everything again.
     """
     membership = _stored_membership(recovered)
     local_id = recovered.identity.member_id

@@ -30,7 +30,7 @@ class AppliedEntry(msgspec.Struct, frozen=True, gc=False):
 
 
 class AppliedProposal(msgspec.Struct, frozen=True, gc=False):
-    """A proposal of this member was applied; `result` is the state machine's."""
+    """The state machine's `result` for a Raft proposal made by this member, identified by its `request` number."""
 
     request: int
     result: object
@@ -56,7 +56,10 @@ class StateMachine(Protocol):
         """
 
     def snapshot(self) -> Iterator[bytes]:
-        """The state as of this call, in chunks. Each `next()` takes at most ~5 ms; `apply` is called in between."""
+        """Yields a Raft snapshot of the state at the time of this call, in chunks.
+
+        Each chunk takes at most about 5 ms, and `apply` may run between chunks.
+        """
 
     def load(self, chunks: Iterable[bytes]) -> object:
         """Reads the state that `snapshot` has written, for `install`. May run on another thread; changes nothing."""
@@ -146,13 +149,15 @@ class ReplicatedLog(Protocol):
     def is_learner(self) -> bool: ...
     @property
     def raft_index(self) -> int:
-        """The commit index."""
+        """The Raft commit index: the highest log index known to be committed."""
 
     @property
     def applied_index(self) -> int: ...
     @property
     def stored_bytes(self) -> int:
-        """What a restart reads from the disk: the newest snapshot and the log behind it."""
+        """The size in bytes of the newest snapshot plus the write-ahead log (WAL) after it, which a restart must
+        read.
+        """
 
     async def write_snapshot(self) -> None:
         """Replaces the log by a new snapshot, if anything was applied since the last one. Raises EtcdError."""

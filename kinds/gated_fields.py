@@ -49,7 +49,9 @@ def _select(
 
 
 def drop_from_pod_spec(spec: Obj, old_spec: Obj) -> None:
-    """Removes the uses of disabled features that are more than one field, unless `old_spec` has them, too."""
+    """Removes from a PodSpec the uses of disabled feature gates that span more than one field, such as image volumes,
+    unless `old_spec` already uses them.
+    """
     if features.is_disabled("ContainerRestartRules") and not any(_with_restart_policy(old_spec)):
         for container in _with_restart_policy(spec):
             del container["restartPolicy"]

@@ -109,6 +109,9 @@ def find_kind(group: str, version: str, kind: str) -> ResourceInfo | None:
 
 
 def require(api_version: str, plural: str) -> ResourceInfo:
-    """A built-in resource that must exist: `require("apps/v1", "deployments")`. Raises KeyError otherwise."""
+    """Returns the description of a built-in API resource, as in `require("apps/v1", "deployments")`.
+
+    Raises KeyError if it does not exist.
+    """
     group, _, version = api_version.rpartition("/")
     return _BY_PLURAL[group, version, plural]

@@ -44,7 +44,7 @@ def columns(info: "ResourceInfo") -> list[Obj]:
 
 
 def row(info: "ResourceInfo", obj: Obj, now: float) -> list[Any]:
-    """The cells of one object, in the order of `columns`."""
+    """Returns the cells of an object's row in the Table that `kubectl get` prints, in column order."""
     if info.custom is not None:
         return custom_row(info.custom.columns, obj, now)
     computed = iter(info.strategy.row(obj, now) if info.strategy.row is not None else ())

@@ -189,7 +189,10 @@ def finish(info: ResourceInfo, obj: Obj, is_new: bool = False) -> None:
 
 
 def as_stored(info: ResourceInfo, obj: Obj) -> Obj:
-    """The object as `finish` will leave it, for comparison with the stored one. Its metadata is shared, not copied."""
+    """Returns the object in the form in which it would be stored, for comparison with the existing stored object.
+
+    Its metadata is shared, not copied.
+    """
     return info.strategy.to_stored(obj) if info.strategy.to_stored is not None else obj
 
 

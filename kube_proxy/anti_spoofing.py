@@ -99,7 +99,9 @@ class AntiSpoofingFilter:
         self._last_error = ""
 
     async def run(self, clock: Clock) -> None:
-        """Resyncs periodically until cancelled, since pods exit and other software may delete the table."""
+        """Keeps the anti-spoofing nftables table in sync until cancelled, since pods exit and other software may delete
+        the table.
+        """
         flushed = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             group.create_task(watch_chain(TABLE, "from-pods", flushed.set))
@@ -109,7 +111,7 @@ class AntiSpoofingFilter:
                 await wait_at_most(RESYNC_SECONDS, flushed, clock)
 
     async def sync(self) -> None:
-        """Adds the bridge's new devices, and removes those that are gone."""
+        """Updates the anti-spoofing nftables table to match the pod interfaces that are currently on the pod bridge."""
         async with self._lock:
             try:
                 if not await self._nft.has_table(FAMILY, TABLE):

@@ -18,7 +18,11 @@ SERVICE = f"{NAMESPACE}/{NAME}"
 
 
 def from_outside(apiservers: EndpointSlice, external_ips: Mapping[str, str]) -> EndpointSlice:
-    """Returns the slice with only the apiservers' external IPs, or unchanged if none has one of the same IP family."""
+    """Returns the apiservers' EndpointSlice with only their external IPs, or unchanged if none has one of the same IP
+    family.
+
+    `external_ips` is keyed by node IP.
+    """
     endpoints = tuple(
         replace(endpoint, addresses=(external_ips[address],))
         for endpoint in apiservers.endpoints or ()
@@ -29,7 +33,7 @@ def from_outside(apiservers: EndpointSlice, external_ips: Mapping[str, str]) -> 
 
 
 def apiserver_urls(endpoint_slice: EndpointSlice) -> list[str]:
-    """https://ADDRESS:PORT of each apiserver, in a fixed order."""
+    """Returns the URL `https://ADDRESS:PORT` of each apiserver in an EndpointSlice, in a stable order."""
     ports = [port.port for port in endpoint_slice.ports or () if port.name == "https" and port.port]
     addresses = sorted({address for endpoint in endpoint_slice.endpoints or () for address in endpoint.addresses})
     return [f"https://{join_host_port(address, port)}" for address in addresses for port in ports]
@@ -47,7 +51,10 @@ class ApiServersFile:
         self._external_ips: Mapping[str, str] = {}
 
     def use_external_ips(self, external_ips: Mapping[str, str]) -> None:
-        """Lists the apiservers by their external IPs, which are given by node IP. The next call retries a failure."""
+        """Switches the apiserver URL file to external IPs.
+
+        `external_ips` maps node IPs to external IPs. A failed write is retried on the next call.
+        """
         self._external_ips = external_ips
         with suppress(OSError):
             self(None, self._slice)

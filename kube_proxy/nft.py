@@ -85,15 +85,20 @@ class TableWriter:
         self.is_synced = False
 
     def take_pending(self, desired: DesiredTable) -> PendingChange:
-        """Returns the pending change for `write` and marks it as sent. Blocks for a second for a new table of 100,000
-        elements.
+        """Returns the unwritten changes of an nftables table, and whether they replace the whole table. Marks `desired`
+        as synced.
+
+        Pass the result to `write`. Blocks for about a second for a new table of 100,000 elements.
         """
         change = desired.changes() if self.is_synced else diff_rulesets(Ruleset(), desired.rules)
         desired.mark_synced()
         return change, not self.is_synced
 
     async def write(self, pending: PendingChange) -> None:
-        """Applies a pending change. Raises NftError if nothing was applied; the next change is then the whole table."""
+        """Writes a change from `take_pending` to the kernel's nftables table.
+
+        Raises NftError on failure. Nothing is applied then, and the next write replaces the whole table.
+        """
         change, is_full = pending
         if not change and not is_full:
             return

@@ -84,7 +84,7 @@ class ServiceChangeTracker:
             self.changed_at.setdefault(new.service, new.metadata.annotations.changed_at)
 
     def requeue_external_ips(self) -> None:
-        """Counts all Services with external addresses as changed."""
+        """Marks all Services with external IPs as changed, so that the next sync rebuilds their rules."""
         for service in self._services.by_index(_EXTERNAL_IPS_INDEX, ""):
             self.mark_changed(service.metadata.key)
 
@@ -170,7 +170,10 @@ class Proxier:
         self._dirty.set()
 
     def use_external_ips(self, external_ips: Mapping[str, str]) -> None:
-        """Makes Service default/kubernetes lead to the apiservers' external IPs, which are given by node IP."""
+        """Points the Service default/kubernetes at the apiservers' external IPs.
+
+        `external_ips` maps node IPs to external IPs.
+        """
         if external_ips != self._tracker.external_ips:
             self._tracker.external_ips = external_ips
             self._tracker.mark_changed(apiservers.SERVICE)
@@ -220,7 +223,10 @@ class Proxier:
             await self._clock.sleep(self._min_sync)
 
     async def sync(self) -> None:
-        """Updates the kernel to the present state of the watches. Raises NftError if nothing was changed."""
+        """Updates the kernel's nftables rules to match the cached Services and EndpointSlices.
+
+        Raises NftError on failure, leaving the rules unchanged.
+        """
         started = self._clock.monotonic()
         self._dirty.clear()
         if self._nodes_dirty:

@@ -26,7 +26,10 @@ class CertificateRequestError(Exception):
 
 
 class CSRClient(Protocol):
-    """The methods of an API client that a request needs; a bootstrap token allows no others."""
+    """The API client methods needed to request a certificate with a CertificateSigningRequest.
+
+    A bootstrap token allows no others.
+    """
 
     async def get(self, path: str) -> Obj: ...
     async def create(self, path: str, body: Obj) -> Obj: ...

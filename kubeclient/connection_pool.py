@@ -47,7 +47,7 @@ class StreamedResponse(Protocol):
         """The next part of the body; b"" at its end."""
 
     async def body(self) -> bytes:
-        """All the rest of the body."""
+        """Reads and returns the rest of the HTTP response body."""
 
     async def delay_reading(self, seconds: float) -> None:
         """Lets the next part of the body collect for this many seconds, so that its reader wakes only once."""

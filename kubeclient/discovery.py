@@ -16,7 +16,7 @@ AGGREGATED_ACCEPT = ",".join(
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One resource in one version."""
+    """An API resource type in one group and version, as reported by the apiserver's discovery."""
 
     group: str
     version: str
@@ -42,7 +42,7 @@ class Resource:
 
     @property
     def collection(self) -> str:
-        """The path of all its objects in all namespaces."""
+        """The API path that lists this resource's objects in all namespaces, such as `/api/v1/pods`."""
         return f"{self.base}/{self.plural}"
 
     @property
@@ -84,7 +84,9 @@ async def discover_resources(
 
 
 def group_versions(document: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Each group with each of its versions, the preferred one first."""
+    """Yields (group name, version entry) for each API group version in an aggregated discovery document, each group's
+    preferred version first.
+    """
     for group in document.get("items") or ():
         for version in group.get("versions") or ():
             yield str((group.get("metadata") or {}).get("name") or ""), version

@@ -112,9 +112,10 @@ class EtcdClient:
         return int(response.header.revision)
 
     async def compare_and_swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> int:
-        """Writes `value` (None: deletes the key) if the key was last written at `expected`; 0: it must not exist.
+        """Atomically writes an etcd key if its mod revision equals `expected`, where 0 means that the key must not
+        exist. A `value` of None deletes the key.
 
-        Returns the write's revision, 0 if there was none.
+        Returns the revision of the write, or 0 if the comparison failed.
         """
         # A TxnRequest by hand, since every write of a cluster is one: protobuf's objects take three times as long.
         compare = _BY_MOD_REVISION + bytes_field(b"\x1a", key) + b"\x30" + varint(expected)
@@ -128,7 +129,7 @@ class EtcdClient:
         return response.header.revision if response.succeeded else 0
 
     async def revision(self) -> int:
-        """The datastore's revision, linearizable: not older than the call."""
+        """Returns etcd's current revision, using a linearizable read."""
         return int((await self._call(_KV, "Range", _HEADER_ONLY_RANGE, idempotent=True)).header.revision)
 
     async def compact(self, revision: int, physical: bool = False) -> None:
@@ -180,7 +181,7 @@ class EtcdClient:
     # -- Maintenance
 
     async def status(self) -> rpc_pb2.StatusResponse:
-        """The status of the member that is used at present."""
+        """Returns the status of the etcd member that this client is currently connected to."""
         return await self._call(_MAINTENANCE, "Status", rpc_pb2.Empty(), idempotent=True)
 
     async def disarm_nospace_alarm(self) -> None:
@@ -193,9 +194,9 @@ class EtcdClient:
             await self._call(_MAINTENANCE, "Alarm", deactivate, idempotent=True)
 
     async def snapshot(self, timeout: float) -> AsyncGenerator[bytes, None]:
-        """Yields the file that `etcdctl snapshot save` writes, in pieces, from the member that is used at present.
+        """Streams a backup from the current etcd member in chunks, in the format of `etcdctl snapshot save`.
 
-        `timeout` is for all of it, in seconds.
+        `timeout` limits the whole transfer, in seconds.
         """
         channel = await self._endpoints.active_channel()
         responses = channel.stream(_MAINTENANCE, "Snapshot", rpc_pb2.Empty(), timeout=timeout)
@@ -212,7 +213,10 @@ class EtcdClient:
         return [_to_member(member) for member in response.members]
 
     async def add_learner(self, peer_urls: Sequence[str]) -> Member:
-        """Adds a member that gets all data, but has no vote until `promote`."""
+        """Adds an etcd member as a Raft learner and returns it.
+
+        A learner replicates all data, but does not vote until it is promoted.
+        """
         request = rpc_pb2.MemberAddRequest(peerURLs=peer_urls, isLearner=True)
         return _to_member((await self._call(_CLUSTER, "MemberAdd", request)).member)
 
@@ -221,7 +225,7 @@ class EtcdClient:
         await self._call(_CLUSTER, "MemberPromote", rpc_pb2.MemberId(ID=member_id))
 
     async def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """Tells the other members the new URLs of this member."""
+        """Changes the peer URLs of the etcd member `member_id`."""
         await self._call(_CLUSTER, "MemberUpdate", rpc_pb2.MemberUpdateRequest(ID=member_id, peerURLs=peer_urls))
 
     async def remove_member(self, member_id: int) -> None:

@@ -33,7 +33,7 @@ _RETRY_SECONDS = (0.0, 0.1, 0.2, 0.5, 1.0)
 
 
 class KeyValue(msgspec.Struct, frozen=True, gc=False):
-    """A key at some revision, as plain values, so that the protobuf message can be freed."""
+    """An etcd key and its value at one revision, copied into plain fields so that the protobuf message can be freed."""
 
     key: bytes
     value: bytes
@@ -48,7 +48,7 @@ def to_key_value(message: Any, is_deleted: bool = False) -> KeyValue:
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """The `range_end` with which [prefix, range_end) contains all keys that begin with the prefix."""
+    """Returns the `range_end` for an etcd range request that selects all keys beginning with `prefix`."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else b"\0"
 
@@ -74,7 +74,10 @@ class Watch:
         self._stream: RequestStream | None = None
 
     async def changes(self, current_revision: Callable[[], Awaitable[int]]) -> AsyncGenerator[list[KeyValue], None]:
-        """See `EtcdClient.watch`. `current_revision` does a linearizable read of the datastore's revision."""
+        """Yields batches of changes to the watched etcd keys in order, reconnecting without missing events.
+
+        `current_revision` does a linearizable read of the datastore's revision. See `EtcdClient.watch` for errors.
+        """
         failures = 0
         seen_revision = self._resume_revision - 1
         last: KeyValue | None = None

@@ -77,7 +77,11 @@ class EventCorrelator:
     def correlate(
         self, reference: Obj, event_type: str, reason: str, message: str, now: float
     ) -> tuple[Obj, ObservedEvent] | None:
-        """The event to create, or the earlier one with a higher count; None if there are too many."""
+        """Deduplicates and rate-limits a Kubernetes Event.
+
+        Returns the Event to write, which is new or an earlier one with a higher count, and its cache entry. Returns
+        None if the rate limit drops it.
+        """
         object_key = tuple(
             str(reference.get(k, "")) for k in ("apiVersion", "kind", "namespace", "name", "uid", "fieldPath")
         )
@@ -227,7 +231,10 @@ class EventRecorder:
 def event_body(
     observed: ObservedEvent, reference: Obj, type: str, reason: str, message: str, component: str, instance: str
 ) -> Obj:
-    """Returns the Event fields common to both recorders. `component` and `instance` identify the reporter."""
+    """Builds the Event fields that `EventRecorder` and `EventSeriesRecorder` both write.
+
+    `component` and `instance` identify the reporter.
+    """
     return {
         "apiVersion": "v1",
         "kind": "Event",
@@ -252,7 +259,7 @@ def _involved_object_key(event: Obj) -> tuple[str, str]:
 
 
 def reference_to(api_version: str, kind: str, metadata: object) -> Obj:
-    """An ObjectReference from a typed view's metadata; not all views have all of its fields."""
+    """Builds an ObjectReference from an object's decoded metadata. Fields that `metadata` lacks are empty strings."""
     fields = {name: getattr(metadata, name, "") for name in ("namespace", "name", "uid", "resourceVersion")}
     return {"apiVersion": api_version, "kind": kind, **fields}
 

@@ -47,7 +47,11 @@ class PlanExecutor:
         self._unconfirmed_creates: dict[Hashable, tuple[float, set[tuple[str, str]]]] = {}
 
     def unconfirmed_create_delay(self, key: Hashable) -> float:
-        """Returns the seconds until `wait_for_caches` can tell whether a create with a lost response succeeded."""
+        """Returns the seconds to wait before reconciling `key` again after a create request whose response was lost; 0
+        if there was none.
+
+        After that delay, `wait_for_caches` can tell whether the object was created.
+        """
         return (
             max(self._unconfirmed_creates[key][0] - self._clock.monotonic(), 0.0)
             if key in self._unconfirmed_creates

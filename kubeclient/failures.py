@@ -8,9 +8,10 @@ from apimachinery.errors import StatusError
 
 
 def failures(*others: type[Exception]) -> tuple[type[Exception], ...]:
-    """For `except failures()`: StatusError, OSError, httpx.HTTPError, and `others`.
+    """Returns the exception types that an apiserver request can raise, plus `others`, for use in an `except` clause.
 
-    httpx takes 3 MB and is imported with its first error; naming that error would import it, too.
+    These are StatusError, OSError and httpx.HTTPError. The last is included only once httpx has been imported, since
+    importing it costs 3 MB.
     """
     httpx = sys.modules.get("httpx")
     return (StatusError, OSError, *others, *([httpx.HTTPError] if type(httpx) is ModuleType else []))

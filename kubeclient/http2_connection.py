@@ -25,7 +25,10 @@ _ENABLE_PUSH: Final = 2
 
 
 class Http2Response(Http2Stream):
-    """A `kubeclient.connection_pool.StreamedResponse`. Reading it raises httpx.TransportError."""
+    """The streamed response to one HTTP/2 request.
+
+    Implements `StreamedResponse`; failed reads raise httpx.TransportError.
+    """
 
     is_plain = True
 
@@ -91,7 +94,10 @@ class Http2Response(Http2Stream):
 
 
 class Http2ClientConnection(Http2Connection):
-    """Closes itself after `idle_seconds` without a request, and at once if the server has not chosen HTTP/2."""
+    """An HTTP/2 client connection to the apiserver.
+
+    It closes after `idle_seconds` without a request, or immediately if the server does not negotiate HTTP/2.
+    """
 
     def __init__(self, on_closed: Callable[[Any], None], idle_seconds: float, max_streams: int) -> None:
         """`max_streams` applies until the server's SETTINGS arrive."""

@@ -70,11 +70,11 @@ _decode_list = msgspec.json.Decoder(_List).decode
 
 
 class WatchExpiredError(Exception):
-    """The watch cannot continue: list again."""
+    """An informer's watch cannot be resumed, so the collection must be listed again."""
 
 
 class ListerWatcher(Protocol):
-    """What an informer needs of a client. `RestClient` has it."""
+    """The list and watch interface that an informer needs from an API client. `RestClient` implements it."""
 
     #: Set while the server is reachable.
     reachable: asyncio.Event
@@ -169,7 +169,10 @@ class Informer(Generic[V]):
         return self.by_index(_NAMESPACE, namespace)
 
     def with_labels(self, namespace: str, labels: Mapping[str, str]) -> list[V]:
-        """The objects of a namespace that have all these labels. Only looks at those with the rarest of them."""
+        """Returns the cached objects in a namespace that have all the given labels.
+
+        For speed, it scans only the objects with the rarest label.
+        """
         if not labels:
             return self.in_namespace(namespace)
         self.add_index(_LABELS, lambda obj: _label_index_values(obj.metadata.namespace, obj.metadata.labels))  # type: ignore[attr-defined]
@@ -248,7 +251,11 @@ class Informer(Generic[V]):
         self.add_handler(on_change)
 
     async def wait_for(self, condition: Callable[[], bool], keys: Set[str | None] = frozenset({None})) -> None:
-        """Returns when `condition` holds; it is checked after each change, or those of `keys`. Raises as it does."""
+        """Waits until `condition` returns True. Its exceptions propagate to the caller.
+
+        It is rechecked after every change to the informer's cache, or only after changes to the objects in `keys`, if
+        given.
+        """
         if condition():
             return
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -422,7 +429,10 @@ class Informer(Generic[V]):
             pass  # the apiserver stopped in the middle of a chunk; the events before it are valid
 
     def apply(self, event: WatchEvent) -> str:
-        """Applies one event; returns its resourceVersion. Raises StatusError for an ERROR event."""
+        """Applies one watch event to the informer's cache and returns its resourceVersion.
+
+        Raises StatusError for an ERROR event.
+        """
         if event.type == "ERROR":
             raise error_from_response(500, event.object)
         is_state = event.type in ("ADDED", "MODIFIED") or (event.type == "DELETED" and self._deliver_final_state)

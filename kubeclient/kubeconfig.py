@@ -51,7 +51,10 @@ def build_kubeconfig(cluster: Mapping[str, Any], user: Mapping[str, Any], name: 
 
 @dataclass(frozen=True, slots=True)
 class KubeConfig:
-    """One cluster and one user. At most one of `token` and `token_file` is set; the file may change."""
+    """The connection settings of an API client: one cluster and one user from a kubeconfig.
+
+    At most one of `token` and `token_file` is set. The token file's contents may change over time.
+    """
 
     server: str
     ca: bytes | None = None
@@ -143,7 +146,10 @@ class KubeConfig:
         return cls(server, ca, token_file=directory / "token", namespace=namespace)
 
     def ssl_context(self, *protocols: str) -> ssl.SSLContext:
-        """A new TLS context, which offers `protocols`. Raises KubeConfigError if certificate and key do not match."""
+        """Builds a TLS context from the kubeconfig's certificates, offering `protocols` through ALPN.
+
+        Raises KubeConfigError if the client certificate and key do not match.
+        """
         try:
             context = self._verifying_context()
         except ValueError as error:

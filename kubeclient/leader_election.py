@@ -29,7 +29,11 @@ class LeadershipLostError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class LeaderElectionTiming:
-    """Seconds; upstream's --leader-elect-lease-duration, -renew-deadline and -retry-period."""
+    """The timing of leader election, in seconds.
+
+    The fields correspond to --leader-elect-lease-duration, --leader-elect-renew-deadline and
+    --leader-elect-retry-period.
+    """
 
     lease: float = 15.0
     renew: float = 10.0

@@ -35,7 +35,10 @@ class ObjectClient:
         self._mapper = build_rest_mapper(await fetch_documents(self._client))
 
     async def apply(self, objects: list[tuple[str, Obj | str]], namespace: str) -> list[Obj]:
-        """Server-side apply that takes over fields from other owners. Text is YAML or JSON, and has its file's name."""
+        """Applies manifests with server-side apply, forcing conflicts, and returns the resulting objects.
+
+        Each entry of `objects` is a file name for error messages, and either an object or YAML or JSON text.
+        """
         manifests = [document for file, obj in objects for document in parse_manifests(obj, file)]
         return [await self._apply(location, obj, namespace) for location, obj in manifests]
 
@@ -97,7 +100,9 @@ class ObjectClient:
         return [{**type_meta, **item} for item in listing.get("items") or ()]
 
     async def patch(self, reference: str, patch: Obj, namespace: str, subresource: str) -> Obj:
-        """A JSON merge patch (RFC 7396)."""
+        """Applies a JSON merge patch (RFC 7396) to an object such as `deployment/web`, or to its subresource, and
+        returns the result.
+        """
         path = await self._path(reference, namespace)
         return await self._client.patch(f"{path}/{subresource}" if subresource else path, patch, MERGE_PATCH)
 

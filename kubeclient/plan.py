@@ -17,7 +17,10 @@ from kubeclient.rest import MERGE_PATCH, STRATEGIC_MERGE_PATCH
 
 @dataclass(frozen=True, slots=True)
 class OutcomeEvents:
-    """Events to record when the result of an action is known; `{name}` and `{error}` are filled in."""
+    """The Kubernetes Events to record when a controller's API write succeeds or fails.
+
+    Their messages may use the placeholders `{name}` and `{error}`.
+    """
 
     reference: Obj
     succeeded: tuple[str, str] | None = None  # (reason, message) of a Normal event
@@ -27,7 +30,7 @@ class OutcomeEvents:
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """POST to a collection (`/api/v1/namespaces/x/pods`)."""
+    """A planned API write that creates an object, by a POST to a collection such as `/api/v1/namespaces/x/pods`."""
 
     path: str
     body: Obj
@@ -37,7 +40,10 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Replace:
-    """PUT to an object or a subresource; the body's resourceVersion makes it conditional."""
+    """A planned API write that replaces an object or subresource with a PUT.
+
+    A resourceVersion in the body makes it conditional.
+    """
 
     path: str
     body: Obj
@@ -106,7 +112,10 @@ def min_delay(*delays: float | None) -> float | None:
 
 
 def merge_status(path: str, status: Obj, resource_version: str = "") -> Patch:
-    """A merge patch of the status subresource, conditional when a resourceVersion is given."""
+    """Returns a planned merge patch of an object's status subresource.
+
+    With `resource_version`, it fails if the object has changed.
+    """
     body: Obj = {"status": status}
     if resource_version:
         body["metadata"] = {"resourceVersion": resource_version}
@@ -114,7 +123,11 @@ def merge_status(path: str, status: Obj, resource_version: str = "") -> Patch:
 
 
 def collection_and_key(path: str, name: str = "") -> tuple[str, str]:
-    """`/api/v1/namespaces/x/pods/y/status` -> (`/api/v1/pods`, `x/y`); for a POST give the created object's name."""
+    """Splits an object's API path into its collection path and informer key.
+
+    For example, `/api/v1/namespaces/x/pods/y/status` gives (`/api/v1/pods`, `x/y`). For the path of a POST, pass the
+    created object's `name`.
+    """
     parts = path.strip("/").split("/")
     head, rest = (parts[:2], parts[2:]) if parts[0] == "api" else (parts[:3], parts[3:])
     namespace = ""

@@ -142,7 +142,10 @@ class RestClient:
         return FailoverRoundTripper(config.server, partial(read_server_urls, config.others), create_pool)
 
     async def set_config(self, config: KubeConfig) -> None:
-        """Changes the credentials. With another certificate, open watches break and are reopened."""
+        """Switches the client to the credentials in `config`.
+
+        If the client certificate changes, open watches break and are reopened.
+        """
         old = self._round_tripper
         if config.client_certificate != self.config.client_certificate:
             self._round_tripper = self._new_round_tripper(config)

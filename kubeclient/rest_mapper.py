@@ -8,7 +8,7 @@ from kubeclient.discovery import Resource, group_versions, parse_resources
 
 
 class UnknownResourceError(Exception):
-    """The server has no such resource; the text is kubectl's."""
+    """The apiserver does not serve the requested resource type. The message matches kubectl's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,7 +17,10 @@ class RESTMapper:
     versions: tuple[str, ...]
 
     def find(self, argument: str) -> Resource:
-        """The resource type for a word on the command line. Raises UnknownResourceError."""
+        """Resolves a kubectl-style resource name, such as `po` or `deploy.apps`, to its API resource.
+
+        Raises UnknownResourceError.
+        """
         name, _, rest = argument.lower().partition(".")
         version, _, group = rest.partition(".")
         in_group = [

@@ -48,7 +48,9 @@ class BaseController:
 
 
 class Controller(BaseController, ABC):
-    """Decides what to write: `reconcile` returns a plan."""
+    """The base class of controllers whose `reconcile` reads informer caches and returns the API writes to make, instead
+    of calling the API itself.
+    """
 
     async def prepare(self, key: str) -> None:
         """Runs before `reconcile`, for computations that would block the event loop too long."""
@@ -119,7 +121,9 @@ class ControllerRunner:
         self._worker_slots.release()
 
     async def process(self, key: str) -> None:
-        """Processes one key: waits until the caches show our own writes, plans, executes, and schedules the next."""
+        """Reconciles one work queue key: waits until the informer caches show its earlier writes, runs the controller,
+        sends the new writes, and requeues the key if needed.
+        """
         name = self._controller.name
         cooldown = self._slow_keys[key][1] - self._clock.monotonic() if key in self._slow_keys else 0.0
         if delay := max(cooldown, 0.0) or self._executor.unconfirmed_create_delay((name, key)):

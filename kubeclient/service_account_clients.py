@@ -59,7 +59,10 @@ class ServiceAccountTokenSource:
 
 
 class ServiceAccountClients:
-    """One client per account; all share one pool of connections, which presents no client certificate."""
+    """Provides one API client per kube-system ServiceAccount.
+
+    They share a connection pool that presents no client certificate.
+    """
 
     def __init__(self, client: RestClient, user_agent: str, clock: Clock) -> None:
         self._client = client

@@ -30,7 +30,9 @@ clear_when_idle(_interned.clear)
 
 
 def intern_fields(view: Struct, *fields: str) -> None:
-    """Interns the values of these fields to save memory, since replicas differ little."""
+    """Deduplicates the named fields of a decoded API object, so that equal values, as in the pods of one workload,
+    share memory.
+    """
     if len(_interned) >= MAX_INTERNED:
         _interned.clear()
     for name in fields:
@@ -111,9 +113,9 @@ class Condition(Struct, frozen=True, gc=False):
 def disruption_target_patch(
     conditions: Sequence[Condition], generation: int, reason: str, message: str, now: float
 ) -> dict[str, Any]:
-    """Returns the strategic merge patch of a pod's status that sets DisruptionTarget.
+    """Returns the strategic merge patch that sets a pod's DisruptionTarget condition.
 
-    `conditions` are the current ones; without them the new condition would come first.
+    `conditions` are the pod's current conditions, needed to keep the new one from being placed first.
     """
     new = {
         "type": "DisruptionTarget",
@@ -194,7 +196,10 @@ class ServiceCIDRSpec(Struct, frozen=True):
 
 
 class EndpointConditions(Struct, frozen=True, omit_defaults=True):
-    """Absent `ready` and `serving` mean true (EndpointSlice API); absent `terminating` means false."""
+    """The conditions of an endpoint in an EndpointSlice.
+
+    Unset `ready` and `serving` mean true; unset `terminating` means false.
+    """
 
     ready: bool | None = None
     serving: bool | None = None
@@ -231,7 +236,9 @@ class EndpointSlice(Struct, frozen=True):
 
     @property
     def service(self) -> str:
-        """The Service to which it belongs, as `namespace/name`; "" if none, and for host names instead of addresses."""
+        """The `namespace/name` of the Service that this EndpointSlice belongs to; "" if there is none or the address
+        type is FQDN.
+        """
         name = self.metadata.labels.get(LABEL_SERVICE_NAME)
         return f"{self.metadata.namespace}/{name}" if name and self.addressType != "FQDN" else ""
 

@@ -84,7 +84,7 @@ class WorkQueue(Generic[K]):
         self.add_after(key, min(BASE_DELAY * 2.0 ** min(failures, 60), self._max_delay))
 
     def forget(self, key: K) -> None:
-        """Resets the delay: the key's next failure counts as its first."""
+        """Resets a work queue key's retry backoff, so that its next failure counts as the first."""
         self._failures.pop(key, None)
 
     async def wait_not_empty(self) -> None:
@@ -93,7 +93,10 @@ class WorkQueue(Generic[K]):
             await self._ready.wait()
 
     async def get(self) -> K:
-        """The key that has waited longest; call `done` after processing it."""
+        """Waits for a key and removes the oldest one from the work queue.
+
+        Call `done` with the returned key after processing it.
+        """
         await self.wait_not_empty()
         key = self._queue.popleft()
         now = self._processing[key] = self._clock.monotonic()
@@ -112,7 +115,7 @@ class WorkQueue(Generic[K]):
         self._ready.set()
 
     def shut_down(self) -> None:
-        """Accepts no more keys. Call it when the workers have ended."""
+        """Shuts down the work queue so that it accepts no more keys. Call it after its workers have stopped."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()

@@ -21,10 +21,11 @@ class Backoff:
         return 0.0 if event_at - since > 2 * MAX_BACKOFF else delay
 
     def expires_at(self, key: str, event_at: float, now: float) -> float:
-        """Returns the time at which the back-off expires.
+        """Returns the time at which the restart or image pull back-off for `key` ends, counted from the failure at
+        `event_at`.
 
-        If the runtime's clock is ahead of ours, it counts from the last attempt. If that is in the future too, the
-        clock was set back, and the back-off has expired.
+        If `event_at` is in the future because the runtime's clock is ahead, the back-off counts from the last attempt.
+        If that is in the future too, the clock was set back, and the back-off has expired.
         """
         delay = self.delay(key, min(event_at, now))
         last_attempt = self._entries.get(key, (0.0, now))[1]

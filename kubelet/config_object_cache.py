@@ -63,7 +63,9 @@ class ConfigObjectCache:
         self._entries: dict[ObjectKey, _CacheEntry] = {}
 
     async def acquire(self, uid: str, keys: Collection[ObjectKey]) -> ConfigObjects:
-        """Replaces the set of objects that the pod uses, and returns their data once all watches have synced."""
+        """Sets which ConfigMaps and Secrets the pod `uid` uses, and returns their data once their watches have
+        synced.
+        """
         for key in keys:
             entry = self._entries.get(key) or self._start_watch(key)
             entry.pod_uids.add(uid)

@@ -165,7 +165,10 @@ def rotate_if_too_large(path: Path, limit: int, timestamp_ms: int) -> Path | Non
 
 
 def undo_rotation(path: Path, rotated: Path) -> None:
-    """Reverts `rotate_if_too_large`, for when the runtime still writes to the old file."""
+    """Moves a rotated container log back to `path`.
+
+    This is needed if the container runtime did not reopen the log and still writes to the rotated file.
+    """
     try:
         # Unlike a rename, this never replaces a new file: the runtime may have reopened the log, its response lost.
         path.hardlink_to(rotated)
@@ -175,7 +178,10 @@ def undo_rotation(path: Path, rotated: Path) -> None:
 
 
 def prune_rotated_logs(path: Path, keep: int) -> None:
-    """Compresses rotated files except the newest, and removes the oldest so that `keep` are left with the live one."""
+    """Compresses the rotated files of the container log `path`, except the newest, and deletes the oldest ones.
+
+    At most `keep` files remain, including the current log.
+    """
     # Sort by timestamp (fixed width). Files of upstream's kubelet, whose dates contain a dash, come first.
     rotated = sorted(path.parent.glob(f"{path.name}.*"), key=lambda p: ("-" not in p.name[len(path.name) :], p.name))
     for old in rotated[: max(0, len(rotated) - (keep - 1))]:

@@ -21,14 +21,19 @@ async def stop_all_pods(
     clock: Clock,
     report_progress: Callable[[str], None],
 ) -> bool:
-    """Stops all pods of this node; see `stop_all.run`."""
+    """Stops all pods of a node whose kubelet has exited, and returns whether all of them stopped.
+
+    `endpoint` is the container runtime's address. `max_grace` caps each pod's grace period, in seconds.
+    """
     from kubelet import stop_all  # lazy: most commands need only the names above
 
     return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, report_progress)
 
 
 def docker_logins(image: str, root: Path, environ: Mapping[str, str]) -> list[tuple[str, str, str, str]]:
-    """Returns (username, password, identity token, registry token) of each login; see `docker_login.lookup`."""
+    """Returns the registry credentials that `docker login` has stored for an image, each as (username, password,
+    identity token, registry token).
+    """
     from kubelet.images import docker_login
 
     logins = docker_login.lookup(image, root, environ)

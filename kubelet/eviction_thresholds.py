@@ -65,14 +65,20 @@ class EvictionSettings:
 
 
 def resolve_threshold_value(text: str, capacity: int) -> int:
-    """Resolves a quantity or a percentage of `capacity`. Percentages use float32, to match upstream to the byte."""
+    """Converts an eviction threshold, given as a quantity or as a percentage of `capacity`, to an absolute number.
+
+    Percentages use float32, to match upstream to the byte.
+    """
     if not text.endswith("%"):
         return Quantity.parse(text).value()
     return int(capacity * c_float(c_float(float(text[:-1])).value / 100).value)
 
 
 def parse_hard(text: str) -> dict[str, str]:
-    """Parses `memory.available<100Mi,…`. Raises ValueError."""
+    """Parses the --eviction-hard flag, such as `memory.available<100Mi`, into amounts by eviction signal.
+
+    Raises ValueError if it is invalid.
+    """
     return _parse_signal_values(text, "eviction-hard")
 
 

@@ -18,7 +18,10 @@ EXPECTED_SYSCTLS = {
 
 
 def check(sysctls: Path = Path("/proc/sys")) -> None:
-    """Raises ValueError with the command that sets all sysctls that differ."""
+    """Checks that the host's sysctls have the values that --protect-kernel-defaults requires.
+
+    If any differ, raises ValueError with a message that includes the command to set them.
+    """
     mismatches = [
         f"{name.replace('/', '.')}={value}"
         for name, value in EXPECTED_SYSCTLS.items()

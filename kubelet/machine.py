@@ -129,7 +129,9 @@ class FilesystemStats:
 
 
 def read_filesystem_stats(directory: Path) -> FilesystemStats:
-    """Reads the filesystem that contains the directory, or its nearest existing parent."""
+    """Returns the total and available bytes and inodes of the filesystem that contains `directory` or its nearest
+    existing parent.
+    """
     stats = os.statvfs(_nearest_existing(directory))
     return FilesystemStats(
         stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize, stats.f_files, stats.f_favail

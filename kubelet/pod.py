@@ -70,7 +70,7 @@ class EnvSource(View, frozen=True):
 
 
 class NameValue(View, frozen=True):
-    """A header of a probe, a sysctl, or an option for the resolver."""
+    """A name and value pair in a pod spec: a probe's HTTP header, a sysctl, or a DNS resolver option."""
 
     name: str
     value: str = ""
@@ -95,7 +95,10 @@ class Port(View, frozen=True):
 
 
 class ContainerClaim(View, frozen=True):
-    """One of the pod's `resourceClaims`, or the devices of one of its requests."""
+    """An entry of a container's `resources.claims`.
+
+    It refers to one of the pod's `resourceClaims`, and optionally to a single request in that claim.
+    """
 
     name: str = ""
     request: str = ""

@@ -88,7 +88,10 @@ class RuntimePod:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResults:
-    """The present results of the probes by container id; an id is missing until its probe has a result."""
+    """The current startup, readiness and liveness probe results, as sets of container IDs.
+
+    A container is absent until its probe has a result.
+    """
 
     started: frozenset[str] = frozenset()
     ready: frozenset[str] = frozenset()

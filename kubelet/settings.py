@@ -31,9 +31,9 @@ CONFIG_SCHEMA = Path(__file__).with_name("config.yaml")
 
 
 def flag(default: Any, help: str, *limits: int) -> Any:
-    """Declares a field that is also a flag, with the same name, type and default.
+    """Declares a KubeletSettings field that is also a command-line flag with the same name, type and default.
 
-    `limits` are the minimum and maximum of an integer.
+    `limits` are the minimum and maximum of an integer flag.
     """
     return field(default=default, metadata={"help": help, "limits": limits})
 

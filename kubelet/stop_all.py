@@ -39,7 +39,10 @@ async def run(
     clock: Clock,
     report_progress: Callable[[str], None],
 ) -> bool:
-    """Returns whether all pods were stopped. `max_grace` caps each pod's grace period, in seconds."""
+    """Stops all pods of a node through the container runtime at `endpoint`, and returns whether all of them stopped.
+
+    `max_grace` caps each pod's grace period, in seconds.
+    """
     runtime = CriClient(GrpcioChannel(endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES))
     try:
         return await NodeStopper(runtime, max_grace, clock, report_progress).stop(await _pods_in_api(kubeconfig, node))
@@ -78,7 +81,11 @@ class NodeStopper:
             self._report_progress(f"pod {reference['namespace']}/{reference['name']}: {reason}: {message}")
 
     async def stop(self, api_pods: list[Pod]) -> bool:
-        """Stops regular pods, then critical ones, such as storage drivers. Raises `CriError` if listing fails."""
+        """Stops the node's regular pods and then its critical ones, such as storage drivers. Returns whether all of
+        them stopped.
+
+        Raises `CriError` if the container runtime cannot list the pods.
+        """
         recovered = [recover_pod(sandbox.labels, {}) for sandbox in await self._runtime.list_sandboxes()]
         recovered += [recover_pod(item.labels, item.annotations) for item in await self._runtime.list_containers()]
         pods = {pod.uid: pod for pod in recovered if pod.uid}

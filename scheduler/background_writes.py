@@ -77,7 +77,9 @@ class PreemptionExecutor:
         self._semaphore = asyncio.Semaphore(MAX_CONCURRENT_PREEMPTIONS)
 
     def submit(self, pod: Pod, preemption: Preemption | None, displaced: Sequence[Pod]) -> None:
-        """In the background, clears the nominations of `displaced`, and deletes the victims if `pod` is still
+        """Starts the API writes for a preemption in the background.
+
+        They clear nominatedNodeName of the `displaced` pods, and delete the victims if the preemptor `pod` is still
         nominated.
         """
         nomination = self._nominated.get(pod.metadata.uid)

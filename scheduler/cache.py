@@ -90,7 +90,11 @@ class Cache:
 
     @contextmanager
     def with_nominated_pods(self, pod: PodInfo) -> Iterator[None]:
-        """While `pod` is decided, counts other nominated pods of at least its priority on their nodes."""
+        """A context manager that temporarily counts nominated pods as running on their nominated nodes while `pod` is
+        being scheduled.
+
+        Only other pods with at least the priority of `pod` are counted.
+        """
         others = (nomination for uid, nomination in self.nominated.items() if uid != pod.uid and uid not in self.placed)
         self._active_nominations = [nomination for nomination in others if nomination.pod.priority >= pod.priority]
         for nomination in self._active_nominations:
@@ -102,9 +106,9 @@ class Cache:
                 self.remove_pod(self._active_nominations.pop().pod.uid)
 
     def count_matching(self, query: PodQuery) -> list[Ints]:
-        """Returns per-node counts of matching pods.
+        """Returns a list of one or two arrays with the number of pods on each node that match `query`.
 
-        If nominated pods match, a second array excludes them, since they may never be bound.
+        The second array is present only if nominated pods match. It excludes them, since they may never be bound.
         """
         counts = self.pod_counts.get_counts(query)
         rows = self.table.rows

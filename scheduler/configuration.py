@@ -13,7 +13,11 @@ from serving.config_file import validate_config
 
 
 def read(config: Obj, spec: Obj) -> tuple[ProfileConfigs, tuple[float, float], Sequence[Extender]]:
-    """Returns the profiles, the (initial, maximum) backoff in seconds, and the extenders. Raises ValueError."""
+    """Parses a KubeSchedulerConfiguration, and returns its profiles, the (initial, maximum) pod backoff in seconds, and
+    its extenders.
+
+    Raises ValueError if it is invalid.
+    """
     try:
         extenders = [Extender(entry) for entry in sorted(config["extenders"], key=lambda entry: entry["ignorable"])]
     except (ValueError, KubeConfigError) as error:

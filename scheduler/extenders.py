@@ -43,7 +43,10 @@ class ExtenderError(ValueError):
 
 
 class ExtenderResult:
-    """The extenders' results as a plugin: a reason (possibly "") for each rejected node, and scores."""
+    """Presents the responses of scheduler extenders as a filter and score plugin.
+
+    It holds a reason (possibly "") for each rejected node, and the nodes' scores.
+    """
 
     name = "Extender"
 
@@ -141,8 +144,9 @@ class Extenders:
     async def filter_and_prioritize(
         self, pod: PodInfo, table: NodeTable, nodes: Sequence[str]
     ) -> tuple[ExtenderResult, ExtenderResult]:
-        """Calls the filter and prioritize verbs. Returns the full result, and the part that preemption
-        cannot change.
+        """Calls the filter and prioritize verbs of all scheduler extenders for a pod.
+
+        Returns two results: the complete one, and one with only the node rejections that preemption cannot resolve.
         """
         full_pod, full_nodes = await self._client.read(pod.pod.path), dict[str, Obj]()
         if not all(extender.config["nodeCacheCapable"] for extender in self._extenders):

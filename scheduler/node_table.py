@@ -38,7 +38,10 @@ class Interner(Generic[T]):
         return value_id
 
     def find(self, value: T) -> int:
-        """Returns a value's ID, or -2 if it is unknown. No column contains -2, not even for ABSENT."""
+        """Returns the integer ID assigned to `value`, or -2 if it has none.
+
+        No column of the node table contains -2, so an unknown value matches no node.
+        """
         return self._ids.get(value, -2)
 
 
@@ -198,7 +201,9 @@ class NodeTable:
     def add_usage(
         self, row: int, amounts: Mapping[str, int], non_zero: Mapping[str, int], ports: Iterable[HostPort], sign: int
     ) -> None:
-        """Adds a pod's usage (`sign` 1) or subtracts it (-1)."""
+        """Adds a pod's resource requests and host ports to the node in `row` (`sign` is 1), or subtracts them (`sign`
+        is -1).
+        """
         assert sign in (1, -1), sign
         for table, usage in ((self.requested, amounts), (self.non_zero_requested, non_zero)):
             for resource, amount in usage.items():
@@ -220,7 +225,9 @@ class NodeTable:
         return values
 
     def label(self, key: str) -> Ints:
-        """The column of a label key; all ABSENT if no node has it."""
+        """Returns an array with the integer ID of each node's value for the label `key`, or ABSENT for nodes without
+        that label.
+        """
         values = self.labels.get(key)
         return np.full(self.size, ABSENT, dtype=np.int64) if values is None else values
 
@@ -239,7 +246,7 @@ class NodeTable:
         return node.metadata.labels if node is not None else {}
 
     def rows_with_label(self, key: str, value: str) -> Set[int]:
-        """The rows of the nodes with this label."""
+        """Returns the row indexes, in the node table, of the nodes that have the label `key=value`."""
         if key not in self._rows_by_label:
             self._rows_by_label[key] = {}
             for row in self.rows.values():

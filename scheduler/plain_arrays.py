@@ -44,7 +44,10 @@ def _elementwise(operation: Callable[[Any, Any], Any], *, swapped: bool = False)
 
 
 class Column(list[Any]):
-    """One number or truth value for each row. Operators work on all rows, as with numpy."""
+    """A list that stands in for a one-dimensional numpy array of numbers or booleans.
+
+    Its operators work element by element.
+    """
 
     __slots__ = ()
     __hash__ = None

@@ -36,7 +36,9 @@ class PodQuery:
 
 @dataclass(slots=True, eq=False)
 class PlacedTerm:
-    """An affinity term shared by `pods` scheduled pods, first by `owner`. `weight` None means required
+    """A pod affinity or anti-affinity term of pods that are already scheduled.
+
+    `pods` is the number of pods that have the term, and `owner` is the first of them. `weight` is None for required
     anti-affinity.
     """
 
@@ -48,7 +50,10 @@ class PlacedTerm:
 
 
 class LabelIndex(Generic[T]):
-    """Indexes each entry by one label that its matching pods must have, so that a pod is compared with few entries."""
+    """An index of pod queries or affinity terms, each filed under one label that its selector requires.
+
+    A pod then only needs to be compared with those filed under its own labels.
+    """
 
     def __init__(self) -> None:
         self.entries: OrderedDict[Hashable, T] = OrderedDict()
@@ -67,7 +72,9 @@ class LabelIndex(Generic[T]):
             del self._by_anchor[anchor]
 
     def candidates_for(self, pod: PodInfo) -> list[T]:
-        """The entries that the pod may match."""
+        """Returns the indexed pod queries or affinity terms that may match `pod`: those that require one of its labels,
+        or no label.
+        """
         anchors = (None, *pod.pod.metadata.labels.items()) if self.entries else ()
         return [entry for anchor in anchors for entry in self._by_anchor.get(anchor, {}).values()]
 
@@ -114,11 +121,17 @@ class PodCounts:
                 self.affinity_terms.remove(key)
 
     def grow(self, rows: int) -> None:
-        """Extends the counts by `rows` new rows of the node table. That is rare, since the table doubles."""
+        """Extends the per-node pod count arrays after the node table has grown by `rows` rows.
+
+        This is rare, since the table doubles in size.
+        """
         self.clear_queries()
         for entry in self.affinity_terms.entries.values():
             entry.counts = np.concatenate([entry.counts, np.zeros(rows, dtype=np.int64)])
 
     def clear_queries(self) -> None:
-        """Clears the cached queries, as needed when namespace labels change: terms may select pods by them."""
+        """Discards the cached per-node pod counts.
+
+        This is needed when a namespace's labels change, since affinity terms can select namespaces by label.
+        """
         self._cached_queries = LabelIndex()

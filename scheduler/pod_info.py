@@ -41,9 +41,9 @@ class PodInfo:
 
     @cached_property
     def signature(self) -> bytes | None:
-        """The pod's equivalence key: pods with equal keys filter and score alike, except for inter-pod rules.
+        """A cache key that is equal for pods that get the same filter and score results, apart from inter-pod rules.
 
-        None if more matters than the node: volumes, devices, host ports.
+        It is None if the results cannot be cached, because the pod uses PVCs, devices or host ports.
         """
         spec = self.pod.spec
         if self.pvc_keys or spec.resourceClaims or self.host_ports or any("/" in name for name in self.requests):
@@ -78,7 +78,9 @@ class PodInfo:
 
     @cached_property
     def pvc_keys(self) -> list[str]:
-        """Keys of the PersistentVolumeClaims it refers to, including those created for it."""
+        """The `namespace/name` keys of the pod's PersistentVolumeClaims, including those of its generic ephemeral
+        volumes.
+        """
         meta = self.pod.metadata
         names = []
         for volume in self.pod.spec.volumes:
@@ -97,7 +99,7 @@ class PodInfo:
 
     @cached_property
     def awaits_resource_claims(self) -> bool:
-        """Whether ResourceClaims are still to be created from its templates."""
+        """Whether the pod still waits for ResourceClaims to be created from its ResourceClaimTemplates."""
         created = {status.name for status in self.pod.status.resourceClaimStatuses}
         return any(c.resourceClaimName is None and c.name not in created for c in self.pod.spec.resourceClaims)
 

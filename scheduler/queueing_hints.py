@@ -11,7 +11,11 @@ MAX_COMPARISONS = 50
 
 
 def should_requeue(other: PodInfo, queued: QueuedPod, labels_of: NamespaceLabels) -> bool:
-    """Returns whether `other` may change the result of `queue.HINTED_PLUGINS` for a queued pod. Counts the call."""
+    """Returns whether an unschedulable pod should be retried because the pod `other` was added to or removed from a
+    node.
+
+    This is the queueing hint for the plugins in `queue.HINTED_PLUGINS`. Each call increments `queued.hint_evaluations`.
+    """
     queued.hint_evaluations += 1
     pod, spec, meta = queued.pod, queued.pod.pod.spec, other.pod.metadata
     spread = spec.topologySpreadConstraints if meta.namespace == pod.pod.metadata.namespace else ()

@@ -18,7 +18,9 @@ def matches(selector: LabelSelector | None, labels: dict[str, str]) -> bool:
 
 
 def exact_labels(selector: LabelSelector | None) -> dict[str, str]:
-    """The labels that all matching objects have."""
+    """Returns the labels for which a label selector requires exactly one value, so that every matching object has
+    them.
+    """
     if selector is None:
         return {}
     single = (req for req in selector.matchExpressions if req.operator == "In" and len(req.values) == 1)
@@ -45,7 +47,7 @@ def term_rows(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
 
 
 def label_selector_rows(selector: LabelSelector, table: NodeTable) -> Set[int]:
-    """Nodes whose labels match; an empty selector matches all."""
+    """Returns the row indexes of the nodes whose labels match `selector`. An empty selector matches all nodes."""
     equal = [Requirement(key, "In", [value]) for key, value in selector.matchLabels.items()]
     term = NodeSelectorTerm([*equal, *selector.matchExpressions])
     return set(table.rows.values()) if selector.is_empty else term_rows(term, table)
@@ -62,7 +64,10 @@ def selector_mask(selector: NodeSelector | None, table: NodeTable) -> Mask:
 
 
 def term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
-    """Nodes that fulfil every expression of a node selector term; an empty term matches none (API documentation)."""
+    """Returns a boolean array that is true for each node that matches every expression of a node selector term.
+
+    An empty term matches no node.
+    """
     if not term.matchExpressions and not term.matchFields:
         return np.zeros(table.size, dtype=np.bool_)
     mask = table.live.copy()

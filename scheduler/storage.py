@@ -11,7 +11,11 @@ from kubeclient.informer import InformerFactory
 
 @dataclass(frozen=True, slots=True)
 class ClaimBinding:
-    """A write that must precede the pod's binding: pre-binds `volume`, or sets the selected node on the PVC."""
+    """A planned binding of a PVC, which must be written before its pod is bound.
+
+    It pre-binds the existing PV `volume` or, if that is None, sets the selected node on the PVC for dynamic
+    provisioning.
+    """
 
     claim: volumes.PersistentVolumeClaim
     volume: volumes.PersistentVolume | None
@@ -39,8 +43,9 @@ class StorageCache:
         self.limits: dict[str, dict[str, int]] = {}
 
     def on_change(self, callback: Callable[[str | None], None]) -> None:
-        """Registers a callback that receives the key of the PVC a change affects: "" for any, None for none
-        (KEP-4247).
+        """Registers a callback for changes to storage objects, for queueing hints (KEP-4247).
+
+        The callback receives the key of the affected PVC, "" if any PVC may be affected, or None if no PVC is.
         """
 
         def on_volume(old: volumes.PersistentVolume | None, new: volumes.PersistentVolume | None) -> None:

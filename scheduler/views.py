@@ -240,7 +240,11 @@ class PodDisruptionBudget(Struct, frozen=True):
     status: PdbStatus = PdbStatus()
 
     def applies_to(self, pod: Pod) -> bool:
-        """Whether deleting a pod of its namespace uses up an allowed disruption; an accepted eviction has done so."""
+        """Returns whether preempting `pod`, which must be in the same namespace, counts against this
+        PodDisruptionBudget.
+
+        A pod in `status.disruptedPods` does not, since its eviction has already been counted.
+        """
         meta = pod.metadata
         selector = self.spec.selector
         if selector.is_empty or not meta.labels or meta.name in self.status.disruptedPods:

@@ -20,7 +20,7 @@ CLIENT_LINGER_SECONDS = 3600.0
 
 
 class ClientStream:
-    """An accepted connection, plain or with `component_base.listening.tls`."""
+    """A byte stream over the connection that a proxy has accepted from a client, with or without TLS."""
 
     def __init__(self, connection: Connection) -> None:
         self._reader, self._writer = connection
@@ -71,7 +71,7 @@ class ClientStream:
 
 
 class BackendStream:
-    """An outgoing connection. One task may read while another writes."""
+    """A byte stream over a proxy's connection to its backend. One task may read while another writes."""
 
     def __init__(self, connection: socket.socket) -> None:
         connection.setblocking(False)
@@ -83,7 +83,10 @@ class BackendStream:
         return await asyncio.get_running_loop().sock_recv(self._socket, CHUNK)
 
     async def write(self, data: bytes) -> None:
-        """Returns when the kernel has taken all of `data`. Raises OSError."""
+        """Sends `data` to the backend, and waits until the kernel has accepted all of it.
+
+        Raises OSError if the connection fails.
+        """
         if data:
             await asyncio.get_running_loop().sock_sendall(self._socket, data)
 

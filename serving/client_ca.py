@@ -31,7 +31,10 @@ class ClientCertAuthenticator:
     """Authenticates client certificates against a CA file, which may change at any time."""
 
     def __init__(self, file: Path, clock: Clock) -> None:
-        """Raises FileNotFoundError, or ValueError naming the file."""
+        """Loads the client CA bundle from `file`.
+
+        Raises FileNotFoundError if it is missing, or ValueError if it is invalid.
+        """
         self.file = file
         self.pool = ClientCaPool(file, clock)
 
@@ -79,7 +82,10 @@ class ClusterClientCas:
                 await self._clock.sleep(RETRY_SECONDS)
 
     async def refresh(self) -> None:
-        """Loads the CAs from the ConfigMap. Raises StatusError, a transport error, or ValueError for malformed data."""
+        """Loads the client and front-proxy CAs from the ConfigMap kube-system/extension-apiserver-authentication.
+
+        Raises StatusError, a transport error, or ValueError for malformed data.
+        """
         data = (await self._client.get(CONFIG_MAP)).get("data") or {}
         keys = (
             "requestheader-username-headers",

@@ -51,7 +51,7 @@ class ClientCaPool:
     """
 
     def __init__(self, path: str | Path, clock: Clock) -> None:
-        """Raises FileNotFoundError, or ValueError naming the file."""
+        """Loads the CA bundle at `path`. Raises FileNotFoundError if it is missing, or ValueError if it is invalid."""
         self._path = Path(path)
         self.clock = clock
         self._mtime = self._path.stat().st_mtime_ns

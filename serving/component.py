@@ -94,7 +94,10 @@ def validate_leader_election(values: Values) -> None:
 
 
 async def start_http_server(component: str, flag: str, address: str, app: App) -> HttpServer | None:
-    """Serves plain HTTP at ADDRESS:PORT, the flag's value; nowhere if that is empty."""
+    """Starts and returns a plain HTTP server for `app` at `address` (HOST:PORT), or returns None if `address` is empty.
+
+    `flag` names the command-line flag that supplied the address.
+    """
     if not address:
         return None
     host, _, port = address.rpartition(":")
@@ -138,7 +141,10 @@ async def run_component(
     work: Callable[[], Awaitable[None]],
     api: AggregatedApi | None = None,
 ) -> int:
-    """Opens the HTTPS port, and runs `work` until `stop`. Closes `client`, and returns the exit code."""
+    """Runs a control plane component: opens its HTTPS port for health and metrics, and runs `work` until `stop` is set.
+
+    Then closes `client` and returns the process exit code.
+    """
     clients = {values["kubeconfig"]: client}
     review_clients = []
     for flag in ("authentication-kubeconfig", "authorization-kubeconfig"):

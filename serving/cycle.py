@@ -108,11 +108,15 @@ class RequestCycle(ABC):
                 state.on_response_started()
 
     def memory(self) -> int:
-        """Estimates the bytes that head and unread body hold."""
+        """Returns an estimate, in bytes, of the memory that this HTTP request's headers and unread body occupy."""
         return self.head_memory + len(self.body)
 
     async def run_guarded(self, guard: Guard, app: App, scope: Any, receive: Any, send: Any) -> None:
-        """Calls `app` within the budget for unauthenticated clients."""
+        """Runs the ASGI application for a request that is not authenticated yet.
+
+        `guard` counts the request's memory against the server's limit for unauthenticated clients, and may disconnect
+        it.
+        """
         try:
             await guard.run(partial(app, scope, receive, send), self.memory)
         finally:
@@ -137,7 +141,10 @@ class RequestCycle(ABC):
         return len(self.body) > HIGH_WATER_LIMIT
 
     def wake(self) -> None:
-        """Wakes `receive` for more body bytes, the end of the body, or a disconnect."""
+        """Wakes the application if it waits in ASGI's `receive`.
+
+        Called when more of the request body arrives, the body ends, or the client disconnects.
+        """
         self._has_input = True
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
@@ -205,7 +212,10 @@ class RequestCycle(ABC):
 
     @property
     def is_paused(self) -> bool:
-        """Whether the client reads slowly: code with much to send should wait, with `send`."""
+        """Whether writing is paused because the client reads too slowly.
+
+        While it is, callers should use `send`, which waits for the buffer to drain, instead of `stream`.
+        """
         return self._connection.flow.write_paused
 
     def stream(self, data: bytes) -> None:

@@ -22,7 +22,7 @@ class AggregatedApi(Protocol):
     prefixes: tuple[str, ...]
 
     def attributes(self, verb: str, path: str) -> ResourceAttributes | PathAttributes:
-        """The permission that a client needs for this request."""
+        """Returns the SubjectAccessReview attributes with which a request to this aggregated API is authorized."""
 
     async def handle(self, method: str, path: str, query: Mapping[str, str], accept: str) -> Obj:
         """Handles a request and returns the response object. Raises StatusError."""

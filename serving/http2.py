@@ -76,7 +76,9 @@ class RequestStream(Http2Stream):
 
 
 class Http2Protocol(Http2Connection):
-    """One connection, on which the client may have `max_streams` requests at a time."""
+    """The server side of one HTTP/2 connection, which serves an ASGI application with at most `max_streams` concurrent
+    requests.
+    """
 
     def __init__(self, app: App, state: HttpServerState, max_streams: int) -> None:
         super().__init__(0, Keepalive(), STREAM_WINDOW_BYTES, HeaderDecoder(STREAM_WINDOW_BYTES, 0))
@@ -135,7 +137,9 @@ class Http2Protocol(Http2Connection):
             self.shutdown()
 
     def shutdown(self) -> None:
-        """Takes no more requests. The client learns which of them it can safely send again."""
+        """Starts a graceful shutdown of the HTTP/2 connection by sending GOAWAY, which tells the client which requests
+        it can safely retry.
+        """
         self._is_stopping = True
         self.go_away()
         if not self._running:
@@ -236,7 +240,9 @@ class Http2Protocol(Http2Connection):
             cycle.wake()
 
     def abort_stream(self, stream: RequestStream, code: int) -> None:
-        """Ends one request for both sides, unless it is over."""
+        """Aborts an HTTP/2 request: sends RST_STREAM with the error `code` if the stream is still open, and ends the
+        request in the server.
+        """
         if stream.id in self.streams:
             self.reset(stream, code)
         self.on_reset(stream, code)

@@ -23,7 +23,7 @@ _has_control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
 
 
 class MalformedRequestError(Exception):
-    """The head breaks a rule of HTTP/2 itself, so its stream is reset (RFC 9113, 8.1.1)."""
+    """Raised when a request's headers violate the HTTP/2 protocol. Its stream is then reset (RFC 9113, 8.1.1)."""
 
 
 def build_scope(connection: dict[str, Any], heads: RequestHeadCache, fields: Headers) -> dict[str, Any]:

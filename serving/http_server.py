@@ -51,7 +51,7 @@ def simple_app(handler: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple
 
 
 class HttpServer:
-    """Plain HTTP, for ports on loopback: health and metrics."""
+    """A plain HTTP server for an ASGI application, used for health and metrics ports on the loopback interface."""
 
     _has_tls = False
 
@@ -65,7 +65,10 @@ class HttpServer:
         self.state = HttpServerState(self._clock)
 
     def protocol_factory(self) -> Callable[[], asyncio.Protocol]:
-        """A factory of protocols, each for one connection, which need not come through the port."""
+        """Returns a factory that creates the asyncio protocol for one HTTP connection.
+
+        It also works for connections that were not accepted on this server's port.
+        """
         config = Config(
             self._app,
             http=Http1Protocol,
@@ -173,7 +176,11 @@ class HttpsServer(HttpServer):
         return partial(TlsConnection, self.ssl_context(), lambda alpn: http2() if alpn == "h2" else http1())
 
     def ssl_context(self) -> ssl.SSLContext:
-        """The context to listen with; for each handshake it switches to a context made from the present files."""
+        """Returns the SSL context for the listening socket.
+
+        On each handshake it switches to a context built from the current certificate files, so renewed certificates
+        need no restart.
+        """
         self._mtimes, self._checked_at = self._file_mtimes(), self._clock.monotonic()
         self._contexts = {name: self._build_context(*pair) for name, pair in self._pairs.items()}
         listener_context = self._build_context(*self._pairs[""])

@@ -8,9 +8,10 @@ App = Callable[[Any, Any, Any], Awaitable[None]]
 
 
 class LazyApp:
-    """Calls `build` in a thread at the first request, and again only if it has failed.
+    """An ASGI application that creates the real application at the first request, by calling `build` in a thread.
 
-    All requests share that call, also cancelled ones, so unauthenticated clients cannot multiply its cost.
+    `build` is called again only if it failed. All requests, even cancelled ones, share one call, so unauthenticated
+    clients cannot multiply its cost.
     """
 
     def __init__(self, build: Callable[[], App]) -> None:

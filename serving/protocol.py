@@ -93,7 +93,11 @@ class HttpServerState(ServerState):
         return self._common_headers
 
     def track(self, scope: Mapping[str, Any], buffered: Callable[[], int]) -> None:
-        """Registers a new connection's memory and certificate with its guard. `scope` is from `connection_scope`."""
+        """Registers a new connection's buffered bytes and client certificate with the guard that limits the memory of
+        unauthenticated clients.
+
+        `scope` is the result of `connection_scope`.
+        """
         guard = scope["extensions"]["skiff.guard"]
         tls = scope["extensions"]["skiff.tls"]
         if guard is None:
@@ -105,7 +109,9 @@ class HttpServerState(ServerState):
             )
 
     def should_go_away(self, connection: object) -> bool:
-        """Counts a request; True if its client has to reconnect afterwards."""
+        """Counts a request, and returns whether its client should be asked to reconnect afterwards, to spread
+        connections over the server's processes.
+        """
         # Requests in a row count once: a connection that has all of the load would only take it to the next process.
         counts, self._last_connection_id = (
             self.surplus_connections and id(connection) != self._last_connection_id,
@@ -154,7 +160,11 @@ def connection_scope(transport: asyncio.Transport) -> dict[str, Any]:
 
 
 def mark_authenticated(scope: Mapping[str, Any]) -> None:
-    """Frees the request's connection from the budget for unauthenticated clients (docs/listeners.md)."""
+    """Marks the connection of an ASGI request as authenticated, so that the resource limits for unauthenticated clients
+    no longer apply to it.
+
+    See docs/listeners.md.
+    """
     guard: Guard | None = scope["extensions"].get("skiff.guard") if "extensions" in scope else None
     if guard is not None and not guard.is_authenticated:
         guard.authenticate()

@@ -63,9 +63,11 @@ class RequestHeadCache:
         self._recent_hashes: list[int] = []
 
     def find(self, data: bytes) -> tuple[RequestHead | None, int]:
-        """The cached head with which `data` begins, if the whole request has arrived; and the index of the body.
+        """Looks up the HTTP request line and headers at the start of `data`. Returns the cached parse result and the
+        offset of the body.
 
-        The index is 0 if `data` does not contain the end of a head.
+        The result is None unless it is cached and the whole request has arrived. The offset is 0 if the headers are
+        incomplete.
         """
         end = data.find(_END, 1, MAX_CACHED_HEAD_BYTES) + 4
         if end < 5:
@@ -83,7 +85,10 @@ class RequestHeadCache:
         return cached, end
 
     def add(self, data: bytes, end: int, head: RequestHead) -> None:
-        """Caches a head if it was seen recently. `data` must be exactly one complete keep-alive request."""
+        """Caches the parsed request line and headers `head` if the same ones were seen recently.
+
+        `data` must be exactly one complete keep-alive request, whose body starts at offset `end`.
+        """
         # The parser skips empty lines around a request. They must not be cached as its body.
         if int(dict(head.scope["headers"]).get(b"content-length", 0)) != len(data) - end:
             return
@@ -96,7 +101,11 @@ class RequestHeadCache:
         return sum(head.memory for head in self.entries.values())
 
     def should_cache(self, key: Hashable) -> bool:
-        """Returns whether an uncached head was seen recently, and if so makes room for it in `entries`."""
+        """Returns whether the HTTP request headers identified by `key` are worth caching because they were seen
+        recently.
+
+        If so, evicts an entry from a full cache.
+        """
         if (key_hash := hash(key)) not in self._recent_hashes:
             self._recent_hashes = [key_hash, *self._recent_hashes][:MAX_CACHED_HEADS]
             return False
@@ -106,7 +115,9 @@ class RequestHeadCache:
 
 
 def scope_memory(scope: dict[str, Any]) -> int:
-    """Estimates the bytes of memory for the head in an ASGI scope, with what applications derive from it."""
+    """Returns an estimate of the bytes that the URL and headers in an ASGI scope occupy, including the data that
+    applications derive from them.
+    """
     fields = scope["headers"]
     query = scope["query_string"]
     size = sum(map(len, chain(*fields)), len(scope["raw_path"]) + len(query))

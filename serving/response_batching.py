@@ -27,7 +27,10 @@ class ResponseBatcher:
             transport.write(response)
 
     def flush(self) -> None:
-        """Writes the held responses. Call it before closing a connection, or writing to it outside its next request."""
+        """Writes all buffered HTTP responses to their connections.
+
+        Call it before closing a connection, or before writing to it other than in response to its next request.
+        """
         pending = self._pending
         self._pending = []
         for transport, response in pending:

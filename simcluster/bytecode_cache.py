@@ -59,8 +59,10 @@ class ImportCache:
         sys.meta_path.insert(0, self)
 
     def uninstall(self) -> None:
-        """Uninstalls the finder. After many misses, a child process rewrites the cache, if there is a
-        value to store.
+        """Removes this finder from `sys.meta_path`.
+
+        If many imports missed the bytecode cache and there is a value to store (see `store_value`), a child process
+        rewrites the cache file.
         """
         sys.meta_path.remove(self)
         if self._misses > MAX_MISSES and self._result is not None and os.fork() == 0:
@@ -84,9 +86,10 @@ class ImportCache:
         return self._result
 
     def store_value(self, result: Any) -> None:
-        """Stores a value in the cache; call it before `uninstall`.
+        """Stores `result` in the bytecode cache file, so that `load_value` returns it at later starts. Call it before
+        `uninstall`.
 
-        `result` must consist of plain types and depend only on the modules.
+        `result` must consist of plain types and depend only on the imported modules.
         """
         if result is self._result and self._has_changed:  # a module imported after `load_value` has changed
             result = None

@@ -14,7 +14,10 @@ MAX_TRACKED_DURATIONS = 1000
 
 
 class ClusterClock:
-    """A `component_base.clock.Clock`. `sleep` ends when this clock has reached the time, even if it was advanced."""
+    """The clock of a simulated cluster.
+
+    It runs in real time, and a test can also advance it, which ends the sleeps that become due.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -42,7 +45,11 @@ class ClusterClock:
         await self._wait(seconds, self._duration_counts[length] < PERIODIC_THRESHOLD)
 
     async def sleep_exactly(self, seconds: float) -> None:
-        """Like `sleep`, but `advance` always stops at its end, even if it repeats very often."""
+        """Sleeps for `seconds` of cluster time.
+
+        Unlike with `sleep`, a test that advances the clock always pauses at this wake-up time, even if the sleep
+        repeats very often.
+        """
         await self._wait(seconds, True)
 
     async def _wait(self, seconds: float, is_deadline: bool) -> None:

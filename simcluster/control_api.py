@@ -167,7 +167,9 @@ class ControlApi(ObjectClient):
         return sorted(self._rbac_recorder.records) if self._rbac_recorder else []
 
     async def reset_clients(self) -> None:
-        """In a new snapshot: forgets the original's clients, their requests and their faults."""
+        """Discards the client connections, recorded requests and injected faults that a new snapshot of a test cluster
+        has inherited from the original.
+        """
         if self._fake_nodes.local_containers:
             self._fake_nodes.local_containers.disconnect()
         await cluster_loop().wait_until_idle()

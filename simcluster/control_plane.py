@@ -160,7 +160,7 @@ class ControlPlane:
         return self._server.port
 
     def client(self, name: str) -> RestClient:
-        """A client that acts as `name`, one of USERS."""
+        """Returns an in-memory API client that authenticates as `name`, one of the built-in users in `USERS`."""
         client = RestClient(KubeConfig(f"http://{APISERVER}", token=self._tokens[name]), name, self.clock)
         client.use_watch_list = True  # half of all requests until the cluster is ready would be lists
         client.batch_watch_events = False  # or `settle` and `advance` would return before garbage is collected

@@ -178,7 +178,9 @@ class FakeNodes:
         return self.behavior_of(pod).logs
 
     def is_running_locally(self, pod: pod_behavior.Pod, container: str) -> bool | None:
-        """Returns whether a container of a registered image is running; None for a simulated container."""
+        """Returns whether a container that the test process really executes (see `register_images`) is running, or None
+        if the container is only simulated.
+        """
         lifecycle = self._lifecycles.get(pod.metadata.uid)
         if isinstance(lifecycle, LocalPodLifecycle) and container in lifecycle.local_names:
             return lifecycle.containers[container].is_running

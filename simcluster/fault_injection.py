@@ -176,7 +176,9 @@ class FaultInjector:
                 self._watches.remove(watch)
 
     def record_activity(self, delay: float = 0.0) -> None:
-        """Records client activity at `delay` seconds from now."""
+        """Records that an external API client is active until `delay` seconds from now, so that the test cluster does
+        not count as idle before then.
+        """
         self.last_activity = max(self.last_activity, asyncio.get_running_loop().time() + delay)
 
     def _select_fault(self, request: RecordedRequest) -> Fault | None:

@@ -44,7 +44,9 @@ MAX_LINE_BYTES = 64 * 1024 * 1024
 
 
 class TemplateCluster:
-    """The first cluster, which is forked for each connection."""
+    """A simulated cluster that is started once and then forked, so that each client of the fork server gets its own
+    copy.
+    """
 
     def __init__(self, directory: Path, cache: BootstrapCache | None = None) -> None:
         self.loop = ClusterLoop()

@@ -27,7 +27,9 @@ BUSY_SECONDS = 30.0
 
 
 class LocalContainers:
-    """Starts and stops local containers as their pods' lifecycles require."""
+    """Starts and stops the containers of simulated pods that the test process really executes, following each pod's
+    lifecycle.
+    """
 
     def __init__(self, client: RestClient, on_exit: Callable[[LocalPodLifecycle], None]) -> None:
         self._client = client
@@ -49,7 +51,10 @@ class LocalContainers:
         self._connected.set()
 
     def disconnect(self) -> None:
-        """Makes containers wait for the next `register`. In each copy of a snapshot, they then start again."""
+        """Disconnects from the test process that executes containers.
+
+        They wait until `register` is called again, so they restart in each copy of a cluster snapshot.
+        """
         self._connected.clear()
 
     def pattern_for(self, image: str) -> str:

@@ -12,7 +12,11 @@ from simcluster.pod_lifecycle import TERMINAL_PHASES, PodLifecycle
 
 @dataclass
 class LocalPodLifecycle(PodLifecycle):
-    """Runs init containers in order, then the others. Each container is tracked as a pod of one container."""
+    """The state machine of a simulated pod in which the test process really executes some containers.
+
+    Init containers run in order, then the others. Each container has its own state, tracked as a pod with one
+    container.
+    """
 
     #: The names of the containers that really run; the others are simulated.
     local_names: frozenset[str] = frozenset()

@@ -16,7 +16,9 @@ from simcluster.pod_behavior import TOKEN_SECONDS
 
 @dataclass(slots=True)
 class PodConfig:
-    """The configuration of a pod's containers, or what is missing for it. Errors are the kubelet's messages."""
+    """The resolved environment variables and volumes of a simulated pod, or the kubelet's error messages if they cannot
+    be resolved.
+    """
 
     manifest: Obj
     #: The message of the FailedMount Event, or "" if all volumes can be mounted.

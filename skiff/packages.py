@@ -16,7 +16,11 @@ if os.path.isdir(DIRECTORY) and DIRECTORY not in sys.path:
 
 
 def export_to_children() -> None:
-    """Adds the packages to PYTHONPATH, for components. Never call it in a process that runs users' commands."""
+    """Adds the directory of the packages bundled in skiff's wheel to PYTHONPATH, so that component subprocesses can
+    import them.
+
+    Never call it in a process that runs users' commands.
+    """
     path = os.environ.get("PYTHONPATH", "")
     if os.path.isdir(DIRECTORY) and DIRECTORY not in path.split(os.pathsep):
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (DIRECTORY, path)))

@@ -51,9 +51,10 @@ class _Pipe(io.FileIO):
 
 
 def wrap_std_streams(should_continue: Callable[[], bool]) -> None:
-    """Installs the wrappers; call it once, before any output.
+    """Wraps stdout and stderr so that they escape control characters and handle broken pipes. Call it once, before any
+    output.
 
-    `should_continue` decides what happens when stdout's pipe breaks.
+    If stdout's pipe breaks, the command exits unless `should_continue` returns True.
     """
     sys.stdout = _wrap_stream(sys.stdout, should_continue)
     sys.stderr = _wrap_stream(sys.stderr, lambda: True)

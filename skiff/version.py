@@ -9,7 +9,10 @@ COMMIT = "$Format:%H$"
 
 
 def version() -> str:
-    """Returns a string like `0.1.0 (50889c59c1a2)`; without the commit if that is unknown."""
+    """Returns skiff's version and Git commit, such as `0.1.0 (50889c59c1a2)`.
+
+    The commit is left out if it is unknown.
+    """
     commit = COMMIT[:12]
     clone = Path(__file__).parents[1]
     if commit.startswith("$"):

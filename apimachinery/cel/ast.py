@@ -29,14 +29,18 @@ class CelNode:
 
 @dataclass(slots=True, eq=False)
 class Literal(CelNode):
-    """A constant."""
+    """A CEL syntax tree node for a constant, such as a number or a string."""
 
     value: Any
 
 
 @dataclass(slots=True, eq=False)
 class Ident(CelNode):
-    """A name. If it names a type, the checker sets `constant`; it also joins `a.b` if that is a single name."""
+    """A CEL syntax tree node for an identifier.
+
+    If the identifier names a type, the type checker stores that type in `constant`. The checker also joins `a.b` into
+    one identifier if it is a qualified name.
+    """
 
     name: str
     constant: Type | None = None
@@ -61,7 +65,7 @@ class Select(CelNode):
 
 @dataclass(slots=True, eq=False)
 class Call(CelNode):
-    """A function, method or operator (`_+_`)."""
+    """A CEL syntax tree node for a call of a function, method or operator. Operators have names such as `_+_`."""
 
     function: str
     target: CelNode | None
@@ -117,7 +121,10 @@ class Comprehension(CelNode):
 
 
 def depth(root: CelNode) -> int:
-    """The depth of the tree, computed without recursion, since it protects the recursive passes."""
+    """Returns the nesting depth of a CEL syntax tree.
+
+    Uses no recursion, since the result protects the recursive passes from trees that are too deep.
+    """
     levels: dict[CelNode, int] = {}
     stack = [(root, 1)]
     while stack:

@@ -71,7 +71,9 @@ class Checker:
         self._seen[node] = None
 
     def resolve_type_params(self) -> None:
-        """Replaces type parameters by the types found for them."""
+        """Replaces the type parameters in the types of all checked CEL nodes by the inferred types, or by dyn if
+        unknown.
+        """
         for node in self._seen:
             node.type = self._unifier.substitute(node.type, to_dyn=True)
 

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class LoopSlots:
-    """The slots of a loop's variables; `second` is 0 if there is only one variable."""
+    """The indexes at which the evaluation frame stores the variables of a CEL comprehension.
+
+    `first` and `second` are the iteration variables (`second` is 0 if there is only one); `accu` is the accumulator.
+    """
 
     first: int
     second: int
@@ -32,7 +35,9 @@ class LoopSlots:
 def plan(
     planner: Planner, node: Comprehension, slots: LoopSlots, iter_range: Evaluator, init: Evaluator
 ) -> Callable[[Frame], None]:
-    """Returns the function that runs the loop and leaves the accumulator in its slot."""
+    """Compiles a CEL comprehension to a function that runs the loop and stores the accumulator in the evaluation
+    frame.
+    """
     step = node.step
     iterate = _iterations(iter_range, slots)
     if isinstance(step, Call) and step.function in {"_&&_", "_||_"} and _is_accu(step.args[0], node):
@@ -172,7 +177,10 @@ def _plan_generic_loop(
 
 
 def insert(mapping: dict[Any, Any], key: Any, value: Any) -> dict[Any, Any]:
-    """`cel.@mapInsert`: the accumulator belongs to the loop, so it can be changed in place."""
+    """Implements `cel.@mapInsert`: adds an entry to `mapping` and returns it. Raises CelError for a duplicate key.
+
+    The map is a comprehension's private accumulator, so it is changed in place.
+    """
     if map_lookup(mapping, key) is not MISSING:
         raise CelError(f"insert failed: key {values.format_value(key)} already exists")
     mapping[key] = value

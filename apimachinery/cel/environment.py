@@ -23,7 +23,7 @@ _TOO_DEEP = f"expression recursion limit exceeded: {MAX_DEPTH}"
 
 
 class Budget:
-    """A cost limit that several evaluations share."""
+    """A CEL runtime cost budget that several expression evaluations share."""
 
     __slots__ = ("remaining",)
 
@@ -90,9 +90,10 @@ class Program:
         return self.tree.type
 
     def run(self, bindings: Mapping[str, Any], budget: Budget | None = None) -> Any:
-        """Evaluates the expression and returns its result.
+        """Evaluates the CEL expression with the variables in `bindings`, and returns its result.
 
-        Raises CelError, including `CostExceededError` and `OutOfBudgetError`. Failures are charged to the budget, too.
+        Raises CelError, including `CostExceededError` and `OutOfBudgetError`. Failed evaluations are also charged to
+        `budget`.
         """
         return self.evaluate(bindings, budget)[0]
 

@@ -8,7 +8,10 @@ _MAX_ISSUES = 100
 
 @dataclass(frozen=True, slots=True)
 class Issue:
-    """An error at a position in the text; `line` counts from 1, `column` from 0; -1 and 0 mean no position."""
+    """A compile error at a position in a CEL expression.
+
+    `line` counts from 1 and `column` from 0. Line -1 with column 0 means that the error has no position.
+    """
 
     line: int
     column: int

@@ -49,7 +49,9 @@ class Token(NamedTuple):
 
 
 def issue_at(text: str, offset: int, message: str) -> Issue:
-    """Returns an Issue with the line and column of `offset`; a negative offset means no position."""
+    """Returns a compile issue located at character `offset` of the CEL source `text`; a negative offset means no
+    position.
+    """
     if offset < 0:
         return Issue(-1, -1, message)
     line_index = text.count("\n", 0, offset)

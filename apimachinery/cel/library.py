@@ -21,7 +21,10 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Overload:
-    """One signature of a function. `cost` is a number, or a function of the arguments and the result."""
+    """One signature of a CEL function.
+
+    `cost` is its runtime cost: a number, or a function of the arguments and the result.
+    """
 
     function: str
     id: str
@@ -37,7 +40,7 @@ Functions = Mapping[str, Sequence[Overload]]
 
 
 class Library:
-    """Functions that belong together, and the names of their types."""
+    """A group of CEL functions and types, such as the string or the network library."""
 
     def __init__(self, named: Mapping[str, Type] | None = None) -> None:
         self.named_types: dict[str, Type] = dict(named or {})
@@ -114,7 +117,7 @@ _CLASSES = {cel_type.kind: python_type for python_type, cel_type in CEL_TYPES.it
 
 
 def accepts(cel_type: Type, python_type: type) -> bool:
-    """Whether values of a Python class can have a type; elements are not checked."""
+    """Returns whether instances of `python_type` can be values of `cel_type`. Element types are not checked."""
     kind = cel_type.kind
     if kind in {CelKind.DYN, CelKind.PARAM}:
         return True

@@ -27,8 +27,9 @@ Expander = Callable[[int, CelNode, list[CelNode]], CelNode]
 def expand(
     offset: int, function: str, target: CelNode | None, args: list[CelNode], binds: bool = False
 ) -> CelNode | None:
-    """The expansion of a call, None if it is a plain call. `binds` allows `cel.bind(name, value, result)`. Raises
-    MacroError.
+    """Returns the syntax tree that a CEL macro call expands to, or None if the call is not a macro.
+
+    `binds` enables `cel.bind(name, value, result)`. Raises MacroError for invalid arguments.
     """
     if target is None:
         return _has(offset, args[0]) if function == "has" and len(args) == 1 else None

@@ -33,7 +33,10 @@ def charge_cost(frame: Frame, cost: int) -> None:
 
 
 class Planner:
-    """Plans one expression; `slots` is the size that its frames need."""
+    """Compiles one type-checked CEL syntax tree to Python closures.
+
+    `slots` is the length of the evaluation frame, the list that holds the cost budget and the variables.
+    """
 
     def __init__(self) -> None:
         self.slots = FIRST_SLOT

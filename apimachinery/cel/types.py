@@ -33,7 +33,7 @@ class CelKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Type:
-    """A type; equal types are the same object. `str` is cel-go's notation in messages."""
+    """A CEL type. Equal types are the same object, and `str()` returns the notation of cel-go's error messages."""
 
     kind: CelKind
     name: str
@@ -142,7 +142,10 @@ def is_optional(cel_type: Type) -> bool:
 
 
 class Unifier:
-    """Finds the types for type parameters. A failed attempt changes nothing."""
+    """Infers the type parameters of a CEL expression by unification.
+
+    A failed unification leaves the bindings unchanged.
+    """
 
     def __init__(self) -> None:
         self._bound: dict[Type, Type] = {}

@@ -27,7 +27,11 @@ class UInt(int):
 
 
 class Opaque:
-    """A value that only the functions of its library can read. Equality is Python's."""
+    """The base class of opaque CEL values, such as IPs and quantities, which only their library's functions can
+    inspect.
+
+    They are compared with Python's `==`.
+    """
 
     __slots__ = ()
     cel_type: ClassVar[Type]
@@ -66,7 +70,7 @@ CEL_TYPES: dict[type, Type] = {
 
 
 class TypedObject(dict[str, Any]):
-    """An object of a declared type that an expression has created."""
+    """A CEL object of a named type, created by an object literal such as `Name{field: value}`."""
 
     __slots__ = ("name",)
 
@@ -88,7 +92,10 @@ class NullableObject(dict[str, Any]):
 
 
 class KeyedList(list[Any]):
-    """A list whose schema says that it is a set (no `keys`) or a map: comparisons ignore the order."""
+    """A CEL list whose `x-kubernetes-list-type` is set (empty `keys`) or map.
+
+    Comparisons ignore the order of its items.
+    """
 
     __slots__ = ("keys",)
 
@@ -201,7 +208,7 @@ def is_zero(value: Any) -> bool:
 
 
 def size_of(value: Any) -> int:
-    """The size that costs depend on: characters, bytes or elements; 1 for everything else."""
+    """Returns the size of a CEL value for cost accounting: its number of characters, bytes or elements, otherwise 1."""
     kind = type(value)
     if kind is str or kind is list or kind is dict or kind is bytes:
         return len(value)
@@ -214,7 +221,7 @@ def size_of(value: Any) -> int:
 
 
 def get_member(operand: Any, key: Any) -> Any:
-    """Evaluates `holder.key` or `holder[key]`. Raises CelError if the key or index is absent."""
+    """Evaluates the CEL expression `operand.key` or `operand[key]`. Raises CelError if the key or index is absent."""
     if isinstance(operand, Optional):
         return optional_member(operand, key)
     found = lookup(operand, key)
@@ -226,7 +233,7 @@ def get_member(operand: Any, key: Any) -> Any:
 
 
 def optional_member(operand: Any, key: Any) -> Any:
-    """Evaluates `holder.?key` or `holder[?key]` to an optional value."""
+    """Evaluates the CEL expression `operand.?key` or `operand[?key]` to an optional value."""
     if isinstance(operand, Optional):
         if not operand.present:
             return NONE
@@ -236,7 +243,7 @@ def optional_member(operand: Any, key: Any) -> Any:
 
 
 def has_member(operand: Any, key: str) -> bool:
-    """Evaluates `has(holder.key)`."""
+    """Evaluates the CEL presence test `has(operand.key)`."""
     if isinstance(operand, Optional):
         if not operand.present:
             return False

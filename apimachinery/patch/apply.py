@@ -82,10 +82,10 @@ def apply(
     now: str,
     subresource: str = "",
 ) -> dict[str, Any]:
-    """The object after `manager` has applied the configuration, including its managed fields.
+    """Performs a server-side apply of `config` for a field manager; returns the merged object with its managedFields.
 
-    `live` is None if the object is created. Raises StatusError 409, which names every field that another manager owns
-    with another value, unless `force` takes these over. The caller applies defaults afterwards.
+    `live` is None if the object is being created. Raises StatusError 409, which names every field that another manager
+    owns with another value, unless `force` takes these over. The caller applies defaults afterwards.
     """
     info, root = _with_marker_aware_conversions(info), managed_fields.root_schema(info)
     current = (

@@ -54,7 +54,7 @@ def insert(root: Node, path: Path) -> None:
 
 
 def insert_subtree(root: Node, path: Path, subtree: Node) -> None:
-    """Adds a path and the fields below it; if there are none, the path becomes a leaf."""
+    """Inserts `subtree` at `path` into the managedFields set `root`. With an empty subtree, the path becomes a leaf."""
     node = root
     for step in path[:-1]:
         child = node.get(step)
@@ -139,7 +139,9 @@ def without_prefixes(root: Node, prefixes: Node) -> Node:
 
 
 def paths(root: Node, prefix: Path = ()) -> Iterator[Path]:
-    """The paths of all members, in upstream's order: those of a level first, deeper ones after them."""
+    """Yields the path of every field in a managedFields set, in upstream's order: a level's fields before deeper
+    ones.
+    """
     steps = sorted(step for step in root if step != SELF)
     yield from ((*prefix, step) for step in steps if is_member(root[step]))
     for step in steps:

@@ -56,13 +56,13 @@ class Manager(NamedTuple):
 
 
 def manager_sort_key(manager: Manager) -> tuple[str, str, str, bool, str]:
-    """The sort key of upstream's order. Writers of a subresource come before writers of the object itself."""
+    """Returns the key that sorts field managers as upstream does: subresource writers before writers of the object."""
     name, operation, version, subresource = manager
     return quote(name), operation, version, not subresource, subresource
 
 
 class ManagedFieldSet(Struct, frozen=True):
-    """The fields of one manager, the version in which it wrote them, and when."""
+    """The fields that one server-side apply field manager owns, with the API version and time of its write."""
 
     fields: Fields
     api_version: str
@@ -106,7 +106,7 @@ def ignored_fields(info: ResourceInfo, subresource: str) -> Fields:
 
 
 def is_well_formed(entries: Any) -> bool:
-    """Whether mutating webhooks have left managedFields as the server writes them."""
+    """Returns whether `entries` is empty or a complete, decodable managedFields list. Used after mutating webhooks."""
     is_complete = all(entry.get("apiVersion") and entry.get("fieldsType") == "FieldsV1" for entry in entries or ())
     return not entries or (is_complete and bool(decode_managers(entries)))
 
@@ -241,7 +241,10 @@ def compare_in_all_versions(
 def take_ownership(
     managers: Managers, comparison: structured_merge.Comparison, without: Manager | None = None
 ) -> tuple[Managers, Managers]:
-    """Removes changed and removed fields from all other managers; returns what is left, and what each has lost."""
+    """Removes the fields that a write changed or deleted from the field sets of all field managers except `without`.
+
+    Returns two maps by manager: the fields that it still owns, and those that it lost (its conflicts).
+    """
     changed = fieldset.union(comparison.modified, comparison.added)
     remaining: Managers = {}
     conflicts: Managers = {}

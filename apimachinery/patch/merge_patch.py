@@ -23,7 +23,10 @@ def parse_patch(data: bytes, prefix: str = "error decoding patch: ") -> tuple[An
 
 
 def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
-    """The patch in a body and its duplicate fields. Raises StatusError 400 if it is not an object."""
+    """Parses a JSON merge patch; returns it and messages about duplicate fields.
+
+    Raises StatusError 400 if it is not an object.
+    """
     patch, repeated = parse_patch(data)
     if patch is None:
         raise bad_request(BAD_PATCH)
@@ -33,7 +36,7 @@ def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
 
 
 def apply(doc: Any, patch: Any) -> Any:
-    """The patched document; unchanged parts are shared with `doc`."""
+    """Applies a JSON merge patch (RFC 7386) and returns the result, which shares unchanged parts with `doc`."""
     if not isinstance(patch, dict):
         return patch
     merged = dict(doc) if isinstance(doc, dict) else {}
@@ -48,7 +51,7 @@ def apply(doc: Any, patch: Any) -> Any:
 
 
 def without_nulls(value: Any) -> Any:
-    """A list replaces the old one as a whole, but null still means "absent" within its objects."""
+    """Returns a value from a JSON merge patch with the null members of its objects removed, also inside lists."""
     if isinstance(value, list):
         return [without_nulls(item) for item in value]
     return apply(None, value) if isinstance(value, dict) else value

@@ -28,7 +28,9 @@ def _replicas_field(info: ResourceInfo, api_version: str) -> fieldset.Node:
 
 
 def to_subresource(info: ResourceInfo, obj: dict[str, Any]) -> list[dict[str, Any]]:
-    """The managedFields entries of `obj`'s Scale."""
+    """Returns the managedFields of an object's Scale subresource: one entry for each manager that owns the replica
+    count.
+    """
     owners: Managers = {}
     for manager, owned in managed_fields.decode_managers(obj["metadata"].get("managedFields"), trusted=True).items():
         if fieldset.intersection(owned.fields, _replicas_field(info, owned.api_version)):

@@ -28,7 +28,10 @@ _UNTYPED = Field("", SchemaNode())
 
 
 def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
-    """The patch in a body and its duplicate fields; StatusError 400 if it is no object."""
+    """Parses a strategic merge patch; returns it and messages about duplicate fields.
+
+    Raises StatusError 400 if the patch is not a JSON object.
+    """
     patch, duplicates = parse_patch(data, prefix="")
     if patch is None:
         patch = {}
@@ -47,9 +50,9 @@ def normalize_integers(value: Any) -> Any:
 
 
 def apply(doc: dict[str, Any], patch: dict[str, Any], info: HasGroupVersionKind) -> dict[str, Any]:
-    """The patched document; StatusError if the patch is malformed or cannot be merged.
+    """Applies a strategic merge patch and returns the result, which shares untouched parts with `doc`.
 
-    Parts that the patch does not name are shared with `doc`.
+    Raises StatusError if the patch is malformed or cannot be merged.
     """
     node = type_of(info.group, info.version, info.kind)
     if node is None:

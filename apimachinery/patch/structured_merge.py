@@ -23,7 +23,7 @@ from apimachinery.schema.nodes import SchemaNode as TypeNode
 
 
 class DeducedNode(TypeNode):
-    """The type of a value without a schema: maps are granular, lists are atomic."""
+    """The server-side apply type of a value without a schema: map entries are owned separately, lists as a whole."""
 
 
 class ExplicitEmpty:
@@ -31,9 +31,9 @@ class ExplicitEmpty:
 
 
 class CanonicalizedValue(Struct, frozen=True, eq=False):
-    """Marks a value that the object stores in another spelling than the client sent: `1` for `1000m`.
+    """Marks an applied value that is stored in a different, canonical form, such as `1` for `1000m`.
 
-    It is not equal to any value, not even to itself, so managers that set the same field are always in conflict.
+    It equals no value, not even itself, so server-side apply field managers that set the same field always conflict.
     """
 
     value: Any
@@ -52,7 +52,7 @@ class MissingKeyError(ValueError):
 
 
 class Comparison(Struct):
-    """The differences between two states of an object."""
+    """The sets of fields that a write modified, added and removed, from which managedFields are updated."""
 
     modified: Fields = {}
     added: Fields = {}
@@ -70,7 +70,9 @@ class Comparison(Struct):
 
 
 def is_granular_map(value: Any, schema: Field) -> bool:
-    """Whether the value is a map whose entries have separate owners."""
+    """Returns whether the value is a map whose entries server-side apply merges and assigns to field managers
+    separately.
+    """
     if not isinstance(value, dict) or schema.atomic:
         return False
     if isinstance(schema.node, ObjectNode):
@@ -79,7 +81,9 @@ def is_granular_map(value: Any, schema: Field) -> bool:
 
 
 def is_associative_list(value: Any, schema: Field) -> bool:
-    """Whether the value is a list whose items have separate owners."""
+    """Returns whether the value is a list whose items server-side apply merges and assigns to field managers
+    separately.
+    """
     return isinstance(value, list) and isinstance(schema.node, ListNode) and _associative(schema)
 
 
@@ -119,7 +123,10 @@ def _schema_at(schema: Field, step: str) -> Field:
 
 
 def path_element(item: Any, schema: Field) -> str:
-    """The path element of a list item; missing keys are left out. Check the item with `element_error` first."""
+    """Returns the `fieldsV1` path element (`k:...` or `v:...`) that identifies a list item in managedFields.
+
+    Missing key fields are left out. Validate the item with `element_error` first.
+    """
     names = _key_names(schema)
     if isinstance(item, CanonicalizedValue):  # an atomic item, such as an owner reference with a null in it
         item = item.value
@@ -184,7 +191,7 @@ def _group_by_key(items: list[Any] | None, schema: Field) -> dict[str, list[Any]
 
 
 def compare(old: Any, new: Any, schema: Field, equal: Callable[[Any, Any], bool] = eq) -> Comparison:
-    """The fields that were added, changed and removed between `old` and `new`."""
+    """Compares two states of an object by their schema, and returns the sets of added, modified and removed fields."""
     comparison = Comparison(equal=equal)
     if not equal(old, new):
         _compare(old, new, schema, (), comparison)
@@ -283,7 +290,7 @@ def _single(items: list[Any] | None) -> Any:
 
 
 def to_fields(value: Any, schema: Field) -> Fields:
-    """All fields that the value sets, which its client then owns."""
+    """Returns the set of all fields in an applied value, which its server-side apply field manager will own."""
     return _to_field_node(value, schema, False) or {}
 
 
@@ -305,7 +312,9 @@ def _to_field_node(value: Any, schema: Field, is_member: bool) -> Fields | None:
 
 
 def merge(old: Any, new: Any, schema: Field) -> Any:
-    """`old` merged with `new`, whose values take precedence."""
+    """Merges the applied value `new` into the live value `old` by the rules of server-side apply, and returns the
+    result.
+    """
     if type(new) not in _SCALARS and json_equal(old, new):  # operators apply the same again and again
         return old
     if is_granular_map(new, schema) and isinstance(old, dict):
@@ -358,7 +367,9 @@ def with_markers(value: Any, applied: Any, schema: Field) -> Any:
 
 
 def without_markers(value: Any) -> Any:
-    """Converts the result of `with_markers` and `merge` to the form that objects are stored in."""
+    """Returns a server-side apply merge result in storable form, without the `ExplicitEmpty` and `CanonicalizedValue`
+    markers that `with_markers` inserted.
+    """
     if isinstance(value, dict):
         return {
             name: item if type(item) is str else without_markers(item)
@@ -406,7 +417,7 @@ def _merge_items(old: list[Any], new: list[Any], schema: Field) -> list[Any]:
 
 
 def with_named_fields(fields: Fields, schema: Field) -> Fields:
-    """Adds every struct field that has members below it as a member itself."""
+    """Returns a managedFields set extended by every struct field that has a descendant in the set."""
     result: Fields = {}
     for step, node in fields.items():
         if step == fieldset.SELF:
@@ -436,7 +447,10 @@ def reconcile_with_schema(fields: Fields, schema: Field) -> Fields:
 
 
 def remove(value: Any, fields: Fields, schema: Field) -> Any:
-    """The value without the fields of the set; containers that become empty stay."""
+    """Returns `value` without the fields in the managedFields set `fields`.
+
+    Maps and lists that become empty are kept.
+    """
     if is_granular_map(value, schema):
         result = {}
         for name, item in value.items():

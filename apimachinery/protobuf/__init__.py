@@ -64,7 +64,7 @@ def decode(data: bytes) -> dict[str, Any]:
 
 
 def decode_message(api_version: str, kind: str, message: bytes) -> dict[str, Any]:
-    """Decodes a protobuf message that `open_envelope` has unwrapped."""
+    """Decodes the protobuf message of a Kubernetes object, already unwrapped from its runtime.Unknown envelope."""
     return {"apiVersion": api_version, "kind": kind, **messages.decode(_node(api_version, kind), message)}
 
 

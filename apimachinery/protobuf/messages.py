@@ -55,7 +55,10 @@ class _MessageField(Struct, frozen=True):
 
 @lru_cache(maxsize=1024)
 def message_fields(type_name: str, node: ObjectNode) -> dict[int, _MessageField]:
-    """A message's fields by number. Fields of an embedded type get their nodes from the type that contains it."""
+    """Returns the fields of a protobuf message type, keyed by field number.
+
+    Fields of an embedded struct take their schema from `node`, the type that embeds it.
+    """
     result = {}
     for tag in sorted(field_tags.for_type(type_name), key=lambda tag: tag.number):
         if tag.embedded:

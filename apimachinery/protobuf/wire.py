@@ -32,7 +32,10 @@ def read_varint(data: bytes, offset: int, end: int) -> tuple[int, int]:
 
 
 def fields(data: bytes, offset: int, end: int) -> Iterator[tuple[int, int, int, int]]:
-    """Number, wire type and range (start, end) of each field; for a varint, `start` is its value and `end` is -1."""
+    """Yields (field number, wire type, start, end) for each field of the protobuf message in `data[offset:end]`.
+
+    Start and end delimit the payload. For a varint, start is its value and end is -1.
+    """
     while offset < end:
         # Most tags, lengths and numbers have one byte, and need no call.
         tag, offset = (data[offset], offset + 1) if data[offset] < 0x80 else read_varint(data, offset, end)

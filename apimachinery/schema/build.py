@@ -67,7 +67,7 @@ _STRUCTS = (nodes.ObjectNode, nodes.AnyNode, nodes.IntOrStringNode, nodes.UnionN
 
 
 class Types(Struct, frozen=True):
-    """All types by definition name and by group, version and kind."""
+    """The schemas of all built-in API types, indexed by OpenAPI definition name and by group, version and kind."""
 
     by_name: Mapping[str, nodes.SchemaNode]
     by_kind: Mapping[GroupVersionKind, nodes.ObjectNode]
@@ -168,13 +168,14 @@ _prepared: dict[str, Any] = {}
 
 
 def compact_schemas() -> dict[str, Any]:
-    """The schemas of `served_schemas` without descriptions, for `prepare`."""
+    """Returns the JSON Schemas of the served built-in kinds without descriptions, for a later process to preload."""
     return _without_descriptions(served_schemas())
 
 
 def prepare(schemas: Mapping[str, Any]) -> None:
-    """Preloads the `compact_schemas` of an earlier process, which load much faster than the file. Call it before
-    `types`.
+    """Preloads the built-in API schemas that `compact_schemas` returned in an earlier process.
+
+    This is much faster than parsing the full schema file. Call it before the first schema lookup.
     """
     _prepared.update(schemas)
 
@@ -239,13 +240,14 @@ def object_meta() -> nodes.SchemaNode:
 
 
 class CachingObjectNode(nodes.ObjectNode):
-    """Caches decoded values: every update of a pod's status contains its spec, and the pods of a StatefulSet, DaemonSet
-    or indexed Job have equal containers in different specs.
+    """An object schema that caches decoded values by their JSON text.
 
-    The result depends only on the value's text. It is stored as text, too, and parsed for each caller, since callers
-    change their copies; that takes a tenth of the time of checking every field again. Values with problems are not
-    cached, so that every sender is warned of them. Nor are those with empty parts, which their sender owns, or
-    with quantities that were sent as floats.
+    Equal values are common: every pod status update repeats the spec, and the pods of a StatefulSet, DaemonSet or
+    indexed Job have equal containers. Results are cached as text and parsed for each caller, since callers mutate them;
+    that takes a tenth of the time of decoding.
+
+    Values that cause warnings are not cached, so that every client is warned. Nor are values with empty parts, which
+    count for field ownership, or with quantities sent as floats.
     """
 
     def __init__(self, name: str) -> None:

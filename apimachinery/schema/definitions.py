@@ -39,7 +39,7 @@ def read_data_file(name: str) -> bytes:
 
 @cache
 def enums() -> dict[str, dict[str, list[str]]]:
-    """The allowed values of text fields, by type and field."""
+    """Returns the allowed values of the built-in API's enum fields, keyed by type name and then field name."""
     return orjson.loads(read_data_file("enums.json"))
 
 

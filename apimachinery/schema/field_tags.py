@@ -30,7 +30,10 @@ def _load_tags() -> dict[str, str]:
 
 
 def for_type(type_name: str) -> list[FieldTag]:
-    """The fields of a type in order of declaration; empty for types without a protobuf form."""
+    """Returns the protobuf numbers and zero-value handling of an API type's fields, in declaration order.
+
+    The list is empty for types without a protobuf form.
+    """
     tags = []
     for token in _load_tags().get(type_name, "").split():
         name, _, number = token.rpartition(":")

@@ -76,7 +76,7 @@ def _is_in_array(prefix: str) -> bool:
 
 
 def parse_integer(digits: str) -> int | float:
-    """An integer, or the nearest float if it is too large to be written back."""
+    """Parses a JSON integer literal. Returns the nearest float if it does not fit into 64 bits."""
     value = int(digits) if len(digits) <= 20 else None
     return value if value is not None and -(1 << 63) <= value < 1 << 64 else float(digits)
 

@@ -28,13 +28,16 @@ _RANGES = {"int32": 1 << 31, "int64": 1 << 63}
 
 
 class MapKey(str):
-    """A step into a map; unlike a field's name, it is not part of the decoder's field path."""
+    """A map key within a field path.
+
+    Unlike struct field names, map keys are omitted from the paths in decoding errors.
+    """
 
     __slots__ = ()
 
 
 class DecodeError(ValueError):
-    """The decoder's message about the first invalid value."""
+    """A request body does not match its kind's schema. The message describes the first invalid value."""
 
 
 class TypeMismatchError(Exception):
@@ -80,7 +83,7 @@ def format_linked_path(path: LinkedPath) -> str:
 
 
 def json_type_name(value: Any) -> str:
-    """The decoder's name for the type of an invalid value."""
+    """Returns the name of a value's JSON type as Go's unmarshal errors spell it, such as "bool" or "null"."""
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -104,11 +107,11 @@ class SchemaNode:
         raise TypeMismatchError(value, self.go_type)
 
     def zero(self) -> Any:
-        """The value that replaces null in lists and maps, where it cannot be left out."""
+        """Returns this type's Go zero value, which replaces null in list items and map values."""
         return None
 
     def unset(self) -> Any:
-        """The value of an absent field that the server always writes."""
+        """Returns the value to store for an absent field of this type if the apiserver always serializes the field."""
         return self.zero()
 
 
@@ -257,7 +260,7 @@ class IntOrStringNode(SchemaNode):
 
 
 class TimeNode(SchemaNode):
-    """A time, stored in UTC with whole seconds or exactly six decimals."""
+    """The schema of a metav1.Time (UTC, whole seconds) or, with `micro`, a metav1.MicroTime (six decimals)."""
 
     any_scalar = True
 
@@ -340,7 +343,7 @@ class MapNode(_Collection):
 
 
 class Field(Struct, frozen=True):
-    """A field of an object, and what patches need to know about it."""
+    """The schema of one field of an API object: its name, its type and how patches merge it."""
 
     name: str
     node: SchemaNode
@@ -363,7 +366,10 @@ class Field(Struct, frozen=True):
 
 
 class ObjectNode(SchemaNode):
-    """A struct. Types refer to each other, so `fields` is set later, or built by `build_fields` on first use."""
+    """The schema of an API type with named fields (a Go struct).
+
+    Types refer to each other, so `fields` is set after construction, or built by `build_fields` on first use.
+    """
 
     #: For custom resources: no field is written unless somebody has set it.
     custom: bool = False

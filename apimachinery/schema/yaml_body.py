@@ -32,7 +32,9 @@ class _Loader(_Base):  # type: ignore[misc]
 
 
 class Dumper(_BaseDumper):  # type: ignore[misc]
-    """Quotes the texts that PyYAML or upstream would read as something else, such as `n` and `089`."""
+    """A YAML dumper that quotes strings that PyYAML or Kubernetes would parse as another type, such as `n` and
+    `089`.
+    """
 
 
 def _add_resolver(tag: str, pattern: str, first: str) -> None:
@@ -80,7 +82,7 @@ _Loader.add_constructor(
 
 
 def split(text: str) -> list[str]:
-    """The documents of a file that are not empty, each for `parse`."""
+    """Splits multi-document YAML into the texts of its non-empty documents."""
     return [part for part in _SEPARATOR.split(text) if part.strip()]
 
 

@@ -113,7 +113,7 @@ class Chain(Admission):
     """
 
     def __init__(self, plugins: Iterable[Plugin], clock: Clock, always: Iterable[Plugin] = ()) -> None:
-        """The plugins in `always` run first and cannot be disabled."""
+        """Creates an admission chain of `plugins`. Those in `always` run first and cannot be disabled."""
         self.plugins = tuple(plugins)
         self._all_plugins = (*always, *self.plugins)
         self._monotonic = clock.monotonic

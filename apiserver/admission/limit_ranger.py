@@ -42,7 +42,10 @@ class LimitRanger(Plugin):
 
 
 def set_defaults(pod: Obj, limit_range: list[Obj]) -> None:
-    """Merges the defaults of all container limits of one LimitRange before it applies them, as upstream does."""
+    """Sets missing requests and limits of a pod's containers to the defaults of one LimitRange.
+
+    As upstream does, it first merges the defaults of all the LimitRange's entries of type Container.
+    """
     requests: dict[str, Any] = {}
     limits: dict[str, Any] = {}
     for limit in limit_range:

@@ -44,7 +44,10 @@ class PodTopologyLabels(Plugin):
     feature_gate = "PodTopologyLabelsAdmission"
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """Adds the node's labels to the Binding; the verb that binds copies them to the pod."""
+        """Copies the target node's topology labels to the pod or Binding being created.
+
+        A Binding passes them on to its pod.
+        """
         if request.subresource:
             target = request.new.get("target") or {}
             name = target.get("name") if target.get("kind") == "Node" else ""

@@ -89,7 +89,7 @@ class ResourceClaimStatusAuthorization(Plugin):
 
 
 def changed_drivers(new: Obj, old: Obj) -> set[str]:
-    """The names of the drivers whose device status differs between the two objects."""
+    """Returns the names of the DRA drivers whose `devices` entries differ between two ResourceClaim statuses."""
     before, after = (
         {
             tuple(str(device.get(field) or "") for field in _DEVICE_KEY_FIELDS): device

@@ -62,7 +62,7 @@ class ResourceQuota(Plugin):
         self._objects.on_change(QUOTAS, self._on_quota_change)
 
     def configure(self, data: bytes) -> None:
-        """Takes a ResourceQuotaConfiguration. Raises ValueError."""
+        """Loads `limitedResources` from a ResourceQuotaConfiguration. Raises ValueError if it is invalid."""
         self._limited_resources = decode(
             data, "ResourceQuotaConfiguration", ("v1",), ResourceQuotaConfiguration
         ).limitedResources
@@ -157,8 +157,10 @@ class QuotaCharge:
         self._old = quota.usage(*self._kind, request.old, now) if request.old is not None else {}
 
     def delta_for(self, quota_obj: Obj) -> ResourceList:
-        """The part of the charge that this quota counts. Raises StatusError 403 if the pod lacks a request or limit
-        that the quota demands, or if the present usage is unknown.
+        """Returns the usage that the request adds to the resources that a ResourceQuota limits.
+
+        Raises StatusError 403 if a pod lacks a request or limit that the quota requires, or if the current usage is
+        unknown.
         """
         status = quota_obj.get("status") or {}
         limits = status.get("hard") or {}  # a new quota limits nothing until its controller has counted
@@ -211,8 +213,9 @@ class QuotaCharge:
             raise admission_denied(self._request, f"insufficient quota to match these scopes: [{' '.join(formatted)}]")
 
     def check(self, quota_obj: Obj, delta: ResourceList) -> None:
-        """Raises StatusError 403 if the quota would be exceeded. Drivers' status updates are charged but
-        never denied.
+        """Raises StatusError 403 if adding the usage `delta` would exceed a ResourceQuota.
+
+        Status updates, such as those of drivers, are charged but never denied.
         """
         if self._request.subresource == "status":
             return

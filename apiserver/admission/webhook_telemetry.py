@@ -45,7 +45,9 @@ def _annotation_suffix(request: AdmissionRequest, index: int) -> str:
 
 
 def annotate_failed_open(request: AdmissionRequest, prefix: str, index: int, hook: Webhook) -> None:
-    """Notes that a webhook could not be called, and that its failurePolicy let the request pass."""
+    """Adds an audit annotation saying that an admission webhook call failed and its failurePolicy admitted the
+    request.
+    """
     request.annotations.setdefault(f"{FAILED_OPEN}{prefix}{_annotation_suffix(request, index)}", hook.name)
 
 

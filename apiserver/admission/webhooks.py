@@ -229,8 +229,9 @@ class ValidatingWebhooks(Webhooks):
 async def apply_webhook_patch(
     invocation: Invocation, request: AdmissionRequest, response: review.AdmissionResponse
 ) -> None:
-    """Applies the webhook's patch in place. Raises WebhookCallError, or StatusError 500 for a patch that
-    does not fit.
+    """Applies the JSON patch of a mutating webhook's response to the request's object.
+
+    Raises WebhookCallError, or StatusError 500 if the patch cannot be applied.
     """
     hook = invocation.hook
     if not response.patch:

@@ -97,7 +97,10 @@ class AvailabilityController:
         )
 
     async def run(self) -> None:
-        """Checks servers for ever; run it as a background task."""
+        """Probes the extension API servers and updates their APIServices' availability, forever.
+
+        Run it as a background task.
+        """
         async with asyncio.TaskGroup() as checks:
             while True:
                 self._backends.backend_changed.clear()

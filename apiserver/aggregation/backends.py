@@ -33,7 +33,7 @@ ALWAYS_LOCAL = frozenset(
 
 
 class AggregatedServer(Struct, frozen=True):
-    """The server behind one APIService."""
+    """The extension API server to which an APIService delegates its group version."""
 
     name: str
     group: str
@@ -103,7 +103,9 @@ class APIServiceIndex:
         return names
 
     def sort_groups(self, groups: Iterable[tuple[str, list[str]]]) -> list[tuple[str, list[str]]]:
-        """All groups and versions, including those of other servers, sorted by the priorities of their APIServices."""
+        """Returns the local API `groups` plus those of extension API servers as (group, versions), sorted by APIService
+        priority.
+        """
         versions = {group: list(group_versions) for group, group_versions in groups}
         for backend in self._remote.values():
             known = versions.setdefault(backend.group, [])
@@ -205,7 +207,10 @@ def automanaged_mode(obj: Obj) -> str:
 
 
 def reconcile_api_service(existing: Obj, obj: Obj, starting: bool) -> Obj | None:
-    """The stored APIService after repair; None if it is right, or if a user manages it."""
+    """Returns the auto-registered APIService `existing` updated to the desired state `obj`.
+
+    Returns None if it is up to date, is managed by a user, or is synced only at startup and `starting` is false.
+    """
     managed = automanaged_mode(existing)
     if managed not in (ON_START, ALWAYS) or (managed == ON_START and not starting):
         return None
@@ -216,7 +221,7 @@ def reconcile_api_service(existing: Obj, obj: Obj, starting: bool) -> Obj | None
 
 
 def is_obsolete(existing: Obj, names: set[str], starting: bool) -> bool:
-    """Whether a server made this APIService for a group version that is no longer served."""
+    """Returns whether an auto-registered APIService should be deleted because it is not among the served `names`."""
     managed = automanaged_mode(existing)
     return existing["metadata"]["name"] not in names and (managed == ALWAYS or (managed == ON_START and starting))
 

@@ -57,7 +57,9 @@ class RemoteDiscovery:
         return self._documents.get((group, version)) or {"version": version, "freshness": STALE}
 
     async def run(self) -> None:
-        """Refreshes the cache forever, with one task per server, since a server may hang."""
+        """Refreshes the cached discovery documents forever, with one task per extension API server, since one may
+        hang.
+        """
         tasks: dict[AggregatedServer, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
@@ -140,7 +142,7 @@ class RemoteOpenApi:
         return self._backends.find(group, version) is not None
 
     async def index(self) -> Obj:
-        """Entries for the paths of `/openapi/v3`."""
+        """Returns the entries that extension API servers contribute to the `/openapi/v3` index, keyed by path."""
         entries: Obj = {}
         for path, document in (await self._fetch_all("/openapi/v3")).items():
             name = path.strip("/")
@@ -190,10 +192,10 @@ class RemoteOpenApi:
 
 
 def merge_v2_documents(known: Mapping[str, int], others: Iterable[tuple[str, Obj]]) -> V2Fragment:
-    """Collects paths, and the definitions they refer to, from each of `others`: (path prefix, document).
+    """Returns the paths and referenced definitions of extension API servers' OpenAPI v2 documents, merged.
 
-    A definition is renamed if a different one has its name already. The names of shared parameters are made from their
-    contents.
+    `others` holds (path prefix, document) pairs; `known` maps local definition names to hashes. A definition is renamed
+    if a different one already has its name. Shared parameters are named after their contents.
     """
     fragment = V2Fragment({}, {}, {})
     hashes = dict(known)

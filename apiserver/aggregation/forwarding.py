@@ -124,7 +124,7 @@ def identity_headers(user: User) -> Headers:
 
 
 def escape_header_key(key: str) -> str:
-    """Percent-encodes what a header name cannot hold; the other server decodes it."""
+    """Percent-encodes a key of a user's `extra` attributes for use in an `X-Remote-Extra-` header name."""
     return quote(key, safe="!#$&'*+^`|")
 
 
@@ -132,7 +132,10 @@ class BackendTransport(TlsClients):
     """HTTP clients for extension API servers, one per CA bundle and server name."""
 
     def __init__(self, services: ServiceResolver, certificate: str, key: str) -> None:
-        """`certificate` and `key` are files, both or none."""
+        """Sets up the transport.
+
+        `certificate` and `key` are the front-proxy client certificate's files; give both or neither.
+        """
         self._services = services
         self._key_pair = (certificate, key) if certificate and key else ()
         super().__init__(self._key_pair, IDLE_SECONDS)

@@ -53,7 +53,10 @@ class Truncation(Struct, frozen=True):
 
 
 class LogBackend:
-    """The blocking audit log backend. With `is_strict`, a request is rejected if its event cannot be written."""
+    """An audit backend that writes each event to the log synchronously.
+
+    With `is_strict`, a request is rejected if its event cannot be written.
+    """
 
     name = "log"
 
@@ -71,8 +74,10 @@ class LogBackend:
         self._cleanup_task: asyncio.Task[None] | None = None
 
     def process_event(self, event: Obj) -> bool:
-        """Writes an audit event. Returns False if it is lost in strict mode, which rejects a request not
-        yet started.
+        """Writes an audit event to the log.
+
+        Returns False only if writing failed in strict mode; the caller then rejects the request unless it has already
+        started.
         """
         data = encode_event(event, self._truncation, self.name)
         return (data is not None and self._write([data])) or not self._is_strict
@@ -194,7 +199,10 @@ class BufferedBackend:
 
 
 class WebhookBackend:
-    """Sends EventLists to the server that a kubeconfig names; retries a rejected batch, then drops it."""
+    """An audit backend that POSTs EventLists to a webhook configured by a kubeconfig.
+
+    Failed batches are retried, then dropped.
+    """
 
     name = "webhook"
 
@@ -225,7 +233,11 @@ class WebhookBackend:
 
 
 def encode_event(event: Obj, truncation: Truncation | None, plugin: str) -> bytes | None:
-    """The Event as JSON; None if it is too big without its bodies, or cannot be encoded: that is counted."""
+    """Serializes an audit event to JSON, truncating it if configured.
+
+    Returns None, and counts the failure, if it cannot be encoded or is too large even without request and response
+    bodies.
+    """
     try:
         data = truncation.encode(event) if truncation else orjson.dumps(event)
         problem = "it is too large even after truncating"

@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class RotationPolicy:
-    """At which size the file rotates, and how many old files are kept, for how many days; 0 means no limit."""
+    """The audit log's rotation settings: maximum file size, and maximum number and age of backups. 0 means no limit."""
 
     #: Megabytes.
     max_size: int = 100
@@ -110,7 +110,10 @@ class RotatedFile:
             timestamp += timedelta(milliseconds=1)
 
     def clean_up_backups(self) -> None:
-        """Compresses full files and removes those that are too old or too many. Slow: not for the event loop."""
+        """Compresses rotated audit logs and deletes those beyond the age or count limit.
+
+        Blocks: keep it off the event loop.
+        """
         backups = self._backups()
         rotation = self._rotation
         for index, (stamp, path) in enumerate(backups):
@@ -140,7 +143,10 @@ class RotatedFile:
 
 
 class BrokeredFile(RotatedFile):
-    """A log that the supervisor opens and rotates. While the supervisor is down, the open file keeps growing."""
+    """An audit log file that skiff's process supervisor opens and rotates on behalf of the apiserver.
+
+    While the supervisor is down, the open file keeps growing.
+    """
 
     def __init__(self, broker: str, path: Path, rotation: RotationPolicy, clock: Clock) -> None:
         self._broker = broker

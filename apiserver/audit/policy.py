@@ -38,7 +38,7 @@ LEVEL_NAMES = {level: name for name, level in LEVELS.items()}
 
 
 class AuditDecision(Struct, frozen=True):
-    """How much of a request is logged; `omitted` are the stages that are not."""
+    """The result of evaluating the audit policy for a request: the audit level and the `omitted` stages."""
 
     level: Level = Level.NONE
     omitted: frozenset[str] = frozenset()
@@ -46,7 +46,10 @@ class AuditDecision(Struct, frozen=True):
 
 
 class GroupResources(Struct, frozen=True):
-    """Resources of one group, `*` for any group. Forms: `pods`, `pods/log`, `pods/*`, `*/scale`, `*`."""
+    """The resources of one API group (`*` for any) that an audit policy rule matches.
+
+    Allowed forms: `pods`, `pods/log`, `pods/*`, `*/scale` and `*`.
+    """
 
     group: Annotated[str, Meta(pattern=r"^(\*|[a-z0-9.-]*)$")] | None = None
     resources: tuple[str, ...] | None = None

@@ -53,7 +53,9 @@ class AuditRecord:
     # -- Data that arrive while the request is processed
 
     def record_request_object(self, obj: Obj) -> None:
-        """Notes the object in the request's body, and its name if the URL has none."""
+        """Records the request body's object for the audit event, and completes the event's `objectRef` from its
+        metadata.
+        """
         metadata = obj.get("metadata") or {}
         if self._object_ref is not None:
             for field in ("namespace", "name", "uid", "resourceVersion"):
@@ -145,7 +147,10 @@ def _reference(attributes: Attributes) -> Obj | None:
 
 
 def base_event_fields(audit_id: str, uri: str, verb: str, headers: Mapping[str, str], peer: str | None) -> Obj:
-    """The fields of an Event from the request's head; `peer` is the address at the connection's other end."""
+    """Returns the audit event fields that come from the request line and headers.
+
+    `peer` is the connection's remote address.
+    """
     agent = headers.get("user-agent", "")
     return {
         "auditID": audit_id,

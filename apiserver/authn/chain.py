@@ -32,7 +32,7 @@ class InvalidTokenError(Exception):
 
 
 class TokenIdentity(Struct, frozen=True):
-    """The token's user, and for which of the requested audiences the token is valid."""
+    """The result of authenticating a bearer token: its user, and the requested audiences for which it is valid."""
 
     user: User
     audiences: tuple[str, ...] = ()

@@ -15,13 +15,17 @@ class CredentialGuard:
         self._nodes = require("v1", "nodes")
 
     def on_node(self, change: Change) -> None:
-        """Terminates the watches of a deleted Node's agents, which would go on receiving new keys."""
+        """Handles a Node change: on deletion, terminates the watches of that node's agents, so that they receive no new
+        keys.
+        """
         if change.type == DELETED:
             agent = _AGENT_PREFIX + change.entry.key
             self._revocations.terminate(lambda user: user.name == agent)
 
     def denial(self, attributes: Attributes) -> str:
-        """Returns why a request is denied, or "" if the authorizers decide."""
+        """Returns the reason to deny a request before authorization, such as a revoked credential, or "" if there is
+        none.
+        """
         user = attributes.user
         revoked = self._revocations.current
         # Kubelets and extension servers verify certificates themselves, and then send a SubjectAccessReview.

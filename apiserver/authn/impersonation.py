@@ -62,7 +62,7 @@ def constrained_modes(requester: User, requested: User) -> Iterator[str]:
 
 
 def node_name(user: str) -> str:
-    """The node's name from its user name, "" if it is not a node's."""
+    """Returns NAME for the user name `system:node:NAME`, or "" for any other user."""
     name = user.removeprefix(NODE_PREFIX)
     return name if name != user and not dns1123_subdomain(name) else ""
 

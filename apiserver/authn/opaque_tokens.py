@@ -29,7 +29,7 @@ class TokenFile:
     """
 
     def __init__(self, path: str | Path) -> None:
-        """Raises FileNotFoundError, or ValueError naming file and line."""
+        """Loads the static token file at `path`. Raises FileNotFoundError, or ValueError naming the file and line."""
         self._users: dict[bytes, User] = {}
         with Path(path).open(newline="", encoding="utf-8") as file:
             for number, row in enumerate(csv.reader(file, skipinitialspace=True), 1):
@@ -133,9 +133,10 @@ class TokenWebhook:
 def review_result(
     status: TokenReviewStatus, requested: tuple[str, ...], api_audiences: tuple[str, ...]
 ) -> TokenIdentity | InvalidTokenError:
-    """The result of a TokenReview for the requested audiences.
+    """Converts a webhook's TokenReview status to the token's identity, or to the error that rejects the token.
 
-    If the server returns no audiences, the token is valid for this apiserver only.
+    The token must be valid for one of the `requested` audiences, if any. A status without audiences means
+    `api_audiences`.
     """
     if not status.authenticated:
         return InvalidTokenError(status.error or "invalid bearer token")

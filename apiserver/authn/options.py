@@ -60,7 +60,10 @@ def add_flags(flags: FlagSet) -> None:
 
 
 def build_oidc(values: Values, clock: Clock) -> "OidcAuthenticator | None":
-    """The issuers of OpenID Connect; None if no flag names any. Raises OSError, or ValueError that names the flag."""
+    """Builds the OpenID Connect authenticator, or returns None if no flag configures one.
+
+    Raises OSError, or ValueError naming the invalid flag.
+    """
     if not values["authentication-config"] and not any(values.is_set(name) for name in values if name[:5] == "oidc-"):
         return None
     from apiserver.authn.oidc.options import (

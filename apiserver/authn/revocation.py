@@ -20,7 +20,9 @@ _KEY = f"{NAMESPACE}/{NAME}"
 
 
 class Revocations:
-    """The current revocation list, and the long-running requests that a new entry may terminate."""
+    """Holds the list of revoked credentials, and tracks long-running requests so that a revocation can terminate
+    them.
+    """
 
     def __init__(self) -> None:
         self.current = RevocationList()
@@ -28,7 +30,9 @@ class Revocations:
         self.streams: dict[asyncio.Task[Any] | None, User] = {}
 
     def on_config_map(self, change: Change) -> None:
-        """Handles a change of any ConfigMap; only the revocation list is decoded."""
+        """Reloads the credential revocation list when its ConfigMap changes, and terminates revoked users' long-running
+        requests.
+        """
         if change.entry.key != _KEY:
             return
         self.current = RevocationList.parse(None if change.type == DELETED else change.entry.peek().get("data"))
@@ -49,7 +53,7 @@ class Revocations:
 
 
 class UnrevokedTokens:
-    """Applies the revocation list to TokenReviews."""
+    """Wraps the token authenticator used for TokenReviews so that it rejects revoked credentials."""
 
     def __init__(self, tokens: TokenAuthenticator, revocations: Revocations) -> None:
         self._tokens = tokens

@@ -17,10 +17,13 @@ FLAG = "authorization-config"
 
 
 class ConfiguredAuthorizers:
-    """Gives the file's authorizers to `target`, and replaces them when the file changes."""
+    """Loads the authorizer chain from the `--authorization-config` file, and replaces it whenever that file changes."""
 
     def __init__(self, path: str, target: UnionAuthorizer, built_in: Mapping[str, Authorizer], clock: Clock) -> None:
-        """`built_in` has the authorizers without settings, by type. Raises OSError, or ValueError naming the flag."""
+        """Loads the AuthorizationConfiguration at `path` into `target`. Raises OSError, or ValueError naming the flag.
+
+        `built_in` maps authorizer types that have no settings to their instances.
+        """
         self._target = target
         self._built_in = built_in
         self._clock = clock
@@ -42,7 +45,10 @@ class ConfiguredAuthorizers:
         await self._file.run(self.reload)
 
     async def reload(self, content: bytes) -> None:
-        """Replaces the authorizers. Raises ValueError for an invalid file, and keeps the earlier ones."""
+        """Replaces the authorizer chain with that of the AuthorizationConfiguration in `content`.
+
+        If it is invalid, raises ValueError and keeps the current chain.
+        """
         authorizers = self._build_authorizers(content)
         unused = self._replaced
         self._replaced = self._target.authorizers

@@ -25,7 +25,10 @@ _READ_VERBS, _UPDATE_VERBS, _SINGLE_OBJECT_VERBS = (
 
 
 def node_identity(user: User) -> tuple[str, bool]:
-    """The node's name ("" if unknown), and whether the user is a node."""
+    """Returns (node name, True) if the user is a kubelet, otherwise ("", False).
+
+    The name is "" if the user name has none.
+    """
     if not user.name.startswith(NODE_PREFIX) or NODES_GROUP not in user.groups:
         return "", False
     return user.name.removeprefix(NODE_PREFIX), True

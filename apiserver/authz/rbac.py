@@ -30,7 +30,7 @@ SubjectKey = tuple[str, str]  # kind ("User" or "Group") and name
 
 
 class Grant(Struct, frozen=True):
-    """One binding as it applies to one of its subjects."""
+    """A RoleBinding or ClusterRoleBinding as indexed for one of its subjects: its name and the role that it grants."""
 
     binding: str
     namespace: str
@@ -45,7 +45,10 @@ class Grant(Struct, frozen=True):
 
 
 class RbacIndex:
-    """Roles by name and bindings by subject; namespace "" stands for cluster-wide ones."""
+    """An index of RBAC roles by name and of bindings by subject.
+
+    The namespace "" holds ClusterRoles and ClusterRoleBindings.
+    """
 
     def __init__(self, objects: Objects) -> None:
         self._rules: dict[tuple[str, str], tuple[AccessRule, ...]] = {}
@@ -82,7 +85,7 @@ class RbacIndex:
         return rules
 
     def rules_for(self, user: User, namespace: str) -> tuple[list[AccessRule], list[str]]:
-        """All rules that apply to the user there, and errors such as missing roles."""
+        """Returns the RBAC rules that a user holds in a namespace, and messages for errors such as missing roles."""
         rules: list[AccessRule] = []
         resolution_errors: list[str] = []
         for grant in self.grants(user, namespace):
@@ -252,7 +255,7 @@ class ClusterRoleAggregationController:
                 await self._clock.sleep(RETRY_SECONDS)
 
     async def sync(self) -> None:
-        """Updates all aggregated roles."""
+        """Recomputes and stores the rules of every ClusterRole that has an aggregationRule."""
         roles, self._selectors, all_selectors = self._objects.list(self._roles), None, list[selectors.Selector]()
         for role in [candidate for candidate in roles if candidate.get("aggregationRule")]:
             name = role["metadata"]["name"]

@@ -56,7 +56,10 @@ def pod_references(pod: Mapping[str, Any]) -> set[Reference]:
 
 
 def referenced_names(pod: Mapping[str, Any], kind: str) -> set[str]:
-    """The names of objects of one kind in the pod's spec; also for mirror pods."""
+    """Returns the names of the objects of one resource, such as "secrets", that a pod references.
+
+    Includes mirror pods.
+    """
     return {
         name
         for resource, name in _spec_references(pod["metadata"].get("name", ""), pod["spec"])

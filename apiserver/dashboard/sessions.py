@@ -39,7 +39,10 @@ def create_session(token: str) -> tuple[str, str]:
 
 
 def session_token(headers: Mapping[str, str]) -> str:
-    """The token of a request, "" without a session; `headers` have lower-case names."""
+    """Returns the bearer token decrypted from a request's dashboard session cookie, or "" if there is no session.
+
+    The names in `headers` must be lowercase.
+    """
     offered = (item.strip() for item in headers.get("sec-websocket-protocol", "").split(","))
     keys = (item.removeprefix(KEY_PROTOCOL) for item in offered if item.startswith(KEY_PROTOCOL))
     key = headers.get(KEY_HEADER.decode(), "") or next(keys, "")

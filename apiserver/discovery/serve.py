@@ -88,7 +88,7 @@ class Discovery:
 
 
 def aggregated_version(accept: str) -> str:
-    """The version of aggregated discovery that the client prefers to the plain form; "" for the plain form."""
+    """Returns the API version of aggregated discovery that an Accept header asks for, or "" for legacy discovery."""
     for clause in accept.split(","):
         media, *rest = (part.strip() for part in clause.split(";"))
         parameters = dict(item.partition("=")[::2] for item in rest)
@@ -112,7 +112,7 @@ class ExtensionDiscovery(Protocol):
         """A counter that increases whenever the discovery data changes."""
 
     def order(self, groups: Groups) -> Groups:
-        """All groups in the order of discovery, those of other servers included."""
+        """Returns the local API `groups` together with those of extension API servers, in discovery order."""
 
     def version(self, group: str, version: str) -> Obj | None:
         """Returns a group version's aggregated discovery entry, or None if it is served locally."""

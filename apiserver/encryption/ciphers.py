@@ -206,8 +206,9 @@ class KmsEnvelopeProvider:
         return envelope.SerializeToString()
 
     def open(self, ciphertext: bytes, etcd_key: bytes) -> tuple[bytes, bool]:
-        """Decrypts a value, and returns it with whether its key is stale. Raises `DekNotCachedError` if its DEK is not
-        cached.
+        """Decrypts a KMS v2 value; returns the plaintext and whether it was encrypted with an outdated key.
+
+        Raises `DekNotCachedError` if the KMS plugin must first decrypt its data encryption key.
         """
         try:
             envelope = pb.EncryptedObject.FromString(ciphertext)

@@ -41,7 +41,10 @@ class EncryptionManager:
     """The active encryption-at-rest configuration. Does nothing without `--encryption-provider-config`."""
 
     def __init__(self, values: Values, clock: Clock) -> None:
-        """Raises OSError, or ValueError that names the flag."""
+        """Loads the file that `--encryption-provider-config` names, if any.
+
+        Raises OSError, or ValueError naming the flag.
+        """
         self._auto_reload = bool(values[f"{_FLAG}-automatic-reload"])
         self._clock = clock
         #: Called when values may have become readable; set before `prepare`.
@@ -88,7 +91,10 @@ class EncryptionManager:
             await self._file.run(self.reload)
 
     async def reload(self, content: bytes) -> None:
-        """Replaces the keys. Raises ValueError for an invalid file, and keeps the earlier keys."""
+        """Replaces the encryption-at-rest providers with those of the EncryptionConfiguration in `content`.
+
+        Raises ValueError and keeps the current providers if it is invalid or one of its KMS plugins is unhealthy.
+        """
         rules, plugins = self._build_providers(content)
         if problem := ", ".join([message for plugin in plugins if (message := await plugin.check_health())]):
             await _close(plugins)

@@ -66,7 +66,7 @@ class LocalKeys:
 
 
 class Providers:
-    """The providers of one resource."""
+    """The ordered encryption-at-rest providers of one API resource. The first encrypts; any of them can decrypt."""
 
     def __init__(self, providers: Sequence[EncryptionProvider]) -> None:
         self._providers = tuple(providers)
@@ -74,7 +74,7 @@ class Providers:
         self.reads_plain = any(not provider.prefix for provider in providers)
 
     def name_of(self, value: bytes) -> str:
-        """The provider that encrypted a stored value, by the name that metrics use."""
+        """Returns the metric label of the encryption provider whose prefix a stored value has, or "unknown"."""
         for provider in self._providers:
             if value.startswith(provider.prefix):
                 return provider.prefix.decode() or "identity"
@@ -85,8 +85,9 @@ class Providers:
         return first.prefix + first.seal(plaintext, etcd_key)
 
     def open(self, value: bytes, etcd_key: bytes) -> tuple[bytes, bool]:
-        """Decrypts a value with the provider matching its prefix; returns it with whether it is stale. Raises
-        `TransformError`.
+        """Decrypts an etcd value with the provider that matches its prefix. Raises `TransformError` on failure.
+
+        Returns the plaintext and whether the value is stale, meaning that it should be rewritten with the current key.
         """
         reasons = []
         for position, provider in enumerate(self._providers):
@@ -106,7 +107,7 @@ PLAIN = Providers([Identity()])
 
 
 class ProvidersByResource:
-    """Which providers each resource has, by (group, plural); `*` stands for all."""
+    """Maps each API resource, as (group, plural), to its encryption-at-rest providers. `*` is a wildcard."""
 
     def __init__(self, by_resource: Mapping[tuple[str, str], Providers]) -> None:
         self._by_resource = dict(by_resource)

@@ -45,7 +45,9 @@ _PREFIXES[f"{_ROOT}ranges/servicenodeports"] = ("", "servicenodeportallocations"
 
 
 class ActiveEncryption(Protocol):
-    """The encryption in use, which can change at any time."""
+    """The interface to the current encryption-at-rest providers, which a configuration reload can replace at any
+    time.
+    """
 
     @property
     def rules(self) -> ProvidersByResource: ...
@@ -95,8 +97,10 @@ class EncryptedStore(EtcdClient):
                 yield kvs
 
     async def is_stale(self, key: bytes) -> bool:
-        """Whether an unchanged value must be written again: because it is not encrypted, is encrypted with an old key,
-        or its key was removed after it had been read.
+        """Returns whether the value at an etcd key needs re-encryption, so that even a no-op update must be written.
+
+        That is the case if it is unencrypted, uses an old encryption key, or uses one that was removed after the value
+        was read.
         """
         providers = self._providers(key)
         result = await super().get(key) if providers is not None else None
@@ -203,7 +207,7 @@ def _to_json(key: bytes, value: bytes) -> bytes:
 
 
 def resource_of(key: str) -> tuple[str, str]:
-    """(group, plural) of the object with this key; ("", "") for keys that hold no object."""
+    """Returns the API (group, plural) of the object stored at an etcd key, or ("", "") if the key holds no object."""
     first, _, rest = key.removeprefix(_ROOT).partition("/")
     result = _PREFIXES.get(_ROOT + first)
     if result is None:

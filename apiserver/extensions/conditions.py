@@ -16,7 +16,7 @@ _RESOURCE_NAMES, _KIND_NAMES = ("plural", "singular"), ("kind", "listKind")
 
 
 class UsedNames:
-    """The names that other CRDs of the API group already use."""
+    """The resource names and kinds that other CRDs of the same API group have claimed, for detecting name conflicts."""
 
     def __init__(self, others: Iterable[Obj]) -> None:
         self.resources: set[str] = set()
@@ -43,7 +43,7 @@ def update_status(obj: Obj, used: UsedNames, now: float) -> bool:
 
 
 def set_crd_condition(obj: Obj, kind: str, state: bool, reason: str, message: str, now: float) -> None:
-    """Sets a condition; its transition time changes only with its state."""
+    """Sets the status condition of type `kind` on a CRD. Its lastTransitionTime changes only if its status does."""
     new = {"type": kind, "status": "True" if state else "False", "reason": reason, "message": message}
     set_condition(obj, new, timestamps.format(now))
 

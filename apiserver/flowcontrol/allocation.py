@@ -40,7 +40,7 @@ class LevelSettings:
 
 
 class SeatLimits(Struct, frozen=True):
-    """A level's share of the server's seats: nominal, minimum and maximum."""
+    """The nominal, minimum and maximum concurrency limits, in seats, of an API Priority and Fairness priority level."""
 
     nominal: int
     minimum: int
@@ -63,7 +63,10 @@ def compute_nominal_limits(server_seats: int, levels: Sequence[LevelSettings]) -
 
 
 class SeatDemand(Struct):
-    """The seats a level could use: its recent peak, and its smoothed demand, which remembers higher peaks."""
+    """The concurrency demand, in seats, of an API Priority and Fairness priority level.
+
+    `highest` is the recent peak; `smoothed` also reflects earlier, higher peaks.
+    """
 
     highest: int = 0
     smoothed: float = 0.0
@@ -80,7 +83,10 @@ def compute_current_limits(
     seats: Mapping[str, SeatLimits],
     demands: Mapping[str, SeatDemand],
 ) -> dict[str, int]:
-    """The seat limits of all levels that have one, until the next adjustment."""
+    """Divides the server's concurrency among the API Priority and Fairness levels according to their demand.
+
+    Returns the seat limit of each limited priority level by name, valid until the next rebalancing.
+    """
     remaining = server_seats
     lower: dict[str, int] = {}
     for level in levels:
@@ -129,8 +135,9 @@ def _allocate_proportionally(server_seats: float, items: Mapping[str, tuple[floa
 
 
 def max_seats_per_request(seats: SeatLimits, queuing: QueuingConfig) -> int:
-    """Returns the maximum seats for one request: a small share of the priority level that one flow's
-    queues can carry.
+    """Returns the most seats (API Priority and Fairness concurrency units) that one request may occupy.
+
+    This is 15% of the priority level's nominal limit, capped at that limit divided by the hand size, and at least 1.
     """
     limit = math.ceil(0.15 * seats.nominal)
     return max(1, min(limit, seats.nominal // queuing.hand_size) if queuing.hand_size else limit)

@@ -162,7 +162,7 @@ class Configuration:
         self._apply_limits(now)
 
     def rebalance(self) -> None:
-        """Adjusts the seat limits of all levels to their use since the last call."""
+        """Recomputes the concurrency limits of all priority levels from their seat demand since the previous call."""
         if self._stale:
             self._rebuild()
         now = self._now()
@@ -196,7 +196,7 @@ class FlowSchema:
         self._rules: Sequence[Obj] = spec.get("rules") or ()
 
     def rules_for_user(self, user: User) -> list[Obj]:
-        """The rules that name the user or one of its groups."""
+        """Returns the FlowSchema's rules whose subjects match the user or one of the user's groups."""
         return [
             rule
             for rule in self._rules

@@ -100,7 +100,10 @@ def bootstrap_objects() -> Iterator[tuple[str, Obj]]:
 
 
 def with_restored_spec(existing: Obj, desired: Obj) -> Obj | None:
-    """The stored object with its spec restored; None if nothing has to change."""
+    """Returns a stored built-in FlowSchema or PriorityLevelConfiguration with its spec reset to that of `desired`.
+
+    Returns None if no update is needed.
+    """
     metadata = existing["metadata"]
     annotated = _autoupdate_annotation(existing)
     auto_update = metadata["name"] in MANDATORY or (

@@ -32,8 +32,10 @@ SizeEstimator = Callable[[HttpExchange], int]
 
 
 class ApfLimiter:
-    """Applies APF to requests. Call `enter`, then `wait` unless the ticket is already executing, and
-    finally `leave`.
+    """Limits request concurrency with API Priority and Fairness (APF).
+
+    For each request, call `enter` to get a ticket, then `wait` if the ticket was queued, and `leave` when the request
+    ends.
     """
 
     def __init__(
@@ -103,7 +105,7 @@ class ApfLimiter:
         flow.counts.wait_seconds.observe(elapsed)
 
     def leave(self, flow: Flow, ticket: Ticket) -> None:
-        """Ends the request's use of its seats. A second call does nothing."""
+        """Releases the API Priority and Fairness seats or queue position that a request holds. Idempotent."""
         if ticket.state == Ticket.DONE:
             return
         del self.active[ticket]
@@ -136,7 +138,10 @@ class InFlightRequests:
         self._window_end = 0.0
 
     def admit(self, is_write: bool, is_privileged: bool) -> None:
-        """Raises TooManyRequestsError if the limit is reached; members of system:masters always pass."""
+        """Raises TooManyRequestsError if the max-in-flight limit for mutating or read-only requests is reached.
+
+        Privileged requests, those of system:masters, always pass.
+        """
         if 0 < self._limits[is_write] <= self._current[is_write] and not is_privileged:
             raise TooManyRequestsError
 
@@ -158,7 +163,7 @@ class InFlightRequests:
         self._window_end = now + WINDOW_SECONDS
 
     def recent_peak(self, now: float) -> list[int]:
-        """The maximum of reads and of writes in the last one or two seconds."""
+        """Returns the peak numbers of [read-only, mutating] requests in flight during the last one to two seconds."""
         if now >= self._window_end:
             self._start_window(now)
         return [max(pair) for pair in zip(self._previous_peak, self._peak, strict=True)]

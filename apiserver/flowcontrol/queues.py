@@ -29,7 +29,9 @@ class QueuingConfig:
 
 
 class Queue:
-    """Waiting requests in order of arrival, and the virtual time of the queue's next turn."""
+    """One fair-queuing queue of a priority level: its waiting requests in FIFO order and its next virtual dispatch
+    time.
+    """
 
     __slots__ = ("executing", "index", "next_dispatch", "seats_executing", "seats_waiting", "waiting")
 
@@ -60,11 +62,17 @@ class Ticket:
 
 
 class QueuesFullError(Exception):
-    """The queues are full; the text is the reason in upstream's metrics."""
+    """A priority level can neither execute nor queue a request.
+
+    The message is the rejection reason of upstream's metrics.
+    """
 
 
 class PriorityLevel:
-    """One priority level. With `limit` None it is exempt: it only counts, and every request starts at once."""
+    """The queues and concurrency accounting of one API Priority and Fairness priority level.
+
+    `limit` is in seats. With None the level is exempt: requests are counted, but always start at once.
+    """
 
     def __init__(self, name: str, uid: str, limit: int | None, queuing: QueuingConfig = QueuingConfig()) -> None:
         self.name = name
@@ -211,7 +219,7 @@ class PriorityLevel:
 
 
 class SeatDemandIntegrator:
-    """The demand for seats over a period: maximum, mean and deviation."""
+    """Accumulates the maximum, mean and standard deviation of a priority level's seat demand over time."""
 
     __slots__ = ("_at", "_integral", "_since", "_squares", "_value", "highest")
 
@@ -233,7 +241,9 @@ class SeatDemandIntegrator:
             self.highest = value
 
     def read_and_reset(self, now: float) -> tuple[int, float, float]:
-        """(maximum, mean, deviation) since the last call."""
+        """Returns the (maximum, mean, standard deviation) of the seat demand since the previous call, and starts a new
+        period.
+        """
         self.record(now, self._value)
         seconds = now - self._since
         mean = self._integral / seconds if seconds > 0 else 0.0
@@ -244,7 +254,10 @@ class SeatDemandIntegrator:
 
 
 def deal_hand(schema: str, flow: str, queuing: QueuingConfig) -> tuple[int, ...]:
-    """The indices of a flow's queues, all different, from its hash; always the same for the same flow and shape."""
+    """Returns the distinct queue indexes that shuffle sharding assigns to an API Priority and Fairness flow.
+
+    The result depends only on the FlowSchema name, the flow distinguisher and the queuing configuration.
+    """
     if not queuing.queues:
         return ()
     value = int.from_bytes(hashlib.sha256(f"{schema}\0{flow}".encode()).digest()[:8], "little")

@@ -264,7 +264,7 @@ def _get_operation(
 
 
 def server_operations() -> Iterator[Operation]:
-    """Operations that do not depend on the served groups."""
+    """Yields the OpenAPI operations of the paths that belong to no API group, such as `/apis/` and `/version/`."""
     description = "get available API versions"
     yield _get_operation("/api/", "getCoreAPIVersions", description, "core", f"{META}APIVersions", OBJECT_MEDIA_TYPES)
     yield _get_operation("/apis/", "getAPIVersions", description, "apis", f"{META}APIGroupList", OBJECT_MEDIA_TYPES)

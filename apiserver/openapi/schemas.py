@@ -155,7 +155,7 @@ def reachable(schemas: Mapping[str, Obj], roots: Iterable[str]) -> dict[str, Obj
 
 
 def references(value: Any, kind: str = "#/") -> Iterable[str]:
-    """The names that the value refers to, anywhere in it; only those below `kind`, such as `#/parameters/`."""
+    """Yields the target name of every `$ref` in an OpenAPI value that starts with `kind`, such as `#/parameters/`."""
     if isinstance(value, dict):
         for name, item in value.items():
             if name != "$ref" or not isinstance(item, str):  # JSONSchemaProps has a property with that name

@@ -89,11 +89,13 @@ class V2Document:
         self._custom = {key: entry for key, entry in self._custom.items() if id(entry[0]) in served}
 
     def definition_hashes(self) -> dict[str, int]:
-        """The hashes of all definitions, for servers that add their own."""
+        """Returns the hash of each OpenAPI v2 definition by name, to detect conflicts with those of extension API
+        servers.
+        """
         return {name: digest for piece in self._fragments() for name, digest in piece.hashes.items()}
 
     def document(self, extra: V2Fragment | None = None) -> bytes:
-        """The whole document, compressed with gzip."""
+        """Returns the complete gzipped OpenAPI v2 document, including the paths and definitions in `extra`."""
         pieces = [*self._fragments(), *([self._encode_fragment(extra)] if extra else ())]
         paths = [chunk.paths for chunk in pieces if chunk.paths.size]
         definitions = [chunk.definitions for chunk in pieces if chunk.definitions.size]
@@ -127,9 +129,9 @@ class V2Document:
 
 
 def hash_definition(definition: Obj) -> int:
-    """A hash, equal for equal definitions within this process.
+    """Returns a hash of an OpenAPI definition, comparable only within this process.
 
-    It ignores the list of kinds: every server lists its own for shared types.
+    Ignores `x-kubernetes-group-version-kind`, in which every API server lists its own kinds for shared types.
     """
     plain = {name: value for name, value in definition.items() if name != documents.GVK_EXTENSION}
     return hash(orjson.dumps(plain, option=orjson.OPT_SORT_KEYS))

@@ -28,7 +28,11 @@ def definitions(schemas: Obj) -> bytes:
 
 
 def frame(info: Obj, paths_size: int, definitions_size: int, parameters: Obj) -> tuple[bytes, bytes, bytes]:
-    """The bytes before the paths, between paths and definitions, and after the definitions."""
+    """Returns the three byte strings that complete a protobuf OpenAPI v2 document around its encoded paths and
+    definitions.
+
+    They go before the paths, between paths and definitions, and after the definitions.
+    """
     encoded_info = _string_field(1, info["title"]) + _string_field(2, info["version"])
     shared = b"".join(
         _block(1, _string_field(1, name) + _block(2, _inline_parameter(parameter)))

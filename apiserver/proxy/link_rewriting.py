@@ -29,7 +29,10 @@ _COMMENT_END = re.compile(rb"-->")
 
 
 class UrlRewriter:
-    """Rewrites single URLs. `prefix` ends with `/proxy`; `hosts` are names of the application itself."""
+    """Rewrites a URL in a proxied response so that it goes through the apiserver's proxy subresource.
+
+    `prefix` is the API path that ends with `/proxy`; `hosts` are the proxied application's own host names.
+    """
 
     def __init__(self, prefix: str, hosts: frozenset[str]) -> None:
         self._prefix = prefix

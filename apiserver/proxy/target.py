@@ -40,7 +40,10 @@ class ProxyTargetResolver:
     """Resolves nodes, pods and Services to proxy targets. Raises StatusError if the target cannot be used."""
 
     def __init__(self, objects: Objects, address_types: Sequence[str], kubelet_port: int, rng: Rng) -> None:
-        """`address_types` of nodes, the preferred one first; `kubelet_port` for nodes whose status gives none."""
+        """Sets up the resolver. `address_types` lists Node address types in order of preference.
+
+        `kubelet_port` is used for nodes whose status reports no port.
+        """
         self._objects = objects
         self._address_types = address_types
         self._kubelet_port = kubelet_port
@@ -118,7 +121,10 @@ class ProxyTargetResolver:
 
 
 def choose_container(pod: Obj, requested: str) -> str:
-    """The requested container, or the only one. Raises StatusError 400."""
+    """Returns the name of the pod's container for logs, exec or attach: `requested`, or else the pod's only container.
+
+    Raises StatusError 400 if the container is unknown or ambiguous.
+    """
     spec = pod["spec"]
     name = pod["metadata"]["name"]
     all_names = [container["name"] for key in CONTAINER_FIELDS for container in spec.get(key) or ()]
@@ -145,7 +151,10 @@ def preferred_address(addresses: Sequence[Obj], types: Sequence[str]) -> str:
 
 
 def split_identifier(identifier: str, kind: str) -> tuple[str, str, str]:
-    """(scheme, name, port) of `name`, `name:port`, `scheme:name:port`. Raises StatusError 400."""
+    """Splits a proxy target (`name`, `name:port` or `scheme:name:port`) into (scheme, name, port).
+
+    Raises StatusError 400 if it is malformed.
+    """
     parts = identifier.split(":")
     if len(parts) == 1:
         parts = ["", parts[0], ""]
@@ -169,7 +178,7 @@ class TlsClients:
     """A cache of HTTP clients with their TLS contexts, rebuilt once changed certificate `files` load successfully."""
 
     def __init__(self, files: Iterable[str], idle_seconds: float) -> None:
-        """Raises OSError, which names the file, if one is missing."""
+        """Tracks the certificate and key `files` for changes. Raises OSError naming a file that is missing."""
         self._files = [Path(file) for file in files if file]
         self._mtimes()
         self._idle_seconds = idle_seconds

@@ -19,7 +19,7 @@ MANAGED_BY, ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.i
 
 
 class IPAllocationError(Exception):
-    """The address cannot be allocated; the text is upstream's."""
+    """A Service's cluster IP cannot be allocated. The message matches kube-apiserver's."""
 
 
 class ClusterIPAllocator:
@@ -46,8 +46,9 @@ class ClusterIPAllocator:
             raise IPAllocationError("provided IP is already allocated")
 
     async def allocate_next(self, family: str, namespace: str, name: str, dry_run: bool) -> str:
-        """Allocates a free cluster IP, from the flag's Service CIDR first. Raises `IPAllocationError` if
-        all are full.
+        """Allocates and returns a free cluster IP of an IP family, trying `--service-cluster-ip-range` first.
+
+        Raises `IPAllocationError` if all Service CIDRs are full.
         """
         for network in self._cidrs.ready:
             if FAMILIES[network.version] != family:

@@ -52,8 +52,10 @@ def dedupe_owner_references(obj: Obj, warnings: list[str], admitted: bool = Fals
 def check_preconditions(
     info: ResourceInfo, old_metadata: Obj, uid: str | None, revision: str | None = None, by_kind: bool = False
 ) -> None:
-    """Raises StatusError 409 unless the present object has this uid and resourceVersion; None means any. `by_kind`: its
-    details name the kind, as upstream's deletions do.
+    """Checks a write's UID and resourceVersion preconditions against the stored object; None skips a check.
+
+    Raises StatusError 409 on a mismatch. With `by_kind`, the error names the kind instead of the resource, as
+    upstream's deletions do.
     """
     actual_values = old_metadata.get("uid", ""), old_metadata.get("resourceVersion", "")
     resource = info.plural
@@ -82,7 +84,9 @@ def parse_resource_version(metadata: Obj) -> int:
 
 
 def set_condition(obj: Obj, new: Obj, now: str) -> None:
-    """Replaces the condition of the same type, or adds one; only another status makes a new transition time."""
+    """Adds a status condition to `obj`, or replaces that of the same type. lastTransitionTime changes only with the
+    status.
+    """
     existing = find_condition(obj, new["type"])
     since = now
     if existing.get("status") == new["status"]:

@@ -79,9 +79,10 @@ class NodePortAllocator:
                 return
 
     async def repair(self, rebuild: Callable[[Set[int] | None], Awaitable[Iterable[int]]]) -> None:
-        """Rewrites the allocation bitmap, retrying on conflict.
+        """Rewrites the node port allocation bitmap in etcd, retrying on conflict.
 
-        `rebuild` gets the allocated ports, or None if etcd has no valid bitmap, and returns the ports that should be.
+        `rebuild` receives the currently allocated ports, or None if etcd has no valid bitmap, and returns the ports to
+        mark as allocated.
         """
         for _ in range(_MAX_ATTEMPTS):
             kv, stored_bits = await self._read()
@@ -124,9 +125,10 @@ class NodePortAllocator:
 async def allocate_for_service(
     ports: NodePortAllocator, new: Obj, old: Obj | None, allocated: list[int], dry_run: bool
 ) -> None:
-    """Allocates the ports that `old` does not have yet, writes them into `new`, and adds them to `allocated`.
+    """Allocates the node ports that the Service `new` needs beyond those of its previous state `old`.
 
-    Raises StatusError 422 for a port in `spec.ports`, and 500 for one of health checks or if none is free.
+    Writes them into `new` and appends them to `allocated`. Raises StatusError 422 if a port requested in `spec.ports`
+    is unavailable, and 500 if the healthCheckNodePort is unavailable or no port is free.
     """
     spec = new["spec"]
     if not has_node_ports(spec):

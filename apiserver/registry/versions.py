@@ -38,7 +38,7 @@ def is_cached_version(info: ResourceInfo) -> bool:
 
 
 def from_stored(info: ResourceInfo, obj: Obj) -> Obj:
-    """The entry's object in the version of `info`; may return `obj` itself."""
+    """Converts an object from the watch cache to the API version of `info`. May return `obj` itself."""
     if info.custom is None or obj["apiVersion"] == info.api_version:
         return info.convert(obj, info.api_version)
     return info.custom.convert_without_webhook(obj)
@@ -75,8 +75,10 @@ async def encode_for_storage(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes
 
 
 def run_with_conversion(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int = 0) -> Awaitable[T]:
-    """Runs the synchronous `decide(info)` such that `info.convert` can call conversion webhooks. For `size`, see
-    `offload`.
+    """Returns an awaitable of the synchronous call `decide(info)`, run so that `info.convert` can call CRD conversion
+    webhooks.
+
+    `size` is the object's size in bytes; large objects are processed in a thread.
     """
     if info.custom is None or info.custom.convert is None:
         return offload(partial(decide, info), size)

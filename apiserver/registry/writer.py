@@ -56,7 +56,9 @@ _SELECTORS_OFFLOAD_BYTES = 16 * 1024
 
 
 class SubresourceView(Struct, frozen=True):
-    """How admission sees a write through a subresource with a body of its own, such as scale."""
+    """Describes how a write through a subresource with its own kind, such as Scale, is presented to admission
+    plugins.
+    """
 
     subresource: str
     kind: tuple[str, str, str]

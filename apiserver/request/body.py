@@ -72,5 +72,5 @@ def object_media_type(exchange: HttpExchange) -> str:
 
 
 def run_decoder(decode: Callable[[], T], data: bytes) -> Awaitable[T]:
-    """The result of `decode`, which runs on another thread for big bodies."""
+    """Returns an awaitable of `decode()`, which runs in a worker thread if the request body `data` is large."""
     return offload(decode, len(data), OFFLOAD_BYTES if data[:1] in (b"{", b"k") else YAML_OFFLOAD_BYTES)

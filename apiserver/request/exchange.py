@@ -218,7 +218,11 @@ class HttpExchange:
         await self.respond_json(status, orjson.dumps(obj), extra)
 
     def check_single(self) -> None:
-        """Raises StatusError 406 if the client wants a list. As upstream, a write is done before this is checked."""
+        """Raises StatusError 406 if the client asked for a PartialObjectMetadataList but the response is a single
+        object.
+
+        As in upstream, this is checked only after a write has been performed.
+        """
         if self.representation.transform == "PartialObjectMetadataList":
             raise StatusError(406, "NotAcceptable", "this is a single object: ask for PartialObjectMetadata")
 

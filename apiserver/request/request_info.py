@@ -87,7 +87,7 @@ class RequestHead:
 
 
 def uri_of(scope: Scope) -> str:
-    """The URI as the client sent it."""
+    """Returns the path and query string of an ASGI request exactly as the client sent them."""
     raw: bytes = scope.get("raw_path") or scope["path"].encode()
     query: bytes = scope.get("query_string", b"")
     path = raw.partition(b"?")[0]
@@ -95,7 +95,10 @@ def uri_of(scope: Scope) -> str:
 
 
 def websocket_token(headers: dict[str, str]) -> str | None:
-    """The token in a WebSocket subprotocol, base64url without padding; other text is taken as it is."""
+    """Returns the bearer token in the Sec-WebSocket-Protocol header, or None if there is none.
+
+    The token is decoded from unpadded base64url; if that fails, it is returned as is.
+    """
     offered = headers.get("sec-websocket-protocol", "")
     if TOKEN_PROTOCOL not in offered:
         return None
@@ -215,7 +218,7 @@ def selected_name(field_selector: str) -> str:
 
 
 def is_true(text: str | None) -> bool:
-    """A boolean query parameter: present and not spelled as false."""
+    """Parses a boolean query parameter: true if it is present and neither "false" nor "0"."""
     return text is not None and text.lower() not in ("false", "0")
 
 

@@ -39,9 +39,9 @@ async def run_compactor(client: EtcdClient, clock: Clock, interval: float) -> No
 
 
 async def compact_once(client: EtcdClient, key_revision: int, revision: int) -> tuple[int, int]:
-    """Compacts up to `revision`, unless another apiserver has won this round.
+    """Compacts etcd's history up to `revision`, unless another apiserver has updated the shared compaction key first.
 
-    `key_revision` is the expected mod revision of the compaction key. Returns both values for the next round.
+    `key_revision` is that key's expected mod revision. Returns the `key_revision` and `revision` for the next call.
     """
     try:
         new_revision = await client.compare_and_swap(KEY, str(revision).encode(), key_revision)
@@ -89,8 +89,10 @@ TimedRevision = tuple[float, int]
 
 
 async def revision_timeline(client: EtcdClient, now: float) -> list[TimedRevision]:
-    """Returns (Unix time, revision) pairs, oldest first and ending at `now`. Raises StatusError 410 if compacted
-    meanwhile.
+    """Returns a timeline of etcd's uncompacted history as (Unix time, revision) pairs, oldest first and ending at
+    `now`.
+
+    Raises StatusError 410 if etcd compacts that history during the call.
     """
     compacted = await client.get(KEY)
     start = int(compacted.value) + 1 if compacted is not None and compacted.value.isdigit() else 1

@@ -108,7 +108,10 @@ class ConvertedCache(ResourceCache):
         return 0 if len(first) == 4 else min(revision, first[2] - 1)
 
     async def wait_for_progress(self) -> None:
-        """Returns when more has been applied. Raises the conversion's error if it failed."""
+        """Waits until this watch cache has converted and applied more queued etcd events.
+
+        Raises the conversion webhook's error if conversion failed.
+        """
         if self._failure is None and self._queue:
             self._progressed.clear()
             await self._progressed.wait()

@@ -61,12 +61,15 @@ def equal(first: bytes, second: bytes) -> bool:
 
 
 def without_type_meta(data: bytes) -> bytes:
-    """The object without kind and apiVersion."""
+    """Returns a stored object's JSON without its leading `kind` and `apiVersion` fields."""
     return b"{" + data[data.index(b'"metadata"') :]
 
 
 def replace_revision(data: bytes, revision: int) -> bytes:
-    """Changes the resourceVersion in bytes that `with_revision` has made."""
+    """Returns a cached object's JSON with its resourceVersion set to `revision`.
+
+    `data` must come from `with_revision`.
+    """
     match = _HEAD.match(data)
     assert match is not None, data[:80]
     end = match.end()

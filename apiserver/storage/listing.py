@@ -97,7 +97,9 @@ class ListPage(Struct, frozen=True):
 
     @property
     def size(self) -> tuple[int, int]:
-        """The total bytes of all entries, and the bytes taken by their kind and apiVersion."""
+        """Returns the total JSON size in bytes of the page's objects, and how much of it their kind and apiVersion
+        fields take.
+        """
         return total_size(self.entries) if self.known_size is None else self.known_size
 
 
@@ -172,7 +174,11 @@ class Lister:
 def page_from_cache(
     cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[Change] = ()
 ) -> ListPage:
-    """Reads the cache's state as it was before the `later` changes, which come oldest first (KEP-4988)."""
+    """Returns one page of a list from the watch cache, starting after the key `after`.
+
+    To serve an older `revision`, pass the changes since then as `later`, oldest first; the page shows the state before
+    them (KEP-4988).
+    """
     matches = query.matches
     namespace = query.namespace
     if matches is None and not query.limit and not after and not later:

@@ -77,10 +77,11 @@ class Reflector:
     # -- Caches
 
     def cache(self, info: ResourceInfo, selectable: tuple[str, ...] = ()) -> ResourceCache:
-        """The cache for the resource's storage prefix, which its versions share; made at the first call.
+        """Returns the watch cache of a resource, creating it on first use.
 
-        If a webhook converts, each version has its own cache. All are made at the same time, so that a watch finds the
-        same history in each. Raises StatusError 404 for a custom resource that is no longer served.
+        All API versions share one cache, unless the resource has a conversion webhook. Then each version has its own,
+        all created together so that they hold the same history. Raises StatusError 404 for a custom resource that is no
+        longer served.
         """
         key = _cache_key(info)
         cache = self._caches.get(key)
@@ -108,9 +109,9 @@ class Reflector:
         return self._hubs[_cache_key(info)]
 
     def register_custom_resource(self, info: ResourceInfo, view: str, factory: MakeCache) -> None:
-        """Registers a custom resource; `view` is "" if all versions share a cache, otherwise the version.
+        """Registers the factory that creates a custom resource's watch cache on its first request.
 
-        The cache is made with the first request.
+        `view` is the API version that the cache holds, or "" if all versions share it.
         """
         self._cache_factories.setdefault(f"{info.etcd_prefix}/", {})[view] = factory
 
@@ -161,7 +162,7 @@ class Reflector:
         )
 
     def counts(self, info: ResourceInfo) -> tuple[int, int] | None:
-        """The numbers of a resource's objects and of its watches; None if it has no cache yet."""
+        """Returns (number of objects, number of open watches) for a resource, or None if it has no watch cache yet."""
         key = _cache_key(info)
         cache = self._caches.get(key)
         return None if cache is None else (len(cache.entries), self._hubs[key].watchers)
@@ -219,7 +220,9 @@ class Reflector:
 
     @property
     def unreadable(self) -> str:
-        """Why some object cannot be decrypted; "" if all can."""
+        """Returns the read error of a watch cache that has an undecryptable object, or "" if all objects can be
+        decrypted.
+        """
         return next((cache.read_error for cache in self._caches.values() if cache.has_undecryptable), "")
 
     async def _load(self) -> None:

@@ -45,11 +45,16 @@ class ObjectStore:
             return await self._client.get(key.encode())
 
     async def raw(self, key: str) -> KeyValue | None:
-        """Reads a key like `latest`, but an undecryptable value becomes `UNREADABLE` followed by the reason."""
+        """Reads the current value of an etcd key, or None if it is absent, without failing on decryption errors.
+
+        An undecryptable value is returned as the marker `UNREADABLE` followed by the reason.
+        """
         return next(iter((await self._client.range(key.encode())).kvs), None)
 
     async def is_stale(self, key: str) -> bool:
-        """Whether an unchanged value must still be written, to be encrypted with the present key."""
+        """Returns whether the value at an etcd key must be rewritten, even if unchanged, to use the current encryption
+        key.
+        """
         return await self._client.is_stale(key.encode())
 
     async def create(self, key: str, value: bytes, ttl: int = 0) -> int:

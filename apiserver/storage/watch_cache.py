@@ -81,7 +81,9 @@ class CacheEntry(Struct, gc=False, eq=False):
         return summary.fields if summary.read is None else summary.read(self.data)
 
     def field(self, name: str) -> str | None:
-        """The value that a field selector compares."""
+        """Returns the cached object's value for a field selector key such as `metadata.name`, or None if it has no such
+        field.
+        """
         if name == "metadata.name":
             return self.summary.name
         if name == "metadata.namespace":
@@ -95,21 +97,30 @@ class CacheEntry(Struct, gc=False, eq=False):
         return self.summary.labels.get(name) if kind == "label" else self.field(name)
 
     def shared(self) -> Obj:
-        """The decoded object, shared by all readers until the next `forget_decoded`: never change it."""
+        """Returns the decoded object, and keeps it for other readers until the next periodic cleanup.
+
+        Never mutate it.
+        """
         if self._object is None:
             self._object = encoding.decode(self.data)
             _decoded.append(self)
         return self._object
 
     def peek(self) -> Obj:
-        """Like `shared`, but does not keep the decoded object: for reading many objects once."""
+        """Returns the decoded object without caching the result, for one-time scans of many objects.
+
+        Never mutate it.
+        """
         return self._object if self._object is not None else encoding.decode(self.data)
 
     def copy(self) -> Obj:
         return encoding.decode(self.data)
 
     def projected_json(self, projection: Projection) -> bytes:
-        """Returns the JSON of a projection. It is cached, since all nodes request it, so `projection` must not vary."""
+        """Returns the JSON of the object as reduced by the function `projection`.
+
+        The result is cached, since all nodes request it, so every call must pass the same `projection`.
+        """
         self._projected = self._projected or encoding.with_revision(
             encoding.for_storage(projection(self.peek())), self.revision
         )
@@ -125,10 +136,10 @@ _decoded: list[CacheEntry] = []
 
 
 def forget_decoded() -> None:
-    """Drops all decoded objects; call it from time to time. Decoding one again takes some microseconds.
+    """Frees the decoded objects that watch cache entries keep next to their JSON. Call it periodically.
 
     Otherwise every node to which a pod was ever bound, and every pod that counts for a quota, would stay decoded, at
-    several times the memory of its bytes.
+    several times the memory of its JSON. Decoding an object again takes some microseconds.
     """
     for entry in _decoded:
         entry._object = None
@@ -136,7 +147,10 @@ def forget_decoded() -> None:
 
 
 class Change(Struct, gc=False, eq=False):
-    """A change of one key. The `entry` of a deletion is the last state, with the revision of the deletion."""
+    """The addition, modification or deletion of one object in the watch cache.
+
+    For a deletion, `entry` is the object's last state with the revision of the deletion.
+    """
 
     type: str
     entry: CacheEntry
@@ -156,7 +170,10 @@ MAX_INDEXES = 16
 
 
 class SelectorIndex:
-    """An index: keys of entries by the value of one label or field. Made when a selector first uses it."""
+    """Indexes watch cache keys by the value of one label or field.
+
+    It is built when a selector first uses that label or field.
+    """
 
     __slots__ = ("_keys", "_kind", "_name")
 
@@ -271,9 +288,10 @@ class ResourceCache:
         self._pending.clear()
 
     def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, start_revision: int = 0) -> None:
-        """Replaces the whole collection by its state at `revision`. Listeners get the differences.
+        """Replaces the watch cache's contents with the `items` listed from etcd at `revision`; listeners get the
+        differences.
 
-        `start_revision`, if known, is the revision after which nothing has changed up to `revision`.
+        `start_revision`, if known, is an earlier revision since which the resource has not changed.
         """
         old, self.entries = self.entries, SortedDict()
         entries = (item if isinstance(item, CacheEntry) else self._entry(*item) for item in items)
@@ -373,7 +391,10 @@ class ResourceCache:
             return None
 
     def trim_history(self, now: float) -> None:
-        """Drops changes that are too old; also called from time to time when there are no new ones."""
+        """Drops old events from the history from which watches resume.
+
+        Also called periodically while no events arrive.
+        """
         changes = self.changes
         while changes and (
             len(changes) > WINDOW_MAXIMUM
@@ -388,7 +409,10 @@ class ResourceCache:
             self.oldest_revision = oldest.revision
 
     def compress_idle(self) -> Iterator[None]:
-        """Compresses the entries that have not changed since the last call. Others may run at each yield."""
+        """Compresses the cached objects that have not changed since the previous call.
+
+        This generator yields at intervals so that the caller can let other tasks run.
+        """
         after, until = self._compression_range
         self._compression_range = until if len(self.entries) > COMPRESS_ABOVE else after, max(until, self.revision)
         if self._compression_range[0] == after:
@@ -408,7 +432,7 @@ class ResourceCache:
             listener(change)
 
     async def to_cache_version(self, values: Sequence[bytes]) -> list[bytes]:
-        """Converts stored values to the entries' version."""
+        """Converts values read from etcd to the API version that this watch cache holds."""
         return list(values) if self._prepare is None else [self._prepare(value) for value in values]
 
     async def entries_from_etcd(self, kvs: Sequence[KeyValue]) -> list[CacheEntry]:
@@ -431,7 +455,10 @@ class ResourceCache:
         return revision
 
     async def wait_for_progress(self) -> None:
-        """Returns when a cache that is behind has applied more events."""
+        """Waits until a lagging watch cache has applied more etcd events.
+
+        This base class never lags and returns at once.
+        """
 
     def get(self, namespace: str, name: str) -> CacheEntry | None:
         key = f"{namespace}/{name}" if namespace else name
@@ -440,18 +467,22 @@ class ResourceCache:
         return self.entries.get(key)
 
     def check_readable(self) -> None:
-        """Raises StatusError 429, as upstream does while it cannot read all objects."""
+        """Raises StatusError 429 if any stored object of this resource cannot be decrypted or decoded, as upstream
+        does.
+        """
         if self.unreadable:
             raise initializing_error(self.read_error)
 
     @property
     def has_undecryptable(self) -> bool:
-        """Whether some object cannot be decrypted."""
+        """Whether any stored object of this resource cannot be decrypted with the current encryption configuration."""
         return any(not reason.startswith((REMOVED_VERSION_ERROR, UNDECODABLE)) for reason in self.unreadable.values())
 
     @property
     def read_error(self) -> str:
-        """Why some object cannot be read; "" if all can."""
+        """The error message for the first stored object of this resource that cannot be read, or "" if all are
+        readable.
+        """
         for key, reason in self.unreadable.items():
             return f"unable to transform key {quote(self.prefix + key)}: {reason}"
         return ""
@@ -510,13 +541,18 @@ class ResourceCache:
         return map(self.entries.__getitem__, sorted(keys))
 
     def get_index(self, kind: str, name: str) -> SelectorIndex:
-        """The index of a label or a field; the first call makes it."""
+        """Returns the watch cache's index for the label or field `name`, building it on first use.
+
+        `kind` is "label" or "field".
+        """
         if (kind, name) not in self._indexes:
             self._indexes[kind, name] = SelectorIndex(kind, name, self.entries.values())
         return self._indexes[kind, name]
 
     def changes_since(self, revision: int) -> list[Change] | None:
-        """Changes after `revision`, oldest first; None if some of them were dropped."""
+        """Returns the watch events after `revision`, oldest first, or None if the cache's history no longer reaches
+        that far back.
+        """
         if revision < self.oldest_revision:
             return None
         return list(takewhile(lambda change: change.revision > revision, reversed(self.changes)))[::-1]

@@ -31,7 +31,7 @@ Matches = Callable[[CacheEntry], bool]
 
 
 class Sink(Protocol):
-    """The watch's connection, for writes that need not wait."""
+    """The client connection of a watch, to which events can be written without blocking unless `is_paused`."""
 
     @property
     def is_paused(self) -> bool: ...
@@ -105,7 +105,10 @@ class Watcher:
         self._throttle.record_flush(self._timer.now(), self._event_count)
 
     def close(self, final_revision: int = 0) -> None:
-        """Accepts no more events; pending ones can still be taken."""
+        """Closes the watch to new events; queued events can still be drained.
+
+        The client can resume from `final_revision`, if set.
+        """
         self.closed, self.final_revision = True, self.final_revision if self.closed else final_revision
         self._wake()
 
@@ -196,7 +199,11 @@ class WatchGroup:
     def initial_events(
         self, watcher: Watcher, entries: Iterable[CacheEntry], changes: Iterable[Change] = ()
     ) -> Iterable[bytes]:
-        """Encodes the matching part of a state, or of past changes, for a new watch."""
+        """Yields the encoded events with which a new watch starts: ADDED for each object in `entries`, then the past
+        `changes`.
+
+        Only objects that match the watch's selectors are included.
+        """
         added = ((ADDED, entry) for entry in entries if self._matches_all or self._matches(entry))
         for kind, entry in chain(added, map(self._filter_event, changes)):
             if kind:
@@ -206,8 +213,9 @@ class WatchGroup:
 
 
 class WatchHub:
-    """Dispatches a resource's changes to its watch groups. Groups with an index hint get only objects that match or
-    matched it.
+    """Dispatches the changes of one resource to its watches, which are grouped by selectors and response format.
+
+    A group that selects on an indexed label or field gets only the objects that have or had the selected value.
     """
 
     def __init__(self, cache: ResourceCache) -> None:
@@ -228,10 +236,11 @@ class WatchHub:
         hint: IndexHint | None = None,
         namespace: str = "",
     ) -> WatchGroup:
-        """Adds a watch to the group with the key `view`, which `make` creates if needed, and returns the group.
+        """Adds a watch to the group of watches with the same selectors and format, and returns that group.
 
-        `hint` covers all matching entries, and `namespace` is theirs ("" for any). Do not await between reading the
-        cache and this call, or events are lost.
+        `view` is the group's key, and `make` creates the group if needed. `hint` names label or field values that cover
+        all selected objects; `namespace` is "" for all namespaces. Do not await between reading the watch cache and
+        this call, or events are lost.
         """
         if view not in self._groups:
             hint = hint or (("field", "metadata.namespace", namespace) if namespace else ())
@@ -349,7 +358,7 @@ class FlushThrottle:
 
 
 class FlushTimer:
-    """One timer for all watches that wait for the same moment."""
+    """Schedules the flushing of buffered watch events, with one timer for all watches that are due at the same time."""
 
     def __init__(self) -> None:
         self._due: dict[float, list[Watcher]] = {}

@@ -16,7 +16,7 @@ SUCCESS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Succ
 
 
 async def bind(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
-    """POST to the subresource of a pod, or to the virtual resource `bindings`."""
+    """Binds a pod to a node: handles a POST to `pods/binding` or to the `bindings` resource."""
     exchange.negotiate(tables=False)
     write = write_context(exchange)
     name = exchange.target.name

@@ -14,7 +14,10 @@ from kinds import resources
 
 
 async def read_object(exchange: HttpExchange, info: ResourceInfo) -> Obj:
-    """The body as an object of `info`'s kind. Raises StatusError 400, 413, 415."""
+    """Reads the request body and decodes it as an object of `info`'s kind.
+
+    Raises StatusError 400 if it is malformed, 413 if it is too large, or 415 for an unsupported media type.
+    """
     mode = field_validation(exchange)
     media = body.object_media_type(exchange)
     data = await body.read(exchange)
@@ -65,7 +68,11 @@ def as_resource(catalog: Catalog, api_version: str, kind: str) -> ResourceInfo:
 
 
 def match_url_names(exchange: HttpExchange, info: ResourceInfo, obj: Obj, name: str = "") -> None:
-    """Copies the URL's namespace to the object. Raises StatusError 400 if it has another, or not the given name."""
+    """Sets the object's namespace from the request URL.
+
+    Raises StatusError 400 if the object names a different namespace, or if `name` is given and differs from the
+    object's.
+    """
     metadata = obj["metadata"]
     ensure_request_namespace(metadata, exchange.target.namespace if info.namespaced else "")
     if name and (body_name := metadata.get("name")) != name:
@@ -74,7 +81,10 @@ def match_url_names(exchange: HttpExchange, info: ResourceInfo, obj: Obj, name: 
 
 
 def require_name(obj: Obj, name: str) -> None:
-    """Raises StatusError 400 if the body of a replacement has no name."""
+    """Raises StatusError 400 if the object in an update request has no `metadata.name`.
+
+    `name` is the name in the URL.
+    """
     if not obj["metadata"].get("name"):
         raise errors.bad_request(
             f"the name of the object ({name} based on URL) was undeterminable: name must be provided"
@@ -82,7 +92,7 @@ def require_name(obj: Obj, name: str) -> None:
 
 
 def require_version(info: ResourceInfo, obj: Obj) -> None:
-    """Raises StatusError 422 if the kind is only changed with a resourceVersion, and the object has none."""
+    """Raises StatusError 422 if an updated object has no resourceVersion and its kind forbids unconditional updates."""
     if parse_resource_version(obj["metadata"]) or not info.strategy.requires_resource_version:
         return
     field_error = fields.invalid(fields.Path("metadata").child("resourceVersion"), 0, "must be specified for an update")

@@ -116,7 +116,10 @@ def _accepts_method(info: ResourceInfo, exchange: HttpExchange) -> bool:
 
 
 def verb_not_allowed(info: ResourceInfo, target: RequestInfo) -> StatusError:
-    """The error for an unsupported verb; custom resources are named in it."""
+    """Returns the 405 error for a verb that a resource does not support.
+
+    Only for custom resources does it name the resource.
+    """
     return errors.method_not_allowed(*((info.plural, info.group, target.verb) if info.custom is not None else ()))
 
 

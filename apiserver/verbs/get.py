@@ -15,7 +15,10 @@ async def get(context: HandlerContext, exchange: HttpExchange, info: ResourceInf
 
 
 async def read(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> CacheEntry:
-    """The object that the URL names, as fresh as the query demands. Raises StatusError 404."""
+    """Returns the object that the request URL names, at least as new as the `resourceVersion` parameter requires.
+
+    Raises StatusError 404 if it does not exist.
+    """
     target = exchange.target
     revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from etcd, too
     cache = context.reflector.cache(info)

@@ -76,7 +76,10 @@ class HandlerContext:
         return Renderer(info, exchange.representation, include, self.clock, projection)
 
     def render(self, exchange: HttpExchange, info: ResourceInfo, entry: CacheEntry) -> bytes:
-        """One object in the form that the client has chosen, as JSON. Raises StatusError 400 and 406."""
+        """Returns one object as JSON in the negotiated form: whole, as a Table or as metadata.
+
+        Raises StatusError 400 or 406.
+        """
         if not exchange.representation.transform:
             return to_response_json(info, entry)
         exchange.check_single()
@@ -204,7 +207,10 @@ _NAME, _NAMESPACE = NAMES
 
 
 def stored_field(info: ResourceInfo, indexer: Indexer, name: str) -> str:
-    """The field of stored objects to which `name` refers. Raises StatusError 400 if the resource has no such field."""
+    """Maps a field selector key to its name in the storage version.
+
+    Raises StatusError 400 if the field is not selectable.
+    """
     kind = info.strategy.selectable
     if info.custom is not None:
         known = name in info.custom.selectable or name == _NAME or (info.namespaced and name == _NAMESPACE)

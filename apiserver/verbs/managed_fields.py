@@ -61,7 +61,10 @@ def _parent_of(obj: Obj, steps: list[str | int]) -> Obj:
 async def applier(
     exchange: HttpExchange, info: ResourceInfo, data: bytes, mode: str, clock: Clock
 ) -> Callable[[Obj], Awaitable[Obj]]:
-    """The change that a server-side apply makes to the object. Raises StatusError 400, 422."""
+    """Parses a server-side apply request, and returns an async function that applies it to the live object.
+
+    `mode` is the request's fieldValidation. Raises StatusError 400 or 422 for an invalid request.
+    """
     manager = exchange.query.get("fieldManager", "")
     if not manager:
         field_error = fields.required(fields.Path("fieldManager"), "is required for apply patch")

@@ -24,7 +24,10 @@ def _cost(entry: CacheEntry) -> int:
 
 
 class ProtobufCache:
-    """An LRU cache by entry identity. Entries are immutable, so nothing needs to be invalidated."""
+    """An LRU cache of the protobuf encodings of objects that are listed repeatedly.
+
+    It is keyed by the identity of immutable watch cache entries, so it needs no invalidation.
+    """
 
     def __init__(self, max_bytes: int = MAX_BYTES) -> None:
         self._max_bytes = max_bytes
@@ -56,7 +59,10 @@ class ProtobufCache:
         return new <= MAX_NEW_FRACTION * len(entries)
 
     def message(self, api_version: str, entry: CacheEntry, encode: Callable[[CacheEntry], bytes]) -> bytes:
-        """Returns `encode(entry)`, which is cached if the entry was admitted."""
+        """Returns an object's protobuf encoding, computed by `encode`.
+
+        It is cached if `admit` has recorded the object.
+        """
         key = api_version, entry
         if (message := self._messages.get(key)) is None:
             message = encode(entry)

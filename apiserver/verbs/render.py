@@ -89,7 +89,9 @@ class Renderer:
         return entry.data if self._as_cached else versions.to_response_json(self._info, entry)
 
     def list_parts(self, page: ListPage) -> tuple[Iterator[bytes], int | None]:
-        """The list as JSON in pieces, each made quickly, and their total length if it is known."""
+        """Returns an iterator over the JSON of a list response in small chunks, and its total length in bytes or None
+        if unknown.
+        """
         if self._representation.transform == "Table" and (order := self._info.strategy.row_order) is not None:
             page = replace(page, entries=sorted(page.entries, key=lambda entry: order(entry.peek())))
         head, field, render = self._list_form(page)
@@ -154,7 +156,7 @@ class Renderer:
         return b'{"type":"%b","object":%b}\n' % (kind.encode(), data)
 
     def error(self, error: StatusError) -> bytes:
-        """The last event of a watch that must end with an error."""
+        """Encodes the ERROR event that ends a failed watch."""
         return self._frame("ERROR", orjson.dumps(error.body()))
 
     def bookmark(self, revision: int, initial_end: bool, first: bool) -> bytes:

@@ -16,7 +16,10 @@ class WebhookCredentials:
     """
 
     def __init__(self, file: str, clock: Clock) -> None:
-        """Raises ValueError that names the file."""
+        """Loads the webhook client credentials from the kubeconfig `file`.
+
+        Raises ValueError naming it if it is invalid.
+        """
         path = Path(file)
         self._clock = clock
         try:

@@ -29,10 +29,13 @@ MAX_ATTEMPTS, INITIAL_BACKOFF_SECONDS, BACKOFF_FACTOR = 5, 0.5, 1.5
 
 
 class KubeconfigWebhook:
-    """The server that a kubeconfig names."""
+    """An HTTP client for a webhook whose URL and credentials come from a kubeconfig file."""
 
     def __init__(self, path: str, clock: Clock, timeout: float | None = None) -> None:
-        """Raises ValueError naming the file and what is wrong in it."""
+        """Loads the webhook's URL and credentials from the kubeconfig at `path`.
+
+        Raises ValueError naming the file and the error.
+        """
         try:
             self.config = KubeConfig.load(path)
             context = self.config.ssl_context()

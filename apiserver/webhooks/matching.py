@@ -52,14 +52,14 @@ class Webhook:
 
     @cached_property
     def compiled_conditions(self) -> "MatchConditions":
-        """Compiled at the first use, and kept as long as the configuration."""
+        """The webhook's CEL matchConditions, compiled on first use and cached until its configuration changes."""
         from kinds.admissionregistration.expressions.conditions import MatchConditions
 
         return MatchConditions(self.conditions)
 
 
 class Invocation(Struct, frozen=True):
-    """A webhook, and the version of the resource in which it gets the request."""
+    """An admission webhook that matches a request, and the API version of the resource that it must be sent."""
 
     hook: Webhook
     info: ResourceInfo
@@ -80,7 +80,10 @@ def rule_attributes(request: AdmissionRequest) -> RuleAttributes:
 
 
 def rank(obj: Obj) -> tuple[bool, str]:
-    """Returns the sort key (comes from the API, name). Static manifests have no UID and sort first."""
+    """Returns the key that orders webhook configurations and admission policies.
+
+    Those from static manifests, which have no UID, come before those from the API; each group is sorted by name.
+    """
     return "uid" in obj["metadata"], obj["metadata"]["name"]
 
 
@@ -169,7 +172,9 @@ def selector_of(selector: Obj | None) -> Selector:
 
 
 def matches(rule: Obj, attributes: RuleAttributes, info: ResourceInfo) -> bool:
-    """Whether a rule would match the request if it had come for `info`."""
+    """Returns whether an admission rule matches a request, taking `info` as the request's group, version and
+    resource.
+    """
     scope = rule.get("scope") or "*"
     if scope != "*" and (scope == "Namespaced") is not attributes.namespaced:
         return False

@@ -20,7 +20,9 @@ DirectHandler = Callable[[bytes, rpc.DirectCall], bool]
 
 
 class HostedMethod:
-    """An rpc with its handler, and its statistics: calls begun, messages in each direction, calls ended by code."""
+    """A gRPC method with its handler and its counters: calls started, messages in each direction, and calls by status
+    code.
+    """
 
     def __init__(self, method: MethodDescriptor, handler: object) -> None:
         self.name = method.name
@@ -45,7 +47,10 @@ class HostedMethod:
 
 
 class ServerCall(Http2Stream):
-    """A call that is being served; it implements rpc.DirectCall itself."""
+    """The server side of one gRPC call on an HTTP/2 stream.
+
+    Handlers can complete it through the `rpc.DirectCall` interface.
+    """
 
     __slots__ = (
         "_connection",

@@ -101,8 +101,10 @@ class RequestStream:
         return bool(self._call.unsent) or self._connection.is_paused
 
     def copy_socket(self) -> socket.socket | None:
-        """Duplicates the socket for `is_peer_unreachable`, on any thread. The connection stays open until the copy is
-        closed.
+        """Returns a duplicate of the gRPC connection's socket, or None if it has none, for TCP liveness checks from any
+        thread.
+
+        The connection stays open until the duplicate is closed.
         """
         sock = self._connection.transport.get_extra_info("socket")
         return None if sock is None else sock.dup()
@@ -275,7 +277,10 @@ class Http2Channel:
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> Any:
-        """Returns the only response; `request` may be encoded already, and is an async iterator for a stream."""
+        """Calls a gRPC method that has a single response, and returns that response.
+
+        `request` is a message, its encoded bytes, or an async iterator for a client-streaming method.
+        """
         method = self._get_method(service, name)
         if method.client_streaming:
             async with contextlib.aclosing(self.stream(service, name, request, timeout, metadata)) as responses:

@@ -140,7 +140,10 @@ class Http2Connection(asyncio.Protocol):
         """Called with more body bytes of a non-gRPC stream."""
 
     def on_compressed(self, stream: Any, message: bytes) -> bytes | None:
-        """Decompresses the message; returns None if it rejected the call because of it."""
+        """Decompresses a gRPC message, or returns None after rejecting the call because of it.
+
+        This base implementation supports no compression and raises Http2ProtocolError.
+        """
         raise Http2ProtocolError(PROTOCOL_ERROR, "compression was not negotiated")
 
     # -- Called by asyncio
@@ -415,7 +418,9 @@ class Http2Connection(asyncio.Protocol):
             self.flush()
 
     def can_send_now(self, stream: Http2Stream, size: int) -> bool:
-        """Whether `send_message` would only queue a message of so many bytes, as one frame."""
+        """Returns whether a gRPC message of `size` bytes fits into one DATA frame that can be queued without waiting or
+        flushing.
+        """
         max_size = min(
             self._max_frame, stream.window, self._window, _FLUSH_BYTES - self._queued_bytes - _FRAME_HEADER.size
         )
@@ -495,7 +500,7 @@ class Http2Connection(asyncio.Protocol):
         self._send_pending(stream)
 
     def send_after(self, stream: Http2Stream, frames: bytes) -> None:
-        """Sends frames that must not overtake the stream's messages."""
+        """Sends encoded HTTP/2 frames, such as trailers, after all data that is still queued on the stream."""
         self.has_sent_data = True
         if stream.unsent:
             stream.trailing_frames += frames
@@ -524,7 +529,7 @@ class Http2Connection(asyncio.Protocol):
         stream.wake_writers()
 
     async def drain(self, stream: Http2Stream) -> None:
-        """Returns when the peer and the socket accept more."""
+        """Waits until HTTP/2 flow control and the socket's write buffer allow more data to be sent on the stream."""
         while stream.unsent and not self.is_closed:
             stream.drain_event = stream.drain_event or asyncio.Event()  # several tasks may wait
             stream.drain_event.clear()
@@ -532,7 +537,7 @@ class Http2Connection(asyncio.Protocol):
         await self.wait_writable()
 
     async def wait_writable(self) -> None:
-        """Returns when the socket accepts more."""
+        """Waits until the socket's write buffer has room again, or the connection is closed."""
         while self.is_paused and not self.is_closed:
             self._resumed.clear()
             await self._resumed.wait()

@@ -45,7 +45,7 @@ class HeaderError(Exception):
 
 
 class HeaderDecoder:
-    """Decodes the headers of one direction of one connection."""
+    """An HPACK (RFC 7541) decoder for the header blocks received on one HTTP/2 connection."""
 
     def __init__(self, max_bytes: int = MAX_HEADER_BYTES, cached_blocks: int = _CACHED_BLOCKS) -> None:
         self._max_bytes = max_bytes
@@ -72,7 +72,7 @@ class HeaderDecoder:
         return headers
 
     def memory(self) -> int:
-        """Estimates the bytes that the cached blocks hold."""
+        """Returns the estimated memory, in bytes, of the cache of decoded HPACK header blocks."""
         return len(self._cache) * 4 * _CACHED_BYTES
 
     def _decode(self, block: bytes) -> Headers:

@@ -103,7 +103,10 @@ class Pings:
             connection.write(b"")
 
     def exceeds_ping_limit(self, connection: Http2Connection) -> bool:
-        """Counts a ping of the peer; True if the connection must be closed."""
+        """Records an HTTP/2 PING from the peer.
+
+        Returns True if it pings too often, so that the connection must be closed.
+        """
         now = self._loop.time()
         pinged_at = self._pinged_at
         self._pinged_at = now

@@ -90,7 +90,10 @@ async def _call_handler(connection: "ServerConnection", serve: PlainHandler, req
 
 
 class Exchange(Http2Stream):
-    """A plain request over HTTP/2. The connection keeps it among its calls."""
+    """An HTTP/2 stream that carries a non-gRPC request to a gRPC server.
+
+    The connection tracks it alongside its gRPC calls.
+    """
 
     __slots__ = ("_headers", "task", "timer")
 
@@ -107,7 +110,7 @@ class Exchange(Http2Stream):
         return self.task
 
     def finalize(self) -> None:
-        """Nothing to do: only its own task waits for the end of an exchange."""
+        """Does nothing: unlike a gRPC call, a non-gRPC request has no other waiters to notify when it ends."""
 
     def begin(self, connection: "ServerConnection", serve: PlainHandler) -> None:
         self.task = spawn(self._respond(connection, serve), "HTTP/2 request")
@@ -129,7 +132,7 @@ class Exchange(Http2Stream):
 
 
 class Http1:
-    """The HTTP/1.1 side of one connection: processes one request after the other."""
+    """Parses and serves, one at a time, the HTTP/1.1 requests on one connection to a gRPC server's port."""
 
     def __init__(self, connection: "ServerConnection", serve: PlainHandler, max_body: int) -> None:
         self._connection = connection
@@ -172,7 +175,9 @@ class Http1:
         return head_memory(head, len(self._fields)) + len(self._body) + self._queued_bytes
 
     def close(self) -> None:
-        """Breaks reference cycles, so that the memory is freed at once and not by the garbage collector."""
+        """Cancels the running HTTP/1.1 request and breaks reference cycles, so that the connection's memory is freed at
+        once.
+        """
         if self._task is not None:
             self._task.cancel()
         self._parser = self._task = None

@@ -104,7 +104,10 @@ class ServerConnection(Http2Connection):
         return super().buffered_bytes() + (0 if self._http1 is None else self._http1.memory())
 
     def check_credentials(self, headers: Mapping[str, str]) -> None:
-        """Frees the connection from the budget for unauthenticated clients if the host accepts a call's headers."""
+        """Marks the connection as authenticated if a gRPC call's headers carry valid credentials.
+
+        This lifts the connection, memory and CPU limits that apply to unauthenticated clients.
+        """
         if self.guard is not None and self._server.methods and self._server.authenticates(headers):
             self.guard.authenticate()
             self.guard = None
@@ -365,7 +368,7 @@ class ServerConnection(Http2Connection):
     # -- Responses
 
     def send_response(self, call: ServerCall, payload: bytes) -> None:
-        """Sends one of several responses."""
+        """Sends one encoded message of a server-streaming gRPC call. Does nothing if the call has ended."""
         if self.streams.get(call.id) is not call:
             return
         if not call.headers_sent:

@@ -10,7 +10,10 @@ _ITEM_BYTES: Final = 200
 
 
 class Http2Stream:
-    """One call. Its messages arrive in `messages`; once `ended` is set, no more follow."""
+    """An HTTP/2 stream that carries one gRPC call.
+
+    Received messages queue in `messages`; `ended` is set after the last.
+    """
 
     __slots__ = (
         "_arrival",
@@ -48,13 +51,13 @@ class Http2Stream:
         self._arrival: asyncio.Future[None] | None = None
 
     def wake_reader(self) -> None:
-        """Wakes the code that waits in `wait`."""
+        """Wakes the task, if any, that is waiting for input on this HTTP/2 stream."""
         arrival = self._arrival
         if arrival is not None and not arrival.done():
             arrival.set_result(None)
 
     async def wait(self) -> None:
-        """Returns when something arrives."""
+        """Waits until this HTTP/2 stream receives more input or ends."""
         self._arrival = asyncio.get_running_loop().create_future()
         try:
             await self._arrival

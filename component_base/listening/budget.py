@@ -39,7 +39,7 @@ class Client(Protocol):
     accepted_at: float
 
     def held_bytes(self) -> int:
-        """Estimates the memory that it holds now."""
+        """Returns the estimated memory, in bytes, that this connection currently uses."""
 
     def check_certificate(self) -> bool:
         """Authenticates the connection if it has a valid client certificate and no request yet.
@@ -48,7 +48,9 @@ class Client(Protocol):
         """
 
     def evict(self, budget: str) -> None:
-        """Closes the connection, cancels its requests and calls `Budget.release`."""
+        """Closes this unauthenticated connection to free resources: cancels its requests and releases its share of the
+        budget.
+        """
 
 
 class CpuBucket:
@@ -62,12 +64,12 @@ class CpuBucket:
         self._at = now
 
     def charge(self, seconds: float, now: float) -> None:
-        """Takes `seconds` from the balance; a negative number is a refund."""
+        """Deducts `seconds` of CPU time from the token bucket; a negative number is a refund."""
         self._balance = min(CPU_BURST, self._balance + (now - self._at) * self._share) - seconds
         self._at = now
 
     def delay(self, now: float) -> float:
-        """Returns the seconds until more work may run."""
+        """Returns the seconds until the CPU token bucket is no longer overdrawn; 0 if work may run now."""
         self.charge(0.0, now)
         return max(0.0, -self._balance / self._share)
 
@@ -96,7 +98,9 @@ class Budget:
         return len(self._held) >= MAX_CONNECTIONS
 
     def next_to_evict(self) -> Client:
-        """Returns the oldest connection of the source address that has the most."""
+        """Returns the connection to evict: the oldest from the source address with the most unauthenticated
+        connections.
+        """
         return max(self._by_address(), key=len)[0]
 
     def _by_address(self) -> list[list[Client]]:
@@ -106,7 +110,10 @@ class Budget:
         return list(groups.values())
 
     def update_usage(self, client: Client, size: int) -> None:
-        """Records that `client` holds `size` bytes, and evicts clients, perhaps this one, until the rest fit."""
+        """Records that an unauthenticated connection uses `size` bytes of memory.
+
+        Then evicts connections, possibly this one, until the shared connection and memory limits are met.
+        """
         self._total += size - self._held.get(client, 0)
         self._held[client] = size
         if len(self._held) > MAX_CONNECTIONS:
@@ -124,7 +131,9 @@ class Budget:
             max(group, key=held.__getitem__).evict("memory")
 
     def release(self, client: Client) -> None:
-        """Stops counting a client, and drops its waiting job."""
+        """Removes a connection from the accounting for unauthenticated clients, and drops its work that is queued for
+        CPU time.
+        """
         self._total -= self._held.pop(client, 0)
         if queue := [entry for entry in self._queues.get(client.address, ()) if entry[2] is not client]:
             heapq.heapify(queue)
@@ -144,7 +153,9 @@ class Budget:
         return bool(self._queues)
 
     def admit_job(self, now: float) -> bool:
-        """Returns whether a job may run at once, and counts it if so."""
+        """Returns whether the CPU budget lets work for an unauthenticated client run now; if so, counts it as
+        started.
+        """
         self._schedule(0.0)
         if self._queues or not self._has_time(now):
             return False
@@ -152,7 +163,10 @@ class Budget:
         return True
 
     def enqueue(self, client: Client, job: Job, rank: float) -> None:
-        """Runs `job` in a later iteration. Among the jobs of one address, the lowest `rank` comes first."""
+        """Queues an unauthenticated client's `job` until CPU time is available.
+
+        Among the jobs of one source address, the lowest `rank` runs first.
+        """
         heapq.heappush(self._queues.setdefault(client.address, []), (rank, next(self._sequence), client, job))
         self._schedule(0.0)
 
@@ -193,7 +207,7 @@ _budgets: WeakKeyDictionary[asyncio.AbstractEventLoop, Budget] = WeakKeyDictiona
 
 
 def current_budget() -> Budget:
-    """Returns the budget of the running event loop."""
+    """Returns the connection, memory and CPU budget that unauthenticated clients share on the running event loop."""
     loop = asyncio.get_running_loop()
     if loop not in _budgets:
         _budgets[loop] = Budget(loop.time())

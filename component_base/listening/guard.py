@@ -39,13 +39,19 @@ _MAX_PENALTY_SECONDS: Final = 30.0
 
 
 def guard_of(transport: asyncio.BaseTransport) -> "Guard | None":
-    """Returns the guard below a transport; None for unix sockets and in-memory connections."""
+    """Returns the `ConnectionGuard` that limits a transport's resource use until its client authenticates.
+
+    Returns None for unix sockets and in-memory connections.
+    """
     guard: Guard | None = transport.get_extra_info("skiff.guard")
     return guard
 
 
 class Guard(asyncio.BufferedProtocol, asyncio.Transport):
-    """The protocol of the event loop's transport, and the transport of `protocol`. `address` is the client's."""
+    """Limits the memory and CPU time that one TCP connection can use until its client authenticates.
+
+    It sits between the event loop's transport and `protocol`. `address` is the client's IP address.
+    """
 
     def __init__(self, protocol: asyncio.BaseProtocol, address: str) -> None:
         self._loop = asyncio.get_running_loop()
@@ -76,12 +82,20 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
     # -- For servers
 
     def track(self, buffered: Callable[[], int]) -> None:
-        """Charges the protocol's own estimate of its memory, in bytes, from now on. Before, all input counts."""
+        """Registers a function that estimates the connection's buffered bytes, for the memory limit on unauthenticated
+        clients.
+
+        Until one is registered, all received bytes count against the limit.
+        """
         if not self.is_authenticated:
             self._buffered = buffered
 
     def authenticate(self) -> None:
-        """Lifts all limits, and refunds the CPU time: many real clients that connect at once are not slowed down."""
+        """Marks the connection as authenticated, which lifts its resource limits.
+
+        Its CPU time is refunded to the shared budget, so that many legitimate clients connecting at once are not
+        throttled.
+        """
         if self.is_authenticated or self.is_evicted:
             return
         self.is_authenticated = True
@@ -93,7 +107,11 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         self._loop.call_soon(self._detach)  # the caller may be in the middle of parsing
 
     def check_certificate(self) -> bool:
-        """Keeps the connections of a client that opens a large pool before its first request."""
+        """Authenticates the connection if it has a valid client certificate and no request yet; returns whether it is
+        authenticated.
+
+        This protects a client that opens a large connection pool before its first request from eviction.
+        """
         is_valid = self.has_valid_certificate
         self.has_valid_certificate = None
         if is_valid is not None and not self._has_run_request and is_valid():
@@ -101,9 +119,10 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         return self.is_authenticated
 
     async def run(self, handle: Callable[[], Awaitable[Result]], size: Callable[[], int]) -> Result:
-        """Runs a request's handler, and charges its CPU time and `size()` bytes, also after the client has left.
+        """Runs a request handler and returns its result, within the resource limits for unauthenticated clients.
 
-        An eviction cancels the calling task.
+        Its CPU time and `size()` bytes of memory are charged even after the client disconnects. Evicting the connection
+        cancels the calling task.
         """
         if self.is_authenticated:
             return await handle()
@@ -123,7 +142,10 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
             self._update_memory_usage()
 
     async def wait_for_cpu(self) -> None:
-        """Returns when the connection may do more work. Call it within `run`."""
+        """Waits until the CPU budget for unauthenticated clients lets this connection continue.
+
+        Call it from a handler passed to `run`.
+        """
         if self.is_authenticated or self._may_run_now():
             return
         granted = asyncio.Event()

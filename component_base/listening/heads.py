@@ -24,7 +24,7 @@ _COPIES, _PART_BYTES = 4, 200
 
 
 class HeadError(ValueError):
-    """The request is rejected with this status code. The text is for the client."""
+    """An HTTP request line or header section is invalid. `status` and the message are sent to the client."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -36,7 +36,10 @@ def too_many_fields() -> HeadError:
 
 
 def validate_head(url: bytes, fields: Sequence[Field]) -> None:
-    """Raises HeadError if the head is over a limit or ambiguous (RFC 9112, 3.2 and 6.1). Names are in lower case."""
+    """Validates an HTTP request's URL and header `fields`, whose names must be lowercase.
+
+    Raises `InvalidRequestHeadError` if they exceed a limit or are ambiguous (RFC 9112, 3.2 and 6.1).
+    """
     if len(fields) > MAX_FIELDS:
         raise too_many_fields()
     if len(url) > MAX_ELEMENTS:
@@ -59,12 +62,17 @@ def validate_head(url: bytes, fields: Sequence[Field]) -> None:
 
 
 def head_memory(size: int, parts: int) -> int:
-    """Estimates the bytes of memory for a head of `size` bytes with so many fields and query parameters."""
+    """Returns the estimated memory, in bytes, of a parsed HTTP request line and headers.
+
+    `size` is their length in bytes, and `parts` the number of header fields and query parameters.
+    """
     return _COPIES * size + _PART_BYTES * parts
 
 
 def join_fields(fields: Iterable[Field], separator: str) -> dict[str, str]:
-    """Decodes fields, and joins the values of repeated ones with `separator`, in linear time."""
+    """Decodes raw HTTP header fields into a dict, joining the values of repeated headers with `separator`, in linear
+    time.
+    """
     joined: dict[str, str] = {}
     repeated: dict[str, list[str]] = {}
     for raw_name, raw_value in fields:
@@ -80,7 +88,10 @@ def join_fields(fields: Iterable[Field], separator: str) -> dict[str, str]:
 
 
 class StreamHead(NamedTuple):
-    """`headers` have lower-case names; repeated ones are joined by commas. `raw` is the head as it was sent."""
+    """The parsed request line and headers of an HTTP/1.1 request.
+
+    Header names are lowercase, and repeated headers are joined by commas. `raw` holds the bytes as received.
+    """
 
     method: str
     path: str

@@ -38,10 +38,11 @@ def listen(address: str, port: int) -> socket.socket:
 
 
 class Listener:
-    """Accepts one connection in each event-loop iteration, so that handshakes leave time for requests.
+    """A TCP listener that accepts one connection per event-loop iteration, so that TLS handshakes do not starve
+    requests.
 
-    When all nodes come at once, those at the head of the queue have given up already. The loop's own server would shake
-    hands with each of them, and so never reach one that still waits.
+    When all nodes connect at once, the oldest connections in the backlog have already timed out. asyncio's server would
+    handshake with each of them, and never reach a client that is still waiting.
     """
 
     def __init__(
@@ -74,7 +75,7 @@ class Listener:
             self._socket.close()
 
     async def serve_forever(self) -> None:
-        """Waits until it is cancelled, which closes the port."""
+        """Serves connections until the calling task is cancelled, which closes the listening socket."""
         await self._task
 
     async def _accept_forever(self) -> None:
@@ -131,9 +132,10 @@ class Listener:
 
 
 def start_stream_server(handle: StreamHandler, address: str, port: int, limit: int = 1 << 16) -> Listener:
-    """Like `asyncio.start_server`, but `handle` also gets the guard, which it tells when the client has authenticated.
+    """Starts a TCP server like `asyncio.start_server`, with resource limits for unauthenticated clients.
 
-    `limit` is that of the StreamReader. Raises OSError.
+    `handle` also receives the `ConnectionGuard`, and calls its `authenticate` to lift the limits. `limit` is the
+    StreamReader's buffer limit. Raises OSError.
     """
 
     def on_connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -114,7 +114,10 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self.abort()
 
     def close(self) -> None:
-        """Drops what still arrives until the client closes, too: a reset could destroy the last response."""
+        """Closes the TLS connection gracefully.
+
+        Input is discarded until the client also closes, since a TCP reset could destroy the last response.
+        """
         if self.is_closing():
             return
         self._is_closed = True
@@ -128,7 +131,10 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._transport.write_eof()
 
     def write_eof(self) -> None:
-        """Like `close`, but the caller limits how long the client may take. Not a half-close: input is dropped."""
+        """Closes the TLS connection gracefully, leaving the timeout for the client's close to the caller.
+
+        This is not a half-close: further input is discarded.
+        """
         if not self.is_closing():
             self.close()
             self._timer.cancel()

@@ -95,7 +95,9 @@ def compute_due_run(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now
 def most_recent_schedule_time(
     schedule: cron.Schedule, zone: tzinfo, since: float, now: float
 ) -> tuple[float | None, int]:
-    """Returns the latest scheduled time in (`since`, `now`], and approximately how many scheduled times that has."""
+    """Returns a cron schedule's latest time in (`since`, `now`], or None, and the approximate number of its times in
+    that interval.
+    """
     first = schedule.next(since, zone)
     if first is None or first > now:
         return None, 0

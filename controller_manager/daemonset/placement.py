@@ -65,7 +65,7 @@ _NETWORK_UNAVAILABLE_TAINT = ("node.kubernetes.io/network-unavailable", "NoSched
 def create_pod_template(daemonset: DaemonSet) -> Obj:
     """Returns the DaemonSet's pod template with the default daemon tolerations added.
 
-    All pods of a plan share it, since hundreds of large copies need gigabytes.
+    All pods created in one sync share the result, since hundreds of copies of a large template would need gigabytes.
     """
     template = decode_raw(daemonset.spec.template)
     spec = template.get("spec") or {}

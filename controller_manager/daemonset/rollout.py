@@ -10,7 +10,9 @@ from controller_manager.views import Pod, is_available, resolve_int_or_percent
 
 @dataclass(slots=True)
 class PodChanges:
-    """Nodes that need a pod, pods to delete, and finished pods that must be removed before new ones can be created."""
+    """The pod changes of one DaemonSet sync: nodes that need a pod, pods to delete, and terminal pods to remove
+    first.
+    """
 
     create_on: list[str] = field(default_factory=list)
     delete: list[Pod] = field(default_factory=list)

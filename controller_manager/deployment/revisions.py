@@ -30,7 +30,9 @@ ANNOTATIONS_TO_SKIP = frozenset(
 
 
 def canonical_template(template: msgspec.Raw) -> bytes:
-    """The template as sorted JSON without the hash label, so that equal templates give equal bytes."""
+    """Serializes a pod template as sorted JSON without its pod-template-hash label, so that equal templates give equal
+    bytes.
+    """
     content = decode_raw(template)
     labels = dict(content.get("metadata", {}).get("labels") or {})
     labels.pop(HASH_LABEL, None)

@@ -34,7 +34,10 @@ def scale_up_target(deployment: Deployment, size: int, old: Sequence[ReplicaSet]
 def scale_down_targets(
     deployment: Deployment, current: ReplicaSet, old: Sequence[ReplicaSet]
 ) -> tuple[dict[str, int], ...]:
-    """Returns new replica counts for old ReplicaSets in two stages: unavailable pods go first, then replaced pods."""
+    """Returns two successive scale-down steps of a rolling update, each as replica counts by old ReplicaSet name.
+
+    The first removes unavailable pods, the second pods that have been replaced.
+    """
     min_available, _ = replica_bounds(deployment)
     sizes = {rs.metadata.name: rs.spec.replicas for rs in old}
     unavailable = {rs.metadata.name: rs.spec.replicas - rs.status.availableReplicas for rs in old}
@@ -65,7 +68,11 @@ def is_scaling_event(deployment: Deployment, replica_sets: Sequence[ReplicaSet])
 
 
 def scale_proportionally(deployment: Deployment, replica_sets: Sequence[ReplicaSet]) -> dict[str, int]:
-    """Divides a change of `replicas` in a roll-out among the ReplicaSets with pods, in proportion to their sizes."""
+    """Distributes a change of a Deployment's `replicas` during a rollout among its active ReplicaSets, in proportion to
+    their sizes.
+
+    Returns the new replica counts by ReplicaSet name.
+    """
     active = [rs for rs in replica_sets if rs.spec.replicas > 0]
     _, max_replicas = replica_bounds(deployment)
     allowed = max_replicas if deployment.spec.replicas else 0

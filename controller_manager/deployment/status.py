@@ -50,7 +50,10 @@ def has_progress_deadline(deployment: Deployment) -> bool:
 
 
 def seconds_until_deadline(deployment: Deployment, now: float) -> float | None:
-    """Seconds until the roll-out counts as stuck; None when it is done, paused or has no deadline."""
+    """Returns the seconds until a Deployment exceeds its progressDeadlineSeconds.
+
+    Returns None if the rollout is complete, paused, already timed out or has no deadline.
+    """
     progressing = find_condition(deployment.status.conditions, "Progressing")
     if progressing is None or not has_progress_deadline(deployment) or deployment.spec.paused:
         return None

@@ -30,7 +30,7 @@ _service_of = partial(slices.service_keys, manager=slices.MANAGER)
 
 
 def enqueue_services_of(pods: Informer[Pod], services: Informer[Service], enqueue: Callable[[str], None]) -> None:
-    """Enqueues all Services for which a change of the pod may matter."""
+    """Registers a pod event handler that enqueues every Service whose endpoints a pod change may affect."""
     pods.add_key_handler(enqueue, partial(_services_of, services), _endpoint_fields)
 
 

@@ -61,7 +61,11 @@ class EndpointSliceMirroringController(Controller):
 
 
 def should_mirror(endpoints: Endpoints, service: Service) -> bool:
-    """Returns whether to mirror an Endpoints object: not if another controller owns its slices, nor a leader lock."""
+    """Returns whether an Endpoints object should be mirrored to EndpointSlices.
+
+    It is not if its Service has a selector, or if it is being deleted, has the skip-mirror label or is a leader
+    election lock.
+    """
     meta = endpoints.metadata
     is_eligible = meta.deletionTimestamp is None and not service.spec.selector
     return is_eligible and meta.labels.get(SKIP_MIRROR_LABEL) != "true" and LEADER_ANNOTATION not in meta.annotations

@@ -40,10 +40,10 @@ def group_key(endpoint_slice: EndpointSlice) -> SliceGroupKey:
 def distribute_endpoints(
     desired: Mapping[SliceGroupKey, Sequence[Endpoint]], existing: Iterable[EndpointSlice], limit: int = MAX_ENDPOINTS
 ) -> SliceChanges:
-    """Assigns the desired endpoints to EndpointSlices.
+    """Assigns a Service's desired endpoints to EndpointSlices, and returns the slices to create, update and delete.
 
-    Existing endpoints stay in their slice. New endpoints go to slices that change anyway, then to slices with room,
-    then to new slices.
+    Existing endpoints stay in their slice. New endpoints go to slices that change anyway, then to slices with fewer
+    than `limit` endpoints, then to new slices.
     """
     changes = SliceChanges()
     by_group: dict[SliceGroupKey, list[EndpointSlice]] = {}
@@ -92,8 +92,10 @@ def _distribute_group(
 
 
 def service_keys(endpoint_slice: EndpointSlice, manager: str = "") -> list[str]:
-    """Returns the slice's Service key as an index, if `manager` manages it; without `manager`, for any
-    non-FQDN slice.
+    """An informer index function: returns the `namespace/name` of an EndpointSlice's Service in a list.
+
+    The list is empty unless the slice's managed-by label equals `manager`. Without `manager`, all but FQDN slices are
+    indexed.
     """
     meta = endpoint_slice.metadata
     name = endpoint_slice.metadata.labels.get(SERVICE_NAME)
@@ -102,7 +104,10 @@ def service_keys(endpoint_slice: EndpointSlice, manager: str = "") -> list[str]:
 
 
 def owner_uid(endpoint_slice: EndpointSlice) -> str:
-    """Returns the UID of the slice's controller, or "". A stale owner of the same name would get the slice deleted."""
+    """Returns the UID in an EndpointSlice's controller ownerReference, or "".
+
+    A slice that references an earlier owner of the same name would be garbage-collected.
+    """
     return next((ref.uid for ref in endpoint_slice.metadata.ownerReferences if ref.controller), "")
 
 
@@ -111,8 +116,8 @@ def endpoint_key(endpoint: Endpoint) -> tuple[str, str]:
 
 
 def labels_for(service: Service) -> dict[str, str]:
-    """Returns the labels for a Service's slices: the controller's, and the Service's so that its
-    selectors find them.
+    """Returns the labels for a Service's EndpointSlices: the Service's own, plus service-name, managed-by and, if it
+    applies, headless.
     """
     labels = {k: v for k, v in service.metadata.labels.items() if k not in (SERVICE_NAME, MANAGED_BY, HEADLESS)}
     if service.spec.clusterIP in ("None", ""):
@@ -155,9 +160,10 @@ def plan_writes(
     path: str,
     events: OutcomeEvents | None = None,
 ) -> list[Action]:
-    """Returns the API writes that apply `changes`.
+    """Returns the API actions that create, update and delete EndpointSlices according to `changes`.
 
-    `build` is `build_slice` with its first arguments bound. `stale` slices have outdated labels or annotations.
+    `build` makes a slice object from the existing slice (or None), its IP family and ports, and its endpoints. `stale`
+    slices are updated because their labels or annotations are outdated.
     """
     touched = {s.metadata.uid for s in (*changes.deleted, *(s for s, _ in changes.changed))}
     metadata_updates = [(s, s.endpoints or []) for s in stale if s.metadata.uid not in touched]

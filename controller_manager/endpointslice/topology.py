@@ -33,7 +33,10 @@ def hints_enabled(service: Service) -> bool:
 
 
 def cpu_ratios_by_zone(nodes: Iterable[Node]) -> dict[str, float]:
-    """Each zone's share of the CPUs of all ready workers; empty for one zone, or if a worker lacks zone or CPUs."""
+    """Returns each topology zone's fraction of the CPUs of all Ready worker nodes.
+
+    The result is empty if there is only one zone, or if a worker node reports no zone or no CPUs.
+    """
     cpu_by_zone: Counter[str] = Counter()
     for node in nodes:
         if CONTROL_PLANE_LABELS & node.metadata.labels.keys() or not is_condition_true(node.status.conditions, "Ready"):
@@ -47,7 +50,9 @@ def cpu_ratios_by_zone(nodes: Iterable[Node]) -> dict[str, float]:
 
 
 def is_overloaded(slices: Iterable[EndpointSlice], cpu_ratios: Mapping[str, float]) -> bool:
-    """Whether a zone has fewer endpoints than it needs."""
+    """Returns whether the slices' topology hints give some zone too few endpoints for its share of the cluster's
+    CPUs.
+    """
     hinted = sum(
         (_count_hints(endpoint_slice.endpoints or ()) or Counter() for endpoint_slice in slices), Counter[str]()
     )
@@ -61,9 +66,9 @@ def is_overloaded(slices: Iterable[EndpointSlice], cpu_ratios: Mapping[str, floa
 def add_hints(
     changes: SliceChanges, existing: Iterable[EndpointSlice], family: str, cpu_ratios: Mapping[str, float]
 ) -> str:
-    """Adds hints to the endpoints of one address family, in place.
+    """Adds topology-aware routing hints to the endpoints of one IP family, in place.
 
-    Slices with outdated hints are added to `changes`. Returns why hints are disabled, or "".
+    EndpointSlices with outdated hints are added to `changes`. Returns the reason if hints are disabled, otherwise "".
     """
     editable = [endpoints for group, endpoints in changes.created if group[0] == family]
     editable += [endpoints for endpoint_slice, endpoints in changes.changed if endpoint_slice.addressType == family]

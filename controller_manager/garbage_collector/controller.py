@@ -73,7 +73,10 @@ class GarbageCollector(ImperativeController):
         self._enqueue = enqueue
 
     async def run_discovery(self) -> None:
-        """Runs for ever: starts and stops informers when kinds appear and disappear in discovery."""
+        """Starts and stops the garbage collector's informers as resources appear in and disappear from API discovery.
+
+        Runs forever.
+        """
         while True:
             with self._errors.isolate("the list of kinds"):
                 try:

@@ -140,8 +140,10 @@ class OwnerGraph:
         return to_enqueue
 
     def forget(self, uid: str, is_deleted: bool = True) -> set[str]:
-        """Removes an object and returns the UIDs to enqueue. `is_deleted` means that no API lookup has to
-        confirm that.
+        """Removes an object from the ownership graph, and returns the UIDs that the garbage collector must process
+        again.
+
+        `is_deleted` means that the object is known to be deleted, so no API lookup is needed to confirm it.
         """
         if (vertex := self.vertices.pop(uid, None)) is None:
             return set()
@@ -158,7 +160,11 @@ class OwnerGraph:
         return to_enqueue
 
     def forget_kind(self, collection: str) -> set[str]:
-        """Removes all objects of a kind that is no longer watched, since no delete events will arrive for them."""
+        """Removes all objects of a resource that is no longer watched from the ownership graph, as no delete events
+        will arrive.
+
+        Returns the UIDs that the garbage collector must process again.
+        """
         uids = [vertex.uid for vertex in self.vertices.values() if vertex.collection == collection]
         return set().union(*(self.forget(uid, is_deleted=False) for uid in uids))
 

@@ -63,7 +63,10 @@ class GatewayService:
 
 
 def generated_name(gateway: str) -> str:
-    """The name of the Service and the Secret for a Gateway. Names of Ingresses' Secrets have a dot."""
+    """Returns the name, `gateway-<hash>`, of the Service and the Secret generated for a Gateway.
+
+    It cannot collide with the Secrets generated for Ingresses, whose names contain a dot.
+    """
     return f"gateway-{hashlib.sha256(gateway.encode()).hexdigest()[:16]}"
 
 

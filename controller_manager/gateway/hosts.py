@@ -36,10 +36,11 @@ Parent = tuple[Gateway, Gateway]
 
 
 class GatewayHosts:
-    """Call `add_route` for each route, then `resolve`, then the queries.
+    """Decides which Gateways, ListenerSets and routes may use each hostname.
 
-    `parents` are by kind and key, Gateways first. Unless `is_shared`, each Gateway has its own address, and so its own
-    set of owners.
+    Call `add_route` for each route and then `resolve` before any other method. `parents` maps (kind, `namespace/name`)
+    to route parents, Gateways first. Unless `is_shared`, each Gateway has its own address, so ownership is decided per
+    Gateway.
     """
 
     def __init__(
@@ -90,7 +91,10 @@ class GatewayHosts:
         return self._owners[gateway].claims(gateway)
 
     def certificates(self, listener: ListenerState, gateway: Gateway) -> Iterator[SiteCertificate]:
-        """Yields the certificates of a listener without a hostname, which the proxy selects by the names in them."""
+        """Yields the TLS certificates of a Gateway listener that has no hostname.
+
+        The proxy selects among them by SNI.
+        """
         owners = self._owners[gateway.metadata.key]
         parent = (listener.owner, gateway)
         names = {certificate: sni_names(certificate.pem) for certificate in listener.certificates}

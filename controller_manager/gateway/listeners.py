@@ -51,7 +51,7 @@ class ListenerState:
 
     @property
     def tls_mode(self) -> str:
-        """The TLS mode as in `ProxyListener`: "terminate", "pass", or "" without TLS."""
+        """How the proxy handles TLS on this Gateway listener: "terminate", "pass" (passthrough), or "" for no TLS."""
         mode = self.spec.tls.mode if self.spec.tls is not None else "Terminate"
         return ("pass" if mode == "Passthrough" else "terminate") if self.spec.protocol in _SNI_PROTOCOLS else ""
 
@@ -113,7 +113,10 @@ def _listener_keys(spec: Listener) -> list[ListenerKey]:
 
 
 def reject_shared_port_conflicts(gateways: Iterable[Sequence[ListenerState]]) -> None:
-    """Rejects listeners whose port or host conflicts among Gateways with shared addresses. Pass the oldest first."""
+    """Rejects Gateway listeners whose port or hostname conflicts with those of another Gateway at the same addresses.
+
+    `gateways` holds the listeners of each Gateway, oldest Gateway first.
+    """
     port_owners: dict[tuple[int, bool], tuple[str, int]] = {
         (80, False): ("HTTP", 0),
         (443, False): ("HTTPS", 0),

@@ -33,7 +33,9 @@ L4_ROUTE_KINDS = ("TCPRoute", "UDPRoute")
 
 @dataclass(frozen=True, slots=True)
 class ParentState:
-    """What a route's status says about one of its parents."""
+    """The result of attaching a Gateway API route to one parentRef: why it was rejected, and any unresolved
+    reference.
+    """
 
     ref: ParentRef
     rejection: ConditionFailure | None

@@ -30,7 +30,9 @@ def gateway_class_status(obj: UntypedResource, now: float) -> Obj:
 
 
 def condition_for(condition_type: str, failure: ConditionFailure | None, true_reason: str = "") -> Condition:
-    """Returns a condition that is False with `failure`, or otherwise True with `true_reason`."""
+    """Builds a Gateway API status condition: False with the (reason, message) in `failure`, or else True with
+    `true_reason`.
+    """
     return (
         Condition(condition_type, "False", *failure)
         if failure is not None

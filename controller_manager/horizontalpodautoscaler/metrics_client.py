@@ -140,12 +140,12 @@ class MetricsClient:
 
 
 def selector_query(metric: MetricIdentifier) -> str:
-    """The metric's selector for a query."""
+    """Returns an HPA metric's label selector as a query parameter value, or "" if it has none."""
     return str(selectors.from_label_selector(msgspec.to_builtins(metric.selector))) if metric.selector else ""
 
 
 def selector_go_string(metric: MetricIdentifier) -> str:
-    """The metric's selector in the format of upstream's messages."""
+    """Formats an HPA metric's label selector as Go prints it in upstream's messages; "nil" if it has none."""
     if metric.selector is None:
         return "nil"
     labels = "".join(f"{key}: {value}," for key, value in sorted(metric.selector.matchLabels.items()))

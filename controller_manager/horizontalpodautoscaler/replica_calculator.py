@@ -31,7 +31,7 @@ class PodMetric:
 
 @dataclass(frozen=True, slots=True)
 class Tolerance:
-    """The relative difference between usage and target below which nothing changes."""
+    """The relative deviation of a metric from its target within which an HPA does not scale down or up."""
 
     down: float = 0.1
     up: float = 0.1

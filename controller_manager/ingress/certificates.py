@@ -31,7 +31,9 @@ class KeyPairCache:
         self._used: dict[_KeyPair, tuple[str, str]] = {}
 
     async def prevalidate(self, secrets: Iterable[Secret | None]) -> None:
-        """Validates uncached Secrets, yielding after each so that other tasks, such as Lease renewal, can run."""
+        """Validates and caches the key pairs of TLS Secrets, yielding to the event loop after each so that Lease
+        renewal can run.
+        """
         for secret in secrets:
             if secret is not None and not any(
                 _key_pair(secret.data) in cache for cache in (self._used, self._previous)
@@ -98,7 +100,10 @@ def sni_names(pem: str) -> list[str]:
 
 
 class ExpiryCheck:
-    """Finds expired certificates during one reconciliation. They stay in use: the default one would be no better."""
+    """Finds the expired TLS certificates of Ingresses or Gateways during one reconciliation.
+
+    They are only reported and stay in use, since the proxy's default certificate would be no better.
+    """
 
     def __init__(self, now: float) -> None:
         self._now = now
@@ -106,7 +111,10 @@ class ExpiryCheck:
         self.requeue_after: float | None = None
 
     def warnings(self, certificates: Mapping[str, str]) -> list[tuple[str, str]]:
-        """Returns the reason and message of an event for each expired one. Takes PEM by the name of the Secret."""
+        """Returns the (reason, message) of a Warning Event for each expired TLS certificate.
+
+        `certificates` maps Secret names to PEM certificates.
+        """
         events = []
         for secret, pem in certificates.items():
             try:

@@ -237,7 +237,9 @@ def addresses_of(service: Service) -> dict[str, LoadBalancerIngress]:
 
 
 def truncate_addresses(addresses: list[str]) -> list[str]:
-    """Limits addresses to the number that a status holds, taking from both ends to keep both IP families."""
+    """Truncates load balancer addresses to the maximum that an object's status holds, keeping both IPv4 and IPv6
+    addresses.
+    """
     ordered = sorted(addresses, key=lambda address: ":" in address)
     half = MAX_ADDRESSES // 2
     return ordered[:half] + ordered[-half:] if len(addresses) > MAX_ADDRESSES else addresses

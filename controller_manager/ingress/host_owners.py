@@ -29,22 +29,28 @@ _CHALLENGE = re.compile(r"/\.well-known/acme-challenge/[\w-]+", re.ASCII)
 
 
 def is_acme_solver(paths: Sequence[str]) -> bool:
-    """Returns whether an object with these paths serves nothing but ACME challenges. It then claims no host."""
+    """Returns whether an Ingress or route with these URL paths serves only ACME HTTP-01 challenges.
+
+    Such an object does not take ownership of its hostnames.
+    """
     return bool(paths) and all(map(_CHALLENGE.fullmatch, paths))
 
 
 def is_trusted_solver_namespace(namespace: str, labels: Mapping[str, str]) -> bool:
-    """Returns whether a namespace with these labels may answer challenges for the hosts of others.
+    """Returns whether a namespace with these labels may serve ACME HTTP-01 challenges for other namespaces' hostnames.
 
-    Whoever answers can obtain a certificate for the host, and anybody can copy a solver's labels. So this depends on
-    the Namespace object, which its tenants cannot edit.
+    Whoever serves a challenge can obtain a certificate for the host, and anybody can copy a solver's labels. So trust
+    depends on the Namespace object, which its tenants cannot edit.
     """
     return labels.get(ACME_SOLVER_LABEL, "true" if namespace == "cert-manager" else "") == "true"
 
 
 @dataclass(frozen=True, slots=True)
 class HostRequest:
-    """An object's use of a host pattern. `source` is the key of the Ingress or Gateway whose document has it."""
+    """A request by an Ingress, Gateway listener or route to serve a hostname or wildcard from its namespace.
+
+    `source` is the `namespace/name` of the Ingress or Gateway whose proxy configuration contains the hostname.
+    """
 
     source: str
     host: str
@@ -57,7 +63,9 @@ class HostRequest:
 
 @dataclass(frozen=True, slots=True)
 class PublishedRoutes:
-    """The documents that are served now, by the key of their Ingress or Gateway."""
+    """The routing configurations that the node proxies currently serve, by the `namespace/name` of their Ingress or
+    Gateway.
+    """
 
     own: Mapping[str, RoutesDocument] = field(default_factory=dict)
     #: Those of the other controller, at the same addresses.
@@ -65,7 +73,11 @@ class PublishedRoutes:
 
 
 class HostOwners:
-    """The owners of all hosts after `requests`. Published claims keep their order, new ones follow as given."""
+    """Decides which namespaces own each Ingress or Gateway hostname.
+
+    Ownership claims in the `published` proxy configuration keep their precedence; new `requests` follow in the given
+    order.
+    """
 
     def __init__(self, published: PublishedRoutes, requests: Iterable[HostRequest]) -> None:
         self._orders: dict[tuple[str, str], int] = {}
@@ -99,11 +111,14 @@ class HostOwners:
                 self._accept(claim, request)
 
     def denial_reason(self, request: HostRequest) -> str:
-        """Returns why a request is denied, or ""."""
+        """Returns why the requesting namespace may not serve the requested hostname, or "" if it may."""
         return self._results[request] if request in self._results else self.check_non_owning_use(request)
 
     def check_non_owning_use(self, request: HostRequest) -> str:
-        """Returns why a use that confers no ownership is denied, or "". Certificates and ACME solvers are such uses."""
+        """Returns why a namespace may not use a hostname for a TLS certificate or an ACME solver, or "" if it may.
+
+        Such uses do not make the namespace an owner of the hostname.
+        """
         reason = self._conflict_message(request) if request.host else ""
         if reason and self._is_adopted(request):
             self._accept(self._claim(request), request)
@@ -111,11 +126,15 @@ class HostOwners:
         return reason
 
     def claims(self, source: str) -> tuple[HostClaim, ...]:
-        """Returns the claims to publish for an Ingress or Gateway, the oldest first."""
+        """Returns the accepted hostname ownership claims of the Ingress or Gateway `source` (`namespace/name`), oldest
+        first.
+        """
         return tuple(sorted(self._accepted.get(source, ()), key=lambda claim: (claim.order, repr(claim))))
 
     def upgrade_notice(self, request: HostRequest) -> str:
-        """Returns a warning if other namespaces serve the host only because they did before the upgrade, or ""."""
+        """Returns a warning if other namespaces may serve the requested hostname only because they already did before a
+        skiff upgrade; otherwise "".
+        """
         if not request.host or not self._is_adopted(request):
             return ""
         delegated = {host for _, host in request.delegated_by}
@@ -176,7 +195,11 @@ class HostOwners:
 
 
 def truncate_claims(claims: Sequence[HostClaim]) -> tuple[HostClaim, ...]:
-    """Returns the first claims that fit into half a document, for an object that is too large to be served."""
+    """Returns the leading hostname ownership claims that fit into half the size limit of a published routing
+    configuration.
+
+    Used for an Ingress or Gateway whose routes are too large to be served.
+    """
     total = 0
     for index, claim in enumerate(claims):
         total += len(msgspec.json.encode(claim)) + len(",")

@@ -14,13 +14,18 @@ SHARES_PORTS_ANNOTATION = "skiff.dev/shares-ports"
 
 
 class PublishedDocuments:
-    """Decodes each version of a Secret once."""
+    """Reads the routing configurations published in Secrets for the node proxies, decoding each Secret version only
+    once.
+    """
 
     def __init__(self) -> None:
         self._cache: dict[tuple[str, str], RoutesDocument] = {}
 
     def read(self, secrets: Iterable[Secret]) -> tuple[dict[str, RoutesDocument], dict[str, RoutesDocument]]:
-        """Returns the documents of Ingresses and of Gateways, by their keys. `secrets` are those of our namespace."""
+        """Returns the published routing configurations of Ingresses and of Gateways, as two maps by `namespace/name`.
+
+        `secrets` are the Secrets of the namespace in which the controllers publish them.
+        """
         cached = self._cache
         self._cache = {}
         by_annotation: dict[str, dict[str, RoutesDocument]] = {INGRESS_SOURCE: {}, GATEWAY_SOURCE: {}}

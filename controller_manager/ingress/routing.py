@@ -148,7 +148,10 @@ class ObjectLookups:
 def translate_ingresses(
     ingresses: Iterable[Ingress], lookups: ObjectLookups, since: Callable[[Ingress], int] = lambda ingress: 0
 ) -> dict[str, "IngressRouting"]:
-    """The routes and certificates of each Ingress, by its key. `since` orders Ingresses of the same second."""
+    """Translates Ingresses into proxy routes and certificates, keyed by each Ingress's `namespace/name`.
+
+    Older Ingresses win conflicts; `since` breaks ties between equal creation timestamps.
+    """
     ordered = sorted(ingresses, key=lambda ing: (ing.metadata.creationTimestamp or "", since(ing), ing.metadata.key))
     owners: dict[tuple[str, str, str], IngressRouting] = {}
     routings = [IngressRouting(ingress, lookups, owners) for ingress in ordered]
@@ -244,7 +247,7 @@ class IngressRouting:
         return HostRequest(self.key, host_pattern(host, one_label=True), self.namespace, self._shared_with)
 
     def check_hosts(self, table: HostOwners) -> None:
-        """Finds the hosts that this namespace may use."""
+        """Determines from the hostname ownership `table` which of the Ingress's hosts its namespace may serve."""
         self._host_table = table
         self.document = RoutesDocument(
             claims=host_owners.truncate_claims(table.claims(self.key))

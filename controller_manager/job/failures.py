@@ -76,8 +76,9 @@ def finish_time(pod: Pod, now: float) -> float:
 
 @dataclass(slots=True)
 class Backoff:
-    """Counts failures since the last success, each pod once; reset after a restart of the controller, as in
-    upstream.
+    """Tracks a Job's pod failures since its last successful pod, to compute the delay before the next pod is created.
+
+    Each pod counts once. As in upstream, the count is reset when the controller restarts.
     """
 
     #: The Job's uid.
@@ -87,7 +88,10 @@ class Backoff:
     decided_at: float | None = None
 
     def record(self, succeeded: Iterable[Pod], failed: Iterable[Pod], now: float) -> None:
-        """Records newly finished pods. A failure in a later call counts even within the same second as a success."""
+        """Records a Job's newly finished pods for its retry backoff.
+
+        A failure reported in a later call counts even if it has the same timestamp as a success.
+        """
         self.failure_times |= {pod.metadata.uid: finish_time(pod, now) for pod in failed}
         last_success = max((finish_time(pod, now) for pod in succeeded), default=0.0)
         self.failure_times = {
@@ -107,7 +111,7 @@ def remaining_backoff(failures: int, last_failure: float, now: float) -> float:
 
 
 def index_failure_count(pod: Pod) -> int:
-    """The earlier counted failures of the pod's index."""
+    """Returns how many counted failures the pod's completion index had before this pod, from the pod's annotation."""
     return int_annotation(pod.metadata.annotations, INDEX_FAILURE_COUNT)
 
 

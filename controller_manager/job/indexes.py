@@ -30,7 +30,10 @@ def completion_index(pod: Pod) -> int | None:
 
 
 def has_valid_index(job: Job, pod: Pod) -> bool:
-    """Whether the pod counts; in an Indexed Job, only if its index exists."""
+    """Returns whether a pod of an Indexed Job has a completion index below spec.completions.
+
+    Always True for other Jobs.
+    """
     index = completion_index(pod)
     return not job.spec.indexed or (index is not None and index < (job.spec.completions or 0))
 
@@ -67,7 +70,7 @@ def last_failures(job: Job, pods: Sequence[Pod], finished_indexes: set[int]) -> 
 
 
 def duplicate_or_invalid_pods(job: Job, active: Sequence[Pod]) -> list[Pod]:
-    """Pods without a valid index, and those whose index another pod has."""
+    """Returns the active pods of an Indexed Job whose completion index is invalid or duplicates that of another pod."""
     seen: set[int] = set()
     excess = []
     for pod in sorted(active, key=lambda p: (not p.is_ready, p.metadata.creationTimestamp or "")):

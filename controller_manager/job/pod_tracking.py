@@ -68,7 +68,10 @@ class JobPodCounts:
         return self.counted[1] + len(self.uncounted.failed) + len(counted_failures)
 
     def releasable_pods(self, outcome: Condition | None) -> list[Pod]:
-        """Pods whose finalizer may be removed once the status contains them."""
+        """Returns the pods whose job-tracking finalizer may be removed once they are recorded in the Job's status.
+
+        `outcome` is the condition that finishes the Job, or None if the Job keeps running.
+        """
         if outcome is not None or self.job.metadata.deletionTimestamp is not None:
             return self.tracked
         delayed = {pod.metadata.uid for pod in self.last_failures.values()}
@@ -76,7 +79,11 @@ class JobPodCounts:
         return [pod for pod in others if pod.status.phase == "Succeeded" or is_pod_failed(self.job, pod)]
 
     def next_uncounted(self, outcome: Condition | None) -> tuple[UncountedTerminatedPods, set[int], list[Pod]]:
-        """Returns the next uncountedTerminatedPods, the completed indexes, and the pods whose finalizer may then go."""
+        """Computes the next step of a Job's pod accounting.
+
+        Returns the new status.uncountedTerminatedPods, the completed indexes, and the pods whose tracking finalizer may
+        be removed once that status is written.
+        """
         succeeded = list(self.uncounted.succeeded)
         failed = list(self.uncounted.failed)
         completed_indexes = set(self.completed_indexes)
@@ -146,7 +153,9 @@ def completion_condition(counts: JobPodCounts) -> Condition | None:
 
 
 def seconds_until_deadline(job: Job, now: float) -> float | None:
-    """Seconds until the Job exceeds its activeDeadlineSeconds."""
+    """Returns the seconds until a Job exceeds its activeDeadlineSeconds, or None if it has no deadline or is
+    suspended.
+    """
     if job.spec.activeDeadlineSeconds is None or job.spec.suspend:
         return None
     return timestamps.parse_or(job.status.startTime, now) + job.spec.activeDeadlineSeconds - now

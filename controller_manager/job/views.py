@@ -68,7 +68,11 @@ class JobSpec(Struct, frozen=True):
 
 
 class UncountedTerminatedPods(Struct, frozen=True, omit_defaults=True):
-    """Finished pods that are not in the counters yet; they keep their finalizer until they are listed here."""
+    """A Job's status.uncountedTerminatedPods: the UIDs of finished pods not yet added to status.succeeded or
+    status.failed.
+
+    A pod keeps its job-tracking finalizer until it is listed here.
+    """
 
     succeeded: list[str] = []
     failed: list[str] = []

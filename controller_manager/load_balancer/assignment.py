@@ -36,7 +36,7 @@ class AddressRequest:
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """A node with one of its addresses."""
+    """A node and one of its IP addresses, as a candidate for serving LoadBalancer Services."""
 
     name: str
     address: str
@@ -63,7 +63,9 @@ class AddressAssignment:
 
 @dataclass(slots=True)
 class PortOwners:
-    """The Service that owns each port, on one address or on all nodes."""
+    """Records which Service uses each port, on one IP address or on all nodes, to detect load balancer port
+    conflicts.
+    """
 
     external_ips: dict[tuple[str, Port], str] = field(default_factory=dict)
     node_ports: dict[Port, str] = field(default_factory=dict)
@@ -77,8 +79,10 @@ class PortOwners:
 
 
 def apply_port_limit(requests: Sequence[AddressRequest]) -> tuple[list[AddressRequest], dict[str, AddressAssignment]]:
-    """Returns the requests that fit within MAX_PORTS, and a rejection for each other. Pass them in order of
-    precedence.
+    """Limits the total number of ports that LoadBalancer Services use to MAX_PORTS.
+
+    Returns the accepted requests, and an assignment with an error for each rejected Service. `requests` must be in
+    order of precedence.
     """
     ports: set[Port] = set()
     accepted: list[AddressRequest] = []
@@ -226,9 +230,11 @@ def _announcing_node(request: AddressRequest, address: str, nodes: Mapping[str, 
 def port_annotation_changes(
     requests: Sequence[AddressRequest], host: Host, port_owners: PortOwners
 ) -> dict[Port, str | None]:
-    """Returns changes to a Node's host-port annotations: new port requests, and None for obsolete annotations.
+    """Returns the changes to the Node annotations that request host ports for LoadBalancer Services.
 
-    Ports of other Services are not requested, or a load balancer with an address could add and so take them.
+    The result maps a port to its new annotation value, or to None if the annotation is obsolete. Ports that another
+    Service uses are not requested; otherwise a load balancer that already has an address could take them over by adding
+    them to its spec.
     """
     desired = {
         port

@@ -75,7 +75,10 @@ class ZoneEvictionLimiter:
         return self._update_rate(zone, now)
 
     def eviction_delay(self, node: str, now: float) -> float | None:
-        """Seconds until the node's pods may be evicted; None: not before `observe` returns the node again."""
+        """Returns the seconds until the zone's rate limit allows evicting the node's pods.
+
+        None means that eviction is paused until `observe` reports that the node must be requeued.
+        """
         zone = self._zones.get(self._zone_by_node.get(node, ""))
         if zone is None or self.suspended or not zone.rate:
             return None

@@ -237,7 +237,10 @@ class NodeHeartbeat:
 
 
 def unreachable_status(node: Node, now: float) -> dict[str, Any]:
-    """A strategic merge patch by which all watched conditions become Unknown; missing ones are added at the end."""
+    """Returns a strategic merge patch that sets an unreachable node's monitored conditions to Unknown.
+
+    Conditions that the node lacks are appended.
+    """
     changed = []
     order = dict.fromkeys([*(c.type for c in node.status.conditions), *MONITORED_CONDITIONS])
     for condition_type in (name for name in order if name in MONITORED_CONDITIONS):
@@ -256,7 +259,9 @@ def unreachable_status(node: Node, now: float) -> dict[str, Any]:
 
 
 def desired_taints(node: Node, now: float) -> list[Taint]:
-    """All taints for the node: its other taints, and those that follow from its conditions."""
+    """Returns the full list of taints that a node should have: those derived from its conditions, such as not-ready,
+    plus its unrelated existing taints.
+    """
     statuses = {c.type: c.status for c in node.status.conditions}
     taint_key = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(statuses.get("Ready", ""))
     effects = [(taint_key, "NoSchedule"), (taint_key, "NoExecute")] if taint_key else []

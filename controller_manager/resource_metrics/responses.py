@@ -74,7 +74,10 @@ OPENAPI_V2, OPENAPI_V3 = "/openapi/v2", "/openapi/v3"
 
 
 def openapi_document(path: str) -> Obj | None:
-    """The OpenAPI document at `path`, which the apiserver merges into its own; None if there is none."""
+    """Returns the metrics.k8s.io OpenAPI document for the URL `path`, or None if there is none.
+
+    The apiserver merges it into its own.
+    """
     path = path.rstrip("/")
     data = Path(__file__).with_name(f"openapi_{'v2' if path == OPENAPI_V2 else 'v3'}.json").read_bytes()
     # The files describe v1beta1, and v1 has the same objects.

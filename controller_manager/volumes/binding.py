@@ -20,10 +20,10 @@ def volume_reference(volume: volumes.PersistentVolume) -> Obj:
 
 
 def bind(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> Plan:
-    """Reserves the volume, marks it Bound, writes its name into the claim, and marks the claim Bound; leaves out
-    finished steps.
+    """Returns the API writes that bind a PersistentVolume to a PVC, omitting steps that are already done.
 
-    The annotation `bound-by-controller` says that this controller has made the choice; on a volume, it may revert it.
+    The steps set the PV's claimRef, mark the PV Bound, set the PVC's volumeName, and mark the PVC Bound. The annotation
+    `bound-by-controller` records that this controller chose the binding; on a PV, the controller may then undo it.
     """
     reserved = set_claim_ref(volume, claim)
     return Plan(

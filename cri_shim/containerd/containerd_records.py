@@ -18,7 +18,11 @@ class ContainerdRecords(RecordFiles):
         self._containerd = containerd
 
     async def load(self) -> list[Record]:
-        """Loads all records, and removes containers and snapshots without one, left by a crash during creation."""
+        """Loads the shim's saved sandbox and container records from disk.
+
+        Also removes containerd containers and snapshots that have no record, which a crash during creation leaves
+        behind.
+        """
         loaded, containerd = await asyncio.to_thread(self.read), self._containerd
         known_ids = {record.id for record in loaded}
         for container in await containerd.containers(f'labels."{records.KIND_LABEL}"'):

@@ -60,8 +60,9 @@ def pin_paths(settings: ShimSettings, sandbox_id: str, kinds: tuple[str, ...]) -
 
 
 def sysctl_files(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[str, str]:
-    """Returns the files below /proc/sys for a pod's sysctls. Raises ValueError for one that would change the whole
-    host.
+    """Maps a pod's sysctls to their files below /proc/sys and the values to write.
+
+    Raises ValueError for a sysctl that would affect the whole host.
     """
     files = {}
     for name, value in sysctls.items():

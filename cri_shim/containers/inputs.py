@@ -19,8 +19,10 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 
 def check_mounts(mounts: Sequence[cri.Mount]) -> None:
-    """Creates missing host directories, as other runtimes do; rejects propagation that the host's mounts do not
-    support.
+    """Prepares and validates the host paths of a container's mounts.
+
+    Creates missing host directories, as other runtimes do, and rejects a mount propagation mode that the host's mount
+    does not support.
     """
     for mount in mounts:
         if not mount.host_path:

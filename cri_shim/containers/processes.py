@@ -22,7 +22,7 @@ MAX_EXEC_OUTPUT_BYTES = 16 << 20
 
 @dataclass(slots=True)
 class OutputBuffer:
-    """Keeps output up to a limit; further output is read and dropped, so that the process does not block."""
+    """Collects a command's output up to a size limit. Further output is discarded, so that the process never blocks."""
 
     data: bytearray = field(default_factory=bytearray)
 
@@ -44,7 +44,10 @@ class Processes:
         return record
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout: float) -> tuple[int, bytes, bytes]:
-        """Returns exit code, output and errors. After `timeout` seconds the process is killed; 0 means no limit."""
+        """Runs a command in a container (CRI ExecSync) and returns (exit code, stdout, stderr).
+
+        The process is killed after `timeout` seconds; 0 means no limit.
+        """
         record = self.running_container(container_id)
         error_prefix = "failed to exec in container"
         output = OutputBuffer()

@@ -19,7 +19,9 @@ MAX_LINKS = 16
 
 
 def layer_directories(mounts: Sequence[pb.Mount]) -> list[str]:
-    """Returns the layers' directories, topmost first; empty if the type of mount is not supported."""
+    """Returns the layer directories of a containerd snapshot's mounts, topmost first; empty unless it is a single bind
+    or overlay mount.
+    """
     if len(mounts) != 1 or mounts[0].type not in ("bind", "overlay"):
         return []
     if mounts[0].type == "bind":
@@ -29,7 +31,10 @@ def layer_directories(mounts: Sequence[pb.Mount]) -> list[str]:
 
 
 def read_file(layers: Sequence[str], path: str) -> str | None:
-    """Returns the file's text, None if it does not exist. Links are followed only within the root."""
+    """Returns the text of the file at `path` in an image's unmounted layers, or None if it does not exist.
+
+    Symlinks cannot lead outside the image.
+    """
     host_path = _locate(layers, resolve(layers, path) or "/")
     if host_path is None or not stat.S_ISREG(os.lstat(host_path).st_mode):
         return None
@@ -38,7 +43,10 @@ def read_file(layers: Sequence[str], path: str) -> str | None:
 
 
 def resolve(layers: Sequence[str], path: str) -> str | None:
-    """Returns the path without links, which are followed only within the root; None if it does not exist."""
+    """Resolves the symlinks in `path` within an image's unmounted layers, never leaving the image.
+
+    Returns None if the path does not exist.
+    """
     parts = path.split("/")
     resolved = ""
     links = 0

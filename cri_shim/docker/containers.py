@@ -75,7 +75,7 @@ class DockerSandboxes:
             await asyncio.to_thread(linux_syscalls.pin_netns, record.pid, record.netns)
 
     async def start(self, record: SandboxRecord) -> None:
-        """Nothing to do: `create` has started the pause container."""
+        """Does nothing on Docker, where creating the pod sandbox has already started its pause container."""
 
     async def stop(self, sandbox_id: str) -> None:
         """Stops the pause container and waits for it to exit."""
@@ -227,7 +227,7 @@ class DockerContainers:
                 raise
 
     async def release(self, container_id: str) -> None:
-        """Nothing to do: Docker frees everything itself."""
+        """Does nothing, because Docker frees an exited container's runtime resources by itself."""
 
     async def delete(self, record: ContainerRecord) -> None:
         await self._records.delete(record.id)

@@ -28,7 +28,9 @@ class DockerRecords(RecordFiles):
         self.filters = {"label": [f"{OWNER_LABEL}={root}"]}
 
     def labels(self, record: Record, requested: Mapping[str, str]) -> dict[str, str]:
-        """Returns the labels of a new container: those that the kubelet wants, and ours."""
+        """Returns the Docker labels for a new container: those `requested` by the kubelet, plus the shim's ownership
+        labels.
+        """
         if isinstance(record, SandboxRecord):
             return {**requested, **self.owner_labels, records.KIND_LABEL: "sandbox"}
         return {
@@ -39,7 +41,7 @@ class DockerRecords(RecordFiles):
         }
 
     async def list_container_ids(self) -> list[str]:
-        """Returns the ids of our containers that Docker has, with or without a record."""
+        """Returns the IDs of all Docker containers that this CRI shim owns, including those without a saved record."""
         containers = await self._docker.call("GET", "/containers/json", {"all": 1, "filters": json.dumps(self.filters)})
         return [container["Id"] for container in containers]
 

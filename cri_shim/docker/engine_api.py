@@ -50,7 +50,10 @@ class Docker:
     async def stream(
         self, method: Method, path: str, parameters: Parameters = None, content: bytes = b"", headers: Headers = None
     ) -> AsyncIterator[bytes]:
-        """Yields the response's bytes as they come; the first item is empty and says that the response has begun."""
+        """Sends a Docker API request and yields the response body in chunks.
+
+        The first chunk is empty and signals that the response has started.
+        """
         reader, writer = await self._request(method, path, parameters, content, headers or {})
         try:
             yield b""
@@ -62,7 +65,9 @@ class Docker:
             writer.close()
 
     async def connect(self, path: str, parameters: Parameters = None, body: Any = None) -> Connection:
-        """Turns a POST into a connection in both directions, as Docker does for attach and exec."""
+        """Sends a POST that Docker upgrades to a bidirectional stream, as for attach and exec, and returns that
+        connection.
+        """
         content = json.dumps(body).encode() if body is not None else b""
         headers = {"Connection": "Upgrade", "Upgrade": "tcp", "Content-Type": "application/json"}
         return await self._request("POST", path, parameters, content, headers)

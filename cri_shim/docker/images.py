@@ -120,7 +120,10 @@ def registry_auth(credentials: Credentials, domain: str) -> str:
 
 
 def pull_failure(message: str) -> RegistryError:
-    """Guesses the kind of failure from Docker's message, since there is no code for it."""
+    """Converts Docker's error message for a failed image pull to a RegistryError.
+
+    Docker gives no error code, so "not found" and "denied" are inferred from the text.
+    """
     lowered = message.lower()
     denied = any(marker in lowered for marker in ("unauthorized", "denied", "no basic auth", "authentication required"))
     return RegistryError(message, not_found="not found" in lowered or "manifest unknown" in lowered, denied=denied)

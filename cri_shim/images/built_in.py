@@ -51,7 +51,10 @@ _CODE = {
 
 
 def pause_binary(architecture: str) -> bytes:
-    """Returns a complete ELF file for the architecture."""
+    """Returns the pause container's executable as a static ELF file.
+
+    Raises ValueError for an unsupported architecture.
+    """
     if architecture not in ELF_MACHINES:
         raise ValueError(f"no pause binary for the architecture {architecture}")
     return static_elf(bytes.fromhex(_CODE[architecture]) + _DATA, architecture)

@@ -45,7 +45,10 @@ GC_CONTENT = "containerd.io/gc.ref.content"
 
 
 def chain_ids(diff_ids: Sequence[str]) -> list[str]:
-    """Returns the snapshot names of the layers, each of which includes the layers below it."""
+    """Returns the OCI chain ID of each image layer.
+
+    It identifies the layer together with all below it, and names its containerd snapshot.
+    """
     return list(accumulate(diff_ids, lambda below, diff_id: digest_of(f"{below} {diff_id}".encode())))
 
 
@@ -83,7 +86,11 @@ class ContentStore:
 
     @asynccontextmanager
     async def lease(self) -> AsyncIterator[str]:
-        """Protects all that is created inside from garbage collection. Expires if this process dies first."""
+        """Creates a containerd lease and yields its ID. Content written under the lease is protected from garbage
+        collection.
+
+        The lease expires by itself if this process dies before the block ends.
+        """
         lease = f"{self._containerd.lease_prefix}-{self._rng.getrandbits(64):016x}"
         expires = timestamp(int((self.clock.now() + LEASE_SECONDS) * 1e9)).decode()
         request = pb.Lease(id=lease, labels={"containerd.io/gc.expire": expires})
@@ -112,7 +119,7 @@ class ContentStore:
         await self._containerd.call(LEASES, "AddResource", request, Empty)
 
     async def read(self, digest: str) -> bytes:
-        """Reads a whole document (manifest or config)."""
+        """Reads an entire image manifest or config from containerd's content store, by digest."""
         data = bytearray()
         async for chunk in self.chunks(digest):
             data += chunk
@@ -138,7 +145,9 @@ class ContentStore:
         return response.info.size if response is not None else None
 
     async def offset(self, ref: str) -> int:
-        """Returns how many bytes an interrupted write with that name has."""
+        """Returns how many bytes containerd already has of the interrupted blob write named `ref`, or 0 if there is no
+        such write.
+        """
         request = pb.IngestId(ref=ref)
         response = await ignore_missing(self._containerd.call(CONTENT, "Status", request, pb.StatusResponse))
         return response.status.offset if response is not None else 0
@@ -216,7 +225,11 @@ class ContentStore:
         await self.label_children(await self.write_bytes(manifest, lease), list(children))
 
     async def write_indexes(self, chain: Sequence[Manifest], lease: str) -> None:
-        """Writes the indexes of a `manifest_chain`, each with a label that keeps the next document."""
+        """Writes the OCI image indexes that lead to a manifest into containerd's content store.
+
+        `chain` comes from `manifest_chain`. Each index gets a label that protects the next index or manifest from
+        garbage collection.
+        """
         for index, child in pairwise(chain):
             await self.label_children(await self.write_bytes(index.body, lease), [child.digest])
 
@@ -296,7 +309,9 @@ class ContentStore:
     async def set_name(
         self, name: str, media_type: str, digest: str, size: int, labels: Mapping[str, str], lease: str
     ) -> None:
-        """Creates the image name, or points it to this content."""
+        """Creates or updates the image `name` in containerd so that it refers to the manifest or index with this
+        digest.
+        """
         if lease in self._unsynced:
             await _sync(await self._directory())
             self._unsynced.discard(lease)

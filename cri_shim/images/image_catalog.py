@@ -24,7 +24,10 @@ _ARCHITECTURE_ALIASES = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64
 
 @dataclass(slots=True)
 class ImageInfo:
-    """One image. `size` is that of the compressed content, as in other runtimes."""
+    """A container image on this node, with its ID, names and config.
+
+    `size` is the compressed size, as in other runtimes.
+    """
 
     id: str
     config: Mapping[str, Any]
@@ -53,9 +56,11 @@ class ImageInfo:
         return self.digests[0] if self.digests else self.id
 
     def is_loaded_as(self, name: Reference) -> bool:
-        """Returns whether it was built or loaded under this name: pulled images have a digest of their repository.
+        """Returns whether this image was built or loaded locally under the tag `name`, rather than pulled from a
+        registry.
 
-        Only a tag counts: by ID, any pod could use an image that was pulled with others' credentials.
+        A pulled image is recognized by its repository digest. Only tags match: with image IDs, any pod could use an
+        image that was pulled with someone else's credentials.
         """
         return str(name) in self.tags and not any(
             repo_digest.startswith(f"{name.name}@") for repo_digest in self.digests
@@ -63,9 +68,10 @@ class ImageInfo:
 
 
 def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str, Any]:
-    """Returns the first linux entry for the architecture; of several variants the one without a name, or the lowest.
+    """Returns the entry of a multi-platform OCI image index that suits Linux on `architecture`. Raises ValueError.
 
-    An entry without a platform is the last choice, and artifacts are the last of those. Raises ValueError.
+    Among CPU variants, the unnamed or lowest one is preferred. Entries without a platform are a fallback, and artifacts
+    come last.
     """
     if "layers" in index or "config" in index:  # a scanner and this node could see different images under one digest
         raise ValueError("the image's document is both a manifest and an index")
@@ -83,7 +89,10 @@ def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str,
 
 
 async def manifest_chain(digest: str, read: Callable[[str], Awaitable[Manifest]], architecture: str) -> list[Manifest]:
-    """Returns the indexes that lead from `digest` to this architecture's manifest, then that. Raises ValueError."""
+    """Follows OCI image indexes from `digest` to the manifest for `architecture`.
+
+    Returns the indexes visited, followed by the manifest. `read` fetches one of them by digest. Raises ValueError.
+    """
     chain = []
     for _ in range(MAX_INDEX_DEPTH):
         chain.append(manifest := await read(digest))

@@ -167,7 +167,10 @@ class ImageLoader:
             return config_digest
 
     async def load_archive(self, path: str, name: str = "") -> list[str]:
-        """Loads all images, or none; returns their names. Raises ArchiveError, or ValueError for an invalid `name`."""
+        """Imports all images of an archive into containerd, or none on failure, and returns their names.
+
+        Raises ArchiveError, or ValueError for an invalid `name`.
+        """
         if name:
             parse_reference(name)
         with open_archive(path) as files:

@@ -31,7 +31,10 @@ MAX_ATTEMPTS_PER_BLOB = 200
 
 
 class ImageSource(Protocol):
-    """An image in a registry, or on another node. All methods raise RegistryError."""
+    """A source of an image's manifests and blobs for a pull: a registry, or another node.
+
+    All methods raise RegistryError.
+    """
 
     async def resolve(self) -> str: ...
 

@@ -62,7 +62,10 @@ class PeerImage:
 
 
 async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Reference, newer_than: float) -> bool:
-    """Copies the newest image of this name if it was loaded after time `newer_than`. Returns whether it did."""
+    """Copies the newest version of `image` from another node, if it was loaded there after the time `newer_than`.
+
+    Returns whether an image was copied.
+    """
     path = f"/images/{image}"
     clients = list[RestClient]()
 

@@ -39,7 +39,10 @@ class RegistryClient:
             await session.close()
 
     async def resolve(self) -> str:
-        """Returns the image's digest, which also proves access to it. Uses HEAD, which Docker Hub does not count."""
+        """Resolves the image reference to its digest at the registry, which also proves access to the image.
+
+        Uses a HEAD request, which does not count against Docker Hub's pull limit.
+        """
         target = self._reference.tag_or_digest
 
         async def resolve_at(session: RegistrySession) -> str:

@@ -27,7 +27,10 @@ DIAL_TIMEOUT_SECONDS = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A server of the distribution API. `url` is the API root, such as https://mirror.example/v2."""
+    """A registry or mirror that serves the OCI distribution API.
+
+    `url` is the API root, such as https://mirror.example/v2.
+    """
 
     url: str
     #: "resolve": trusted to map tags to digests. "pull": serves content by digest.

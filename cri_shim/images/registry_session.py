@@ -80,9 +80,10 @@ class RegistrySession:
     async def request(
         self, method: str, url: str, headers: Mapping[str, str], streamed: bool = False
     ) -> AsyncIterator[httpx.Response]:
-        """Yields the final response, which for HEAD may have an error status.
+        """Sends an authenticated HTTP request to an image registry, follows redirects, and yields the final response.
 
-        Raises RegistryError, also if reading a `streamed` body fails inside the block.
+        Only a HEAD response may have an error status. Raises RegistryError, also if reading a `streamed` body fails
+        inside the block.
         """
         try:
             async with aclosing(await self._follow(method, httpx.URL(url), headers, streamed)) as response:

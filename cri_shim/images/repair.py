@@ -35,9 +35,11 @@ def parent_directory(mounts: Sequence[pb.Mount]) -> Path | None:
 
 
 def repair_layer(layer: Path, fresh: Path) -> int:
-    """Moves the files that are missing or different in `layer` there from a fresh copy. Returns their number.
+    """Repairs the unpacked image layer in `layer` by moving in each missing or differing file from the intact copy in
+    `fresh`.
 
-    Never follows symbolic links: an image can point them at the host's files. Blocks.
+    Returns the number of repaired files. Never follows symlinks, which an image could point at host files. Does
+    blocking I/O.
     """
     repaired = 0
     pending = [(layer, fresh)]

@@ -8,7 +8,10 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 @dataclass(frozen=True, slots=True)
 class HostTraits:
-    """Properties of the host that influence a spec; read once at the start, set directly by tests."""
+    """The host properties that affect OCI runtime specs, such as the cgroup version and driver.
+
+    Detected once at startup, or set by tests.
+    """
 
     cgroup_version: int = 1
     systemd_cgroup: bool = False

@@ -68,7 +68,9 @@ def default_seccomp_profile(capabilities: Collection[str], architecture: str) ->
 
 
 def capability_sets(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> dict[str, list[str]]:
-    """Returns the five capability sets, without capabilities that this process itself lacks and cannot pass on."""
+    """Returns the five Linux capability sets for a container's OCI spec, omitting capabilities that the shim itself
+    lacks and so cannot grant.
+    """
     requested = context.capabilities
     desired = set(DEFAULT_CAPABILITIES)
     drop = _normalize_capabilities(requested.drop_capabilities)

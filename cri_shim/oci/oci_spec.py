@@ -49,7 +49,7 @@ CdiEdits = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class ContainerInputs:
-    """All inputs for a container's spec."""
+    """Everything needed to generate a container's OCI runtime spec, such as its CRI config and its sandbox."""
 
     container_id: str
     sandbox: SandboxRecord

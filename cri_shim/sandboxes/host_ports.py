@@ -19,7 +19,10 @@ RETRY_SECONDS = 30.0
 
 
 async def maintain(core: ShimContext) -> None:
-    """Restores host ports at the start and on each notification from the kernel, until cancelled."""
+    """Restores the hostPort NAT rules of running pods at startup and whenever the kernel reports a firewall flush.
+
+    Runs until cancelled.
+    """
     flushed = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         group.create_task(watch_chain("nat", "PREROUTING", flushed.set))

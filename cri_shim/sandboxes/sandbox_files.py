@@ -42,7 +42,10 @@ def prepare(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfi
 
 
 def release(settings: ShimSettings, sandbox_id: str) -> None:
-    """Frees what a stopped sandbox no longer needs; its files stay until it is removed."""
+    """Unmounts everything in a stopped pod sandbox's state directory.
+
+    Files such as resolv.conf stay until the sandbox is removed.
+    """
     state = settings.sandbox_state(sandbox_id)
     if os.path.isdir(state):
         for name in os.listdir(state):

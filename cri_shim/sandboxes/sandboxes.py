@@ -28,7 +28,7 @@ PROTOCOLS = {cri.TCP: "tcp", cri.UDP: "udp", cri.SCTP: "sctp"}
 
 
 def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> Attachment:
-    """Returns the pod's data for CNI plugins, under the names that all runtimes use."""
+    """Builds the arguments that CNI plugins receive for a pod sandbox, including the standard K8S_POD_* values."""
     metadata = config.metadata
     args = {
         "IgnoreUnknown": "1",

@@ -29,7 +29,10 @@ MAX_REPLAY_CHUNKS = BACKLOG // 2
 
 
 class Subscriber:
-    """One attached client's queue; None marks the end."""
+    """The queue of container output waiting to be sent to one attached client.
+
+    A None item marks the end of the output.
+    """
 
     def __init__(self, on_progress: Callable[[], None]) -> None:
         self._on_progress = on_progress
@@ -93,7 +96,7 @@ class ContainerIO:
         self._log.open()
 
     def open(self) -> None:
-        """Starts reading."""
+        """Starts reading the container's stdout and stderr FIFOs."""
         loop = asyncio.get_running_loop()
         for name, path in (("stdout", self.stdout_path), ("stderr", self.stderr_path)):
             if path:
@@ -138,7 +141,10 @@ class ContainerIO:
         self._apply_backpressure()
 
     def process_exited(self) -> None:
-        """Makes room for what is still in the pipes, which containerd closes when the task is deleted."""
+        """Doubles the output backlog limit after the container's process has exited.
+
+        This lets the remaining output be read before containerd deletes the task and closes its pipes.
+        """
         self._backlog = 2 * BACKLOG
         self._apply_backpressure()
 
@@ -177,7 +183,10 @@ class ContainerIO:
             self._stdin = None
 
     async def wait_drained(self, timeout: float = DRAIN_SECONDS) -> None:
-        """Returns when all is in the log, or after `timeout`: a background process may keep the pipe open."""
+        """Waits until all of an exited container's output is in its log file.
+
+        Gives up after `timeout` seconds, since a background process may keep the pipe open.
+        """
         self.process_exited()
         try:
             async with asyncio.timeout(timeout):

@@ -57,14 +57,15 @@ class _FifoEnd:
 
 
 class FifoReader(_FifoEnd):
-    """Reads until the end, chunk by chunk; a slow reader slows down the writer."""
+    """The asynchronous read end of a FIFO. Reading slowly applies backpressure to the writer."""
 
     def __init__(self, path: str) -> None:
         super().__init__(open_reader(path))
 
     async def read(self) -> bytes:
-        """Returns the next bytes, empty at the end. Waits for the first writer; its absence does not count
-        as the end.
+        """Returns the next chunk from the FIFO, or empty bytes at EOF.
+
+        If no writer has opened the FIFO yet, waits for one.
         """
         while self._descriptor >= 0:
             await self._wait_ready(write=False)

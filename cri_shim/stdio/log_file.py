@@ -116,8 +116,9 @@ class LogFile:
         self._is_disk_full = bool(view)
 
     def lines_after(self, length: int) -> bytes:
-        """Returns the lines since the log had this length. Removes a partial line at which an earlier process was
-        killed.
+        """Returns the container log's complete lines after byte offset `length`.
+
+        Removes a trailing partial line left by a killed shim.
         """
         if self._fd < 0 or self.length <= length:
             return b""
@@ -140,7 +141,7 @@ class LogFile:
         return prefix[: prefix.rfind(b"\n") + 1]
 
     def last_entry(self) -> tuple[bytes, int]:
-        """Returns the last whole line, and the time of the last change in nanoseconds."""
+        """Returns the container log's last complete line, and the file's modification time in nanoseconds."""
         if self._fd < 0:
             return b"", 0
         length = self.length
@@ -160,11 +161,12 @@ MAX_SPOOL_BYTES = 32 << 10
 
 
 class LogSpool:
-    """Keeps a stream's output that is not in the log yet in a file, so that nothing is lost if this process is killed.
+    """A spool file for container output that has been read from a pipe but not yet logged, so that none is lost if the
+    shim is killed.
 
-    The kernel moves bytes directly from the pipe to the end of the file, so they are always in one of the two. The
-    file's header contains the position from which bytes are not logged yet, and the log's length at that time. Lines
-    that a killed process has written to the log since then are found after that length, and are not written again.
+    The kernel splices bytes directly from the pipe into the spool, so they are always in one or the other. The spool's
+    header holds the offset of the first unlogged byte and the container log's length at that time. After a restart, log
+    lines beyond that length are not written again.
     """
 
     def __init__(self, path: str, stream: str, log: LogFile) -> None:
@@ -175,7 +177,7 @@ class LogSpool:
         self._end = SPOOL_HEADER.size
 
     def open(self) -> bytes:
-        """Returns the bytes that an earlier process took from the pipe and did not log."""
+        """Opens the spool file, and returns the container output that a previous shim process read but did not log."""
         if not self._log.path:
             return b""
         self._fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -202,7 +204,9 @@ class LogSpool:
         return os.read(pipe, READ_SIZE)
 
     def checkpoint(self, pending: int) -> None:
-        """Records that everything except the last `pending` bytes is in the log."""
+        """Records in the spool file that all container output except the last `pending` bytes has been written to the
+        log.
+        """
         if self._fd < 0:
             return
         try:

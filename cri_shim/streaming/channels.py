@@ -110,7 +110,9 @@ class CommandChannels:
 
 
 def status_bytes(exit_code: int, failure: str | None, version: str) -> bytes:
-    """Returns the last message on the error channel, in the format of the protocol version."""
+    """Encodes the result of an exec or attach session for its error channel, in the format of the remote command
+    protocol `version`.
+    """
     structured = version.startswith(("v4", "v5"))
     text = ""
     status = dict[str, object](metadata={}, status="Success")

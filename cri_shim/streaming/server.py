@@ -49,7 +49,10 @@ MAX_HEAD = 64 << 10
 
 @dataclass(frozen=True, slots=True)
 class StreamRequest:
-    """The request that a token allows. An attach has no command; a port-forward names a sandbox."""
+    """A pending exec, attach or port-forward request, identified by the token in its streaming URL.
+
+    `target` is a container ID, or a sandbox ID for port-forward. An attach has no command.
+    """
 
     kind: str
     target: str

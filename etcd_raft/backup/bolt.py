@@ -134,9 +134,10 @@ def _group_children(level: list[tuple[bytes, int]]) -> Iterator[list[tuple[bytes
 
 
 class Writer:
-    """Writes a database from buckets; each is a function that yields its items sorted by key, the same every time.
+    """Writes a bbolt database file, etcd's on-disk format.
 
-    Exhaust `measure` first, then `chunks`; both may pause between two steps.
+    Each bucket is given as a function that yields the same items, sorted by key, on every call. Exhaust `measure`
+    first, then `chunks`; the caller may pause between their steps.
     """
 
     def __init__(self, buckets: Mapping[bytes, Callable[[], Items]]) -> None:
@@ -183,7 +184,10 @@ class DatabaseError(ValueError):
 
 
 class Reader:
-    """The database in a buffer (bytes or a memory map). Raises DatabaseError, also while it is iterated."""
+    """Reads a bbolt database, etcd's on-disk format, from bytes or a memory map.
+
+    Raises BoltDatabaseError for damaged data, also during iteration.
+    """
 
     def __init__(self, data: bytes | memoryview) -> None:
         self._data = memoryview(data)

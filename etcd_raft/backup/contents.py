@@ -39,7 +39,10 @@ def _revision_key(main: int, sub: int, is_deletion: bool = False) -> bytes:
 
 
 class DatabaseImage(Writer):
-    """The present state as a database file; history is kept until `close`."""
+    """Exports the datastore's current state as an etcd (bbolt) database file.
+
+    The MVCC history that it needs is retained until `close`.
+    """
 
     def __init__(self, store: StoreMachine) -> None:
         self._keyspace = keyspace = store.keyspace
@@ -143,7 +146,7 @@ def _meta_items(compacted: int) -> Items:
 
 
 def load(database: Reader, applied_index: int) -> StoreMachine:
-    """Reads the state from a database of this store or of etcd. Raises DatabaseError."""
+    """Loads the datastore's state from a bbolt database written by skiff or by etcd. Raises BoltDatabaseError."""
     if b"key" not in database.buckets():
         raise DatabaseError("it has no bucket `key`, as every database of etcd has")
     machine = StoreMachine()

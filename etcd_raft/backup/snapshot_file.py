@@ -22,11 +22,14 @@ _BLOCK = 512
 
 
 class SnapshotFileError(Exception):
-    """The file cannot be used; the text says why."""
+    """An etcd snapshot file is unusable. The message gives the reason."""
 
 
 def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> StoreMachine:
-    """Reads the state from the file, after checking its checksum. Raises SnapshotFileError, OSError."""
+    """Loads the datastore's state from an etcd snapshot file, after verifying its checksum.
+
+    Raises SnapshotFileError or OSError.
+    """
     size = path.stat().st_size
     has_digest = size % _BLOCK == _DIGEST_BYTES
     if size <= _BLOCK or (size % _BLOCK and not has_digest):
@@ -53,7 +56,10 @@ def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> Store
 
 
 def main(arguments: list[str]) -> None:
-    """Prints the state in the file; the hash is the result of HashKV at that revision."""
+    """Implements `python -m etcd_raft status FILE`: prints a summary of an etcd snapshot.
+
+    The printed hash equals HashKV at the snapshot's revision.
+    """
     if len(arguments) != 1:
         sys.exit("usage: python -m etcd_raft status FILE")
     path = Path(arguments[0])

@@ -62,7 +62,10 @@ class StoreSettings:
 
     @property
     def has_peer_thread(self) -> bool:
-        """Where threads have to share cores, the second one makes small writes slower."""
+        """Whether Raft peer traffic gets its own thread, according to --peer-thread.
+
+        `auto` requires at least four CPUs, because a second thread slows down small writes when threads share cores.
+        """
         mode = self.values["peer-thread"]
         return len(os.sched_getaffinity(0)) >= 4 if mode == "auto" else bool(mode == "on")
 

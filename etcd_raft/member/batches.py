@@ -18,7 +18,11 @@ _REQUEST_ID = struct.Struct("<QQ")
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """`datas[n]` is the request with number `requests[n]` of `member`."""
+    """Client requests that share one Raft log entry.
+
+    `member` is the ID of the member that received them. `requests` holds their request numbers and `datas` their
+    payloads, in the same order.
+    """
 
     member: int
     requests: list[int]
@@ -30,7 +34,10 @@ _decode = msgspec.msgpack.Decoder(Batch).decode
 
 
 def pack_entries(member: int, pending: Sequence[tuple[int, bytes]]) -> list[tuple[bytes, EntryKind]]:
-    """The entries to propose for requests (number, data) of this member, in their order."""
+    """Packs a member's pending (request number, payload) pairs into Raft log entries, keeping their order.
+
+    Returns (data, entry kind) pairs to propose.
+    """
     entries: list[tuple[bytes, EntryKind]] = []
     start = 0
     size = 0
@@ -52,7 +59,7 @@ def _pack_entry(member: int, pending: Sequence[tuple[int, bytes]]) -> tuple[byte
 
 
 def unpack_entry(entry: LogEntry) -> Batch:
-    """The requests in an entry of either kind; none for the empty entry at the beginning of a term."""
+    """Decodes the client requests in a NORMAL or BATCH Raft log entry. The empty entry that starts a term has none."""
     data = entry.data
     if entry.kind is EntryKind.BATCH:
         return _decode(data)

@@ -20,7 +20,7 @@ LEARNER_READY_FRACTION = 0.9
 
 
 def to_etcd_error(error: Exception) -> EtcdError:
-    """The client's error for a check that failed when the change was applied."""
+    """Converts an error from applying a membership change to the gRPC error that etcd clients expect."""
     text = str(error)
     if not text.startswith("etcdserver: "):
         return failed_precondition(text)

@@ -421,7 +421,9 @@ class RaftNode:
         self._raw.wants_snapshot = True
 
     def wants_snapshot(self, message: Message) -> bool:
-        """Whether to receive the file of this SNAPSHOT message."""
+        """Returns whether to accept the snapshot that a Raft SNAPSHOT message offers: its term must not be stale, and
+        its index must exceed the local commit index.
+        """
         assert message.snapshot is not None
         return message.term >= self.term and message.snapshot.index > self._raw.log.committed
 

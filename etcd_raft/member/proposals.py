@@ -121,7 +121,10 @@ class Proposals:
         return self._request
 
     def submit(self) -> None:
-        """Passes the waiting requests to the core as one batch; if it accepts none now, they stay."""
+        """Proposes the queued client requests to Raft as one batch.
+
+        They stay queued if Raft cannot accept proposals now.
+        """
         if (self._queue or self._forwarded) and not self._has_batch_in_flight():
             batch: list[tuple[int, bytes]] = []
             size = 0

@@ -26,11 +26,12 @@ _Caller = tuple[int, float, Waiter]
 
 
 class LeaderLease:
-    """How long no other member can become leader (thesis section 6.4.1), by this member's clock.
+    """The Raft leader lease: the time, by the local clock, in which no other member can become leader (Raft thesis,
+    section 6.4.1).
 
-    Each member that acknowledges a round promises, at some moment after the round began, not to vote for the length of
-    an election time-out. The member counts this time in ticks, of which the first may come at once, and clocks may
-    differ in speed by up to a fifth.
+    A follower that acknowledges a heartbeat round promises not to vote for one election timeout. The lease is shorter
+    than that, because followers count in ticks, the first of which may come immediately, and clock speeds may differ by
+    up to 20%.
     """
 
     _CLOCK_DRIFT_FACTOR = 0.8
@@ -99,7 +100,10 @@ class ReadIndexBatcher:
         self._context = context if self._request_read_index(context) else b""
 
     def on_confirmed(self, index: int, context: bytes, now: float) -> None:
-        """A majority has confirmed the leader for this round; its reads may continue once `index` is applied."""
+        """Records that a quorum confirmed the leader for the Raft ReadIndex round identified by `context`.
+
+        That round's reads proceed once `index` is applied.
+        """
         number = _CONTEXT.unpack(context)[1]
         served = bisect.bisect_right(self._waiting, number, key=lambda caller: caller[0])
         if served and number <= self._number:  # a higher number is from before a restart

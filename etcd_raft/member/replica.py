@@ -93,9 +93,11 @@ class Replica:
         return self._apply(ready.committed)
 
     def apply_early(self, ready: Ready) -> list[AppliedProposal]:
-        """For a Ready that `RawNode.commits_alone`: applies its new entries while `persist` writes them.
+        """Applies new Raft entries to the state machine while they are still being written to the WAL, and returns the
+        results of local proposals.
 
-        Nobody may see the state before they are durable.
+        Only valid if `RawNode.commits_alone` holds for `ready`. No client may see the new state until the entries are
+        durable.
         """
         return self._apply(ready.entries)
 

@@ -25,9 +25,10 @@ THROTTLE_SECONDS, MIN_SPEED_FACTOR = 0.1, 4
 
 @dataclass(frozen=True, slots=True)
 class SnapshotPolicy:
-    """A snapshot is due after `entries`, if what it frees is worth its size, or when the log gets large.
+    """The thresholds for taking a Raft snapshot.
 
-    A long log costs disk space and a slower restart; a snapshot costs writing the whole state.
+    A snapshot is due after `entries` log entries if the space freed justifies its size, or when the log grows large. A
+    long log costs disk space and restart time; a snapshot costs writing the whole state.
     """
 
     entries: int = 10_000
@@ -58,7 +59,11 @@ class Snapshotter:
         self._backoff_ticks = 0
 
     def tick(self) -> bool:
-        """Whether a snapshot is due. One that a follower needs waits for no new entries: they may need its vote."""
+        """Advances the retry timer, and returns whether a Raft snapshot should be written now.
+
+        A snapshot that a follower needs is due even without new entries, since committing new entries may depend on
+        that follower.
+        """
         replica = self._replica
         self._backoff_ticks -= 1
         entries = replica.applied_index - max(self._base_index, replica.snapshot_index)

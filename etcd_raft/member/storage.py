@@ -28,7 +28,9 @@ logger = logging.getLogger(__name__)
 
 
 class RecoveredState(msgspec.Struct, frozen=True):
-    """The state from which a member continues."""
+    """The Raft state with which a member starts, read from its data directory: identity, snapshot, hard state and log
+    entries.
+    """
 
     identity: Identity
     snapshot: SnapshotFile | None
@@ -100,9 +102,10 @@ class Storage:
         return RecoveredState(self._identity, None, hard_state, tuple(entries))
 
     def open(self, bootstrap: Sequence[Member] = ()) -> RecoveredState:
-        """Continues after a stop or a crash. Raises CorruptionError if acknowledged data are missing.
+        """Recovers a member's Raft state from its WAL and snapshots. Raises CorruptionError if acknowledged data is
+        missing.
 
-        `bootstrap` is used only if the crash came before `create` had written the initial members.
+        `bootstrap` lists the initial members, and is used only if a crash interrupted `create` before it wrote them.
         """
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
         files = self.snapshots.files()
@@ -188,7 +191,7 @@ class Storage:
         return self.snapshots.chunks(snapshot)
 
     def mark_snapshot(self, meta: SnapshotMeta, in_transfer: Container[int] = ()) -> None:
-        """A snapshot of our own is durable: writes its marker, and removes log segments from before the last one."""
+        """Records in the WAL that a locally written Raft snapshot is durable, and deletes obsolete WAL segments."""
         marker = SnapshotMarker(meta.index, meta.term)
         self.wal.append(None, (), marker)
         self._purge_older(marker, in_transfer)

@@ -27,10 +27,11 @@ class StoppedError(Exception):
 
 
 class DiskLatencyTracker:
-    """Decides whether the disk is fast enough to wait for it, from moving averages of write times in seconds.
+    """Decides from moving averages of WAL write latency whether writes may block the event loop or need a worker
+    thread.
 
-    Times measured on the other thread include waits for the interpreter lock, which a busy event loop holds: a fast
-    disk would look slow for ever. So unless that average is very bad, the loop sometimes tries a write itself.
+    Times measured on the worker thread include waits for the GIL, so a fast disk could look slow forever. Unless that
+    average is very high, the event loop therefore occasionally tries a write itself.
     """
 
     FAST_SECONDS = 0.005
@@ -71,7 +72,7 @@ class WalWriter:
 
     @property
     def is_busy(self) -> bool:
-        """Whether the other thread is working: the event loop must not touch the log."""
+        """Whether the WAL worker thread has unfinished jobs. While it does, the event loop must not access the WAL."""
         return self._jobs > 0
 
     @property
@@ -96,7 +97,10 @@ class WalWriter:
             await writing
 
     async def run(self, work: Callable[[], None]) -> None:
-        """Runs other work that touches the log. Raises StoppedError."""
+        """Runs `work` on the write-ahead log's worker thread, in order with WAL writes.
+
+        Raises MemberStoppedError on a disk error.
+        """
         await self.wait_written(self._submit(work))
 
     def close(self) -> None:

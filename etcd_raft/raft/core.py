@@ -169,12 +169,15 @@ class Raft:
             self.campaign()
 
     def campaign(self) -> None:
-        """Starts an election, also before the time-out."""
+        """Starts a Raft leader election without waiting for the election timeout."""
         if self.role is not Role.LEADER and self.is_promotable():
             voting.campaign(self, voting.Campaign.PRE_VOTE if self.config.pre_vote else voting.Campaign.VOTE)
 
     def trim_log(self) -> None:
-        """Keeps the entries that responding followers still need. Without followers, keeps a few for a future one."""
+        """Drops old entries from the in-memory Raft log, except those that active followers still need.
+
+        Without followers, keeps a few for a future one.
+        """
         active = [
             progress.match
             for member, progress in self.progress.items()
@@ -265,7 +268,10 @@ class Raft:
     # -- Client requests
 
     def propose(self, entries: Sequence[tuple[bytes, EntryKind]]) -> bool:
-        """Appends (leader) or forwards (follower); False if no leader is known."""
+        """Proposes Raft log entries: a leader appends them, and a follower forwards them to the leader.
+
+        Returns False if no leader can accept them now.
+        """
         if self.role is Role.LEADER:
             return leading.propose(self, entries)
         if self.role is not Role.FOLLOWER or self.leader == NO_MEMBER:

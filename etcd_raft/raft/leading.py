@@ -42,7 +42,9 @@ def _quorum_is_active(raft: Raft) -> bool:
 
 
 def broadcast_if_due(raft: Raft) -> None:
-    """Sends everything since the last call together: a new commit index, and what has arrived meanwhile."""
+    """Sends the Raft leader's new entries and commit index to its followers in one broadcast, if one has become due
+    since the last call.
+    """
     if raft.is_broadcast_due:
         raft.is_broadcast_due = False
         broadcast_append(raft)

@@ -70,7 +70,7 @@ class RaftLog:
         return tuple(entries)
 
     def append(self, entries: Sequence[LogEntry]) -> None:
-        """Appends, and replaces entries at the same and higher indexes."""
+        """Appends entries to the Raft log, first discarding existing entries at the same or higher indexes."""
         if not entries:
             return
         start = entries[0].index
@@ -84,7 +84,11 @@ class RaftLog:
         self.held_bytes += _size(entries)
 
     def append_after(self, index: int, term: int, entries: Sequence[LogEntry]) -> int | None:
-        """Returns the index up to which the logs now match, or None if (index, term) does not fit."""
+        """Appends a leader's entries after the Raft log entry (index, term), as for an AppendEntries RPC.
+
+        Returns the last index at which this log now matches the leader's, or None if this log has no entry (index,
+        term).
+        """
         if not self.matches(index, term):
             return None
         matched = index + len(entries)
@@ -96,7 +100,11 @@ class RaftLog:
         return matched
 
     def conflict_hint(self, index: int, term: int) -> tuple[int, int | None]:
-        """The highest index <= `index` whose term is <= `term`, and its term (None if compacted)."""
+        """Finds where replication should resume after a Raft log conflict.
+
+        Returns the highest index <= `index` whose term is <= `term`, and that entry's term, which is None if it was
+        compacted.
+        """
         index = min(index, self.last_index)
         while True:
             local_term = self.term(index)
@@ -139,7 +147,9 @@ class RaftLog:
         return self._entries[low - self.first : self.committed + 1 - self.first]
 
     def compact(self, snapshot: SnapshotMeta, keep: int, needed: int) -> None:
-        """A snapshot is durable: keeps its last `keep` entries for followers that lag, and all from `needed` on."""
+        """Discards the Raft log entries that a durable snapshot covers, except the last `keep` and those from index
+        `needed` on, which lagging followers may need.
+        """
         assert snapshot.index <= self.applied, "only what is applied can be in a snapshot"
         if snapshot.index <= self.snapshot.index:
             return
@@ -185,7 +195,7 @@ class RaftLog:
         return low
 
     def restore(self, snapshot: SnapshotMeta) -> None:
-        """Becomes the empty log after a snapshot from the leader."""
+        """Discards the whole Raft log and restarts it after a snapshot received from the leader."""
         assert snapshot.index > self.committed
         self.snapshot = self.pending_snapshot = snapshot
         self._entries.clear()

@@ -20,7 +20,7 @@ class ChangeKind(IntEnum):
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """A change of one member, like etcd's ConfChange."""
+    """A Raft membership change that affects one member, like etcd's ConfChange."""
 
     kind: ChangeKind
     member_id: int
@@ -47,7 +47,10 @@ decode_change = msgspec.msgpack.Decoder(Change).decode
 
 
 def apply_conf_change(configuration: Configuration, change: Change) -> Configuration:
-    """The configuration after `change`. A change whose result exists already changes nothing."""
+    """Returns the Raft voters and learners after applying a membership change.
+
+    A change that is already in effect is a no-op.
+    """
     voters = configuration.voters
     learners = configuration.learners
     member_id = change.member_id

@@ -38,7 +38,10 @@ class LogEntry(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class HardState(msgspec.Struct, frozen=True, gc=False):
-    """What must survive a crash besides the log (thesis figure 3.1); `commit` only speeds up a restart."""
+    """The Raft state that must be persisted besides the log: current term and vote (Raft thesis, figure 3.1).
+
+    `commit` only speeds up a restart.
+    """
 
     term: int = 0
     vote: int = NO_MEMBER
@@ -95,7 +98,9 @@ class Message(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class ReadState(msgspec.Struct, frozen=True, gc=False):
-    """The read `context` is linearizable once the state machine has applied `index`."""
+    """The result of a Raft ReadIndex request: the read identified by `context` is linearizable once the state machine
+    has applied `index`.
+    """
 
     index: int
     context: bytes

@@ -65,7 +65,9 @@ class Progress:
         return len(self.inflight) >= self.max_inflight or self.inflight_bytes >= self.max_inflight_bytes
 
     def on_append_sent(self, last_index: int | None, size: int = 0) -> None:
-        """An append of `size` bytes was sent; `last_index` is its last entry (None: it had none)."""
+        """Records that the Raft leader sent this follower `size` bytes of log entries, ending at `last_index`; None for
+        an empty append.
+        """
         if self.state is ProgressState.REPLICATE:
             if last_index is not None:
                 self.next = last_index + 1
@@ -75,7 +77,10 @@ class Progress:
             self.probe_sent = True
 
     def on_acknowledged(self, index: int) -> bool:
-        """The follower has everything up to `index`; returns True if that was not known before."""
+        """Records that the follower has replicated the Raft log up to `index`.
+
+        Returns whether this advanced its match index.
+        """
         if index <= self.match:
             return False
         self.match = index
@@ -91,7 +96,10 @@ class Progress:
         self.inflight_bytes -= self.inflight.popleft()[1]
 
     def on_rejected(self, index: int, hint: int) -> bool:
-        """The append after `index` did not fit: continue from `hint`. Returns False for an outdated rejection."""
+        """Records that the follower rejected the Raft entries after `index`, so that replication resumes from `hint`.
+
+        Returns False if the rejection is stale.
+        """
         if self.state is ProgressState.REPLICATE:
             if index <= self.match:
                 return False

@@ -15,7 +15,10 @@ def quorum_size(voters: Sized) -> int:
 
 
 def committed_index(voters: Collection[int], match: Mapping[int, int]) -> int:
-    """The highest index that a majority of `voters` has."""
+    """Returns the highest Raft log index replicated on a majority of `voters`.
+
+    `match` maps member IDs to their last replicated index.
+    """
     ordered = sorted((match.get(voter, 0) for voter in voters), reverse=True)
     return ordered[len(ordered) // 2] if ordered else 0
 

@@ -75,14 +75,18 @@ class RawNode(Raft):
     # -- Outputs
 
     def take_messages(self) -> tuple[Message, ...]:
-        """Messages that need not wait for the present Ready, so that a slow disk does not silence a leader."""
+        """Removes and returns the outgoing Raft messages that need not wait for the current disk write, so that a slow
+        disk does not silence a leader.
+        """
         leading.broadcast_if_due(self)
         messages = tuple(self.messages)
         self.messages.clear()
         return messages
 
     def take_read_states(self) -> tuple[ReadState, ...]:
-        """Confirmed reads that need not wait for the present Ready, and so for no fdatasync."""
+        """Removes and returns the confirmed ReadIndex results, so that linearizable reads need not wait for the current
+        disk write.
+        """
         states = tuple(self.read_states)
         self.read_states.clear()
         return states

@@ -36,7 +36,10 @@ class ReadQueue:
         return next(reversed(self._pending)) if self._pending else b""
 
     def confirm(self, member: int, context: bytes) -> dict[int, bool]:
-        """The members that have confirmed `context` so far; empty if it is not pending."""
+        """Records a member's acknowledgement of the ReadIndex request `context`.
+
+        Returns all its acknowledgements by member ID; empty if it is not pending.
+        """
         read = self._pending.get(context)
         if read is None:
             return {}

@@ -21,7 +21,10 @@ SAMPLES = 10
 
 @dataclass(frozen=True, slots=True)
 class CompactionSchedule:
-    """What to keep: the last `revisions`, or everything younger than `seconds`. If both are 0, everything."""
+    """How much history auto-compaction retains: the last `revisions` revisions, or the last `seconds`.
+
+    If both are 0, nothing is compacted.
+    """
 
     revisions: int = 0
     seconds: float = 0.0

@@ -73,7 +73,9 @@ class AuthChange(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AuthToken(msgspec.Struct, frozen=True, array_like=True):
-    """A user has given the password that was valid at `auth_revision`: every member accepts the token from now on."""
+    """A Raft log request that makes all members accept an auth token, issued to a user whose password was valid at
+    `auth_revision`.
+    """
 
     user: str
     token: str
@@ -112,7 +114,7 @@ _DECODERS: Final[Mapping[int, Callable[[bytes], Any]]] = {
 
 
 def encode_request(request: Request) -> bytes:
-    """The log entry for a request of one of the types above."""
+    """Encodes a datastore request for the Raft log: a type byte, followed by its protobuf or MessagePack form."""
     encoded = request.SerializeToString() if isinstance(request, Message) else _encode(request)
     return _KINDS[type(request)] + encoded
 

@@ -30,7 +30,7 @@ class _Meta(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class SavedState:
-    """A whole state that was read but does not replace the present one yet."""
+    """The complete datastore state, decoded from a Raft snapshot but not yet installed."""
 
     keyspace: Keyspace
     applied_index: int

@@ -52,7 +52,10 @@ def parse_url(url: str) -> Address:
 
 
 def other_hosts(path: Path | None, own_urls: Sequence[str]) -> list[str]:
-    """The hosts of the URLs in a file, one in each line, without our own; none if the file is no such list."""
+    """Reads a file with one peer URL per line and returns their hosts, excluding `own_urls`.
+
+    Returns an empty list if the file is missing or malformed.
+    """
     if path is None:
         return []
     try:

@@ -55,5 +55,8 @@ class Mailbox:
             self._on_error(error)
 
     async def call(self, work: Coroutine[Any, Any, Any]) -> Any:
-        """Runs `work` as a task of that loop. If either side is cancelled, so is the other."""
+        """Runs the coroutine `work` on the event loop of the mailbox's receiving thread, and returns its result.
+
+        Cancelling the caller cancels `work`, and vice versa.
+        """
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self.loop))

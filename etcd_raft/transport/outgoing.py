@@ -55,7 +55,7 @@ ROUND_TRIP = DurationHistogram(
 
 
 class ConnectedNode(Protocol):
-    """The node, as its transport and its peers use it."""
+    """The interface of the local Raft node that the peer transport calls."""
 
     @property
     def cluster_id(self) -> int: ...
@@ -204,7 +204,9 @@ class PeerTransport:
                 self._peers[member] = _Peer(self, member, urls)
 
     def candidate_urls(self, urls: Sequence[str]) -> list[str]:
-        """`urls`, and URLs with the same port on hosts that belong to no known member."""
+        """Returns the URLs at which to try a Raft peer: `urls`, then the same port on each fallback host that belongs
+        to no known member.
+        """
         known = {parse_url(url).host for peer in self._peers.values() for url in peer.urls}
         primary = parse_url(urls[0])
         return [*urls, *(str(replace(primary, host=host)) for host in self._fallback_hosts() if host not in known)]

@@ -42,7 +42,7 @@ def decode_envelope(data: bytes) -> DecodedEnvelope:
 
 @dataclass
 class PeerHandler:
-    """Handles the service `PEER`."""
+    """Implements the gRPC service through which other etcd members deliver Raft messages and snapshots."""
 
     _node: ConnectedNode
     _sink: SnapshotFiles
@@ -80,7 +80,10 @@ class PeerHandler:
         return lambda data: on_envelope(decode_envelope(data))
 
     def receiver(self, send_receipt: Callable[[bytes], None]) -> Callable[[DecodedEnvelope], None]:
-        """The part of `open_exchange` that needs the node. Only its result touches the node."""
+        """Returns a callback that delivers one peer stream's decoded Raft messages to the local node.
+
+        Only the callback accesses the node, not this method. `send_receipt` sends an acknowledgement to the peer.
+        """
         sender, due = 0, float("-inf")
 
         def on_envelope(decoded: DecodedEnvelope) -> None:

@@ -44,7 +44,10 @@ class PeerThread:
         self._has_failed = False
 
     def start(self, server: GrpcServer, services: Sequence[RpcService]) -> None:
-        """Takes over the transport, which has no peer yet, and the port of `server`, whose clients reconnect."""
+        """Starts the Raft peer thread, and hands it the transport and the listening port of `server`.
+
+        The transport must have no peers yet. Existing clients of `server` reconnect.
+        """
         main_loop = asyncio.get_running_loop()
         to_node, to_peers = (
             Mailbox(main_loop, INBOX_BYTES, self._request_stop),

@@ -25,7 +25,7 @@ class File(Protocol):
         """Has the disk begin to write these bytes. They are durable only after `sync`, which then takes less time."""
 
     def sync(self) -> None:
-        """fdatasync."""
+        """Makes the file's written data durable, like fdatasync(2)."""
 
     def truncate(self, size: int) -> None: ...
     def close(self) -> None: ...
@@ -35,7 +35,7 @@ class FileSystem(Protocol):
     """The filesystem operations of the WAL and snapshots, real or simulated."""
 
     def make_directory(self, path: str) -> None:
-        """Creates parents, too; all of them are durable when it returns."""
+        """Creates a directory and its missing parents, and syncs them to disk."""
 
     def list(self, path: str) -> list[str]: ...
     def read_at(self, path: str, offset: int, size: int) -> bytes: ...

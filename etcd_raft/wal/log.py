@@ -151,10 +151,11 @@ class WriteAheadLog:
         after: int = 0,
         watermark: Watermark | None = None,
     ) -> "tuple[WriteAheadLog, RecoveredWal]":
-        """Prepares the last segment for new frames. Raises CorruptionError.
+        """Opens and replays an existing write-ahead log. Returns the log, ready for appends, and its recovered
+        contents.
 
-        Does not read segments that have only entries before `after`, the last one in a snapshot: if its term is
-        another in the log, the snapshot has replaced what follows there.
+        `after` is the last Raft index in the snapshot. Segments with only earlier entries are skipped. If the log has a
+        different term at that index, the snapshot supersedes the entries that follow. Raises CorruptionError.
         """
         log = cls(filesystem, directory, segment_bytes, watermark)
         log._segments = log._list_segments()

@@ -123,7 +123,10 @@ def decode_frame(data: bytes, offset: int) -> Frame | None:
 
 
 def find_frame_after(data: bytes, sequence: int) -> int | None:
-    """The offset of a later intact frame, which proves that the damaged one at the start was durable once."""
+    """Returns the offset of an intact WAL frame after the damaged frame at the start of `data`, or None.
+
+    Finding one proves that the damage is corruption of durable data, rather than an interrupted last write.
+    """
     position = data.find(MAGIC_BYTES, 1)
     while position != -1:
         if position % ALIGNMENT == 0:

@@ -137,7 +137,10 @@ class SnapshotStore:
         return SnapshotFile(path, header, len(start) + length + _U32.size, self._fs.size(path))
 
     def chunks(self, file: SnapshotFile) -> Iterator[bytes]:
-        """The state machine's bytes. Raises CorruptionError, possibly after some chunks."""
+        """Yields the serialized state machine from a Raft snapshot file, in chunks.
+
+        Raises CorruptionError, possibly after some chunks.
+        """
         offset = file.body_offset
         total_crc = 0
         is_intact = file == self._intact
@@ -159,7 +162,9 @@ class SnapshotStore:
             offset += _CHUNK.size + length
 
     def newest_valid(self) -> tuple[SnapshotFile | None, list[str]]:
-        """The newest intact file, and one sentence about each damaged file."""
+        """Returns the newest intact snapshot file, or None, and an error message for each damaged file that was
+        skipped.
+        """
         problems = []
         for _, _, path in self.files():
             try:

@@ -50,9 +50,10 @@ class Schedule(Struct, frozen=True):
     every: int = 0
 
     def next(self, after: float, zone: tzinfo = UTC) -> float | None:
-        """The first moment later than `after` (seconds since the epoch), or None if none comes within five years.
+        """Returns the cron schedule's next run time after `after`, both in epoch seconds; None if there is none within
+        five years.
 
-        Fields are interpreted in `zone`. If a change of clocks skips or repeats an hour, so does the schedule.
+        The schedule is interpreted in `zone`. If daylight saving time skips or repeats an hour, so does the schedule.
         """
         if self.every:
             return float(int(after) + self.every)

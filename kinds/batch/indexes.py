@@ -6,8 +6,9 @@ from apimachinery.fields import quote
 
 
 def count_indexes(text: str, completions: int) -> int:
-    """How many indexes the list contains. Raises ValueError for an invalid index, a wrong order, or one beyond
-    `completions`.
+    """Returns the number of Job completion indexes in a list such as `1,3-5`.
+
+    Raises ValueError if an index is invalid, out of order, or not below `completions`.
     """
     total = 0
     last = -1
@@ -30,7 +31,10 @@ def members(text: str) -> set[int]:
 
 
 def first_overlap(left: str, right: str, completions: int) -> int | None:
-    """Returns the first index that two lists have in common. Invalid intervals are skipped."""
+    """Returns the first Job completion index that occurs in both lists (such as `1,3-5`), or None.
+
+    Invalid intervals are skipped.
+    """
     left_intervals, right_intervals = (_valid_intervals(text, completions) for text in (left, right))
     while left_intervals and right_intervals:
         (first, last), (start, end) = left_intervals[-1], right_intervals[-1]

@@ -27,10 +27,11 @@ RESIZE_STATES = (
 
 
 def normalize_data_sources(claim: Obj, old: Obj | None = None) -> None:
-    """Keeps a claim's `dataSource` and `dataSourceRef` equal; sources other than claims and snapshots are only in the
-    latter.
+    """Syncs a PVC's `dataSource` and `dataSourceRef` in place. Sources other than PVCs and VolumeSnapshots appear only
+    in `dataSourceRef`.
 
-    An invalid `dataSource` is dropped, unless the stored claim has a source: then it stays, and validation rejects it.
+    An invalid `dataSource` is dropped, unless the stored PVC `old` has a source; then it is left for validation to
+    reject.
     """
     spec = claim.setdefault("spec", {})
     old_spec = (old or {}).get("spec") or {}

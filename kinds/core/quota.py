@@ -75,7 +75,9 @@ def usage(group: str, plural: str, obj: Obj, now: float, context: ResourceClaimC
 
 
 def matches_resource_name(group: str, plural: str, name: str) -> bool:
-    """Whether the name in `hard` applies to objects of this kind."""
+    """Returns whether a ResourceQuota resource name, such as `requests.cpu`, applies to objects of the given API group
+    and resource.
+    """
     if name == (f"count/{plural}.{group}" if group else f"count/{plural}"):
         return True
     if (group, plural) == ("", "pods"):
@@ -90,7 +92,9 @@ def matches_resource_name(group: str, plural: str, name: str) -> bool:
 
 
 def quota_matches(quota: Obj, hard: Iterable[str], group: str, plural: str, obj: Obj) -> bool:
-    """Whether the quota applies to this object: by a name in `hard`, and by all its scopes."""
+    """Returns whether a ResourceQuota applies to an object: one of the resource names in `hard` covers its kind, and
+    all the quota's scopes match.
+    """
     requirements = scope_selectors(quota)
     return (
         any(matches_resource_name(group, plural, name) for name in hard)

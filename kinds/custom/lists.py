@@ -58,7 +58,9 @@ def _duplicate_indexes(items: list[Any]) -> list[int]:
 
 
 def validate_embedded_resources(value: Any, schema: Schema | None, path: Path) -> Errors:
-    """Errors in kind, apiVersion and metadata of embedded resources, in the value and everything below it."""
+    """Yields validation errors for the kind, apiVersion and metadata of every `x-kubernetes-embedded-resource` in a
+    custom resource value.
+    """
     if schema is None or not schema.has_resources:
         return
     if isinstance(value, dict) and schema.embedded:

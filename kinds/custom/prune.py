@@ -133,7 +133,9 @@ def _normalize_number(value: float, path: LinkedPath) -> float:
 
 
 def apply_defaults(value: Any, schema: Schema | None) -> None:
-    """Adds defaults in place: for absent fields, and for null if null is not allowed."""
+    """Applies a CRD schema's defaults to a custom resource value in place, for absent fields and for nulls in
+    non-nullable fields.
+    """
     if schema is None or not schema.has_nested_defaults:
         return
     if type(value) is dict:
@@ -156,7 +158,10 @@ def apply_defaults(value: Any, schema: Schema | None) -> None:
 
 
 def prune_defaults(schema: Schema) -> None:
-    """Removes fields from defaults that pruning would remove from an object, which leaves metadata as it is."""
+    """Prunes unknown fields from the default values in a CRD schema, in place.
+
+    Defaults for object metadata are left unchanged.
+    """
     if schema.has_default:
         schema.default = prune_unknown_fields(schema.default, schema, DecodeReport())
     metadata = schema.properties.get("metadata") if schema.embedded else None

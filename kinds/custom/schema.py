@@ -131,7 +131,7 @@ class Schema:
             yield self.additional
 
     def child(self, name: str) -> "Schema | None":
-        """The schema of a field, None if there is none."""
+        """Returns the schema of the property `name`, falling back to additionalProperties; None if neither exists."""
         return self.properties.get(name, self.additional if isinstance(self.additional, Schema) else None)
 
 

@@ -38,9 +38,10 @@ _MAX_FLOAT32 = 3.4028234663852886e38
 
 
 def validate(value: Any, schema: Schema, old: Any = ABSENT, base_path: str = "") -> list[FieldError]:
-    """Returns all errors in `value`; with `old`, unchanged parts are ignored (ratcheting).
+    """Validates a custom resource value against its OpenAPI schema and returns all errors.
 
-    `base_path` is the path of the field that `schema` describes, if it is not the whole object.
+    With `old`, errors in unchanged parts are ignored (ratcheting). `base_path` is the field path of `value`, if it is
+    not the whole object.
     """
     errors = Validator(base_path).check(value, schema, "", old)
     return list({(error.kind, str(error)): error for error in errors}.values())

@@ -82,7 +82,9 @@ class CustomVersion:
 
     @cached_property
     def apply_type(self) -> Field:
-        """The type of the whole object, for server-side apply."""
+        """The custom resource's type description for server-side apply, which determines how its lists and maps are
+        merged.
+        """
         return types.root_field(f"{self.group}.{self.name}.{self.kind}", self.schema)
 
     # -- Pruning, defaulting and conversion
@@ -94,7 +96,7 @@ class CustomVersion:
         return prune_unknown_fields(obj, self.schema, findings, root=True)
 
     def set_defaults(self, obj: Obj) -> None:
-        """Fill in defaults, in place."""
+        """Applies the CRD schema's default values to a custom resource, in place."""
         apply_defaults(obj, self.schema)
 
     def _default_status(self, obj: Obj) -> None:
@@ -114,7 +116,9 @@ class CustomVersion:
         return copy
 
     def convert_without_webhook(self, obj: Obj) -> Obj:
-        """Converts an object with the strategy None, which only changes the version."""
+        """Returns a custom resource converted to this version with the CRD conversion strategy `None`: sets apiVersion
+        and prunes unknown fields.
+        """
         return self.prune({**obj, "apiVersion": self.api_version})
 
     @cached_property
@@ -178,7 +182,7 @@ class CustomVersion:
         return [*errors, *evaluate.evaluate_rules(schema, obj, old, Path())]
 
     def warnings(self, obj: Obj, old: Obj | None) -> list[str]:
-        """Warnings about an object: new finalizers whose names have no domain."""
+        """Returns API warnings for a custom resource's newly added finalizers whose names are not domain-qualified."""
         old_finalizers = ((old or {}).get("metadata") or {}).get("finalizers") or ()
         added = set((obj.get("metadata") or {}).get("finalizers") or ()) - set(old_finalizers)
         messages = []

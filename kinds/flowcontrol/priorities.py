@@ -18,7 +18,7 @@ _NAMESPACE = "each member of this list must be '*' or a DNS-1123 label; "
 
 
 def built_in(kind: str) -> dict[str, Obj]:
-    """The FlowSchemas or PriorityLevelConfigurations of every cluster, by name."""
+    """Returns the default FlowSchemas or PriorityLevelConfigurations, according to `kind`, by name."""
     objects = orjson.loads(File(__file__).with_name("built_in.json").read_bytes())
     return {obj["metadata"]["name"]: obj for obj in objects if obj["kind"] == kind}
 

@@ -17,7 +17,10 @@ def parse_cidrs(cidrs: Iterable[str]) -> Iterator[Network]:
 
 
 def has_address(network: Network, address: Address) -> bool:
-    """Whether a Service can get this address from the range: not the network's own, nor IPv4's broadcast address."""
+    """Returns whether an IP can be allocated to a Service from `network`.
+
+    The network address and the IPv4 broadcast address cannot.
+    """
     if address not in network or address == network.network_address:
         return False
     return network.version == 6 or address != network.broadcast_address

@@ -118,7 +118,7 @@ def validate_load_balancer_status(new: Obj, old: Obj, service: str | None = None
 
 
 def format_load_balancer_addresses(status: Obj) -> str:
-    """The addresses or host names of a load balancer, in order."""
+    """Formats the IPs or hostnames in `status.loadBalancer.ingress` as a sorted, comma-separated list."""
     entries = (status.get("loadBalancer") or {}).get("ingress") or ()
     addresses = {ingress.get("ip") or ingress.get("hostname") or "" for ingress in entries}
     return ",".join(sorted(addresses - {""}))

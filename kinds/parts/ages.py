@@ -9,7 +9,10 @@ _MINUTE, _HOUR, _DAY = 60, 3600, 86400
 
 
 def human_duration(seconds: float) -> str:
-    """A duration in at most two units; up to two seconds in the future count as now, since clocks differ."""
+    """Formats a duration in at most two units, such as `5m3s`, as in kubectl's AGE column.
+
+    Up to two negative seconds count as zero, to allow for clock skew.
+    """
     total_seconds = int(seconds)
     if total_seconds < -1:
         return "<invalid>"
@@ -41,7 +44,7 @@ def _format_two_units(large: int, large_unit: str, small: int, small_unit: str) 
 
 
 def since(text: Any, now: float) -> str:
-    """The time from an API timestamp until `now`."""
+    """Formats the time elapsed between an API timestamp and `now` as in kubectl's AGE column, such as `5m3s`."""
     if not text:
         return UNKNOWN
     try:
@@ -51,5 +54,5 @@ def since(text: Any, now: float) -> str:
 
 
 def object_age(obj: dict[str, Any], now: float) -> str:
-    """An object's age."""
+    """Formats the time since an object's creationTimestamp for the AGE column, such as `2d4h`."""
     return since((obj.get("metadata") or {}).get("creationTimestamp"), now)

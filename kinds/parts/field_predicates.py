@@ -13,7 +13,9 @@ _TERM = re.compile(r"(!?)([\w.]+)(?:([=>])([\w,./*-]+))?")
 
 
 def active_lines(text: str) -> Iterator[str]:
-    """Yields the lines of a rule file. One that begins with `when(...)` is omitted unless `features.holds` is true."""
+    """Yields the lines of a declarative validation or defaulting file, skipping lines whose `when(...)` feature
+    condition is false.
+    """
     for line in text.splitlines():
         if (match := _WHEN.fullmatch(line)) is None:
             yield line
@@ -31,7 +33,9 @@ def field_getter(path: str) -> Callable[[Obj], Any]:
 
 
 def is_pointer(node: SchemaNode, names: list[str]) -> bool:
-    """Whether the field distinguishes an empty value from none."""
+    """Returns whether the API field at the path `names` below `node` is a pointer in upstream's Go type, so that an
+    empty value differs from an unset one.
+    """
     for name in names[:-1]:
         node = node.fields[name].node if isinstance(node, ObjectNode) else node
     tag = field_tags.by_name(node.name).get(names[-1]) if isinstance(node, ObjectNode) else None

@@ -8,9 +8,9 @@ from apimachinery.fields import to_json
 
 
 def semantic_equal(left: Any, right: Any) -> bool:
-    """Deep comparison in which an absent list equals an empty one, at any depth.
+    """Returns whether two JSON values are deeply equal, treating an absent list like an empty one.
 
-    An empty struct does not equal an absent one, since `emptyDir: {}` has a meaning.
+    An empty struct differs from an absent one, since `emptyDir: {}` has a meaning.
     """
     if left == right:
         return True
@@ -30,9 +30,10 @@ def copy_field(target: Obj, source: Obj, field: str) -> None:
 
 
 def sync_singular_and_plural(obj: Obj, singular: str, plural: str, key: str = "") -> None:
-    """Keeps an old single field equal to the first item of the newer list; the old field takes precedence.
+    """Syncs a legacy singular field with the first item of its plural successor, such as podCIDR and podCIDRs. The
+    singular field wins.
 
-    `key` is the field of a list item that contains the value, "" if the item itself is the value.
+    `key` names the field of a list item that holds the value, or is "" if the item is the value.
     """
     value = obj.get(singular) or ""
     items = obj.get(plural) or ()

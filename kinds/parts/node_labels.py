@@ -23,9 +23,10 @@ DEPRECATED_LABELS = {
 
 
 def replace_deprecated_labels(old: Any, new: Any) -> Any:
-    """The old selector, in which old labels are replaced if the new selector has their successors.
+    """Returns the node selector `old` with each deprecated node label key replaced, where the selector `new` uses its
+    successor.
 
-    An empty key in the new selector counts as a successor, too: validation then reports only that it is missing.
+    An empty key in `new` also counts as a successor, so that validation only reports the missing key.
     """
     if isinstance(old, dict) and isinstance(new, dict):
         result = {name: replace_deprecated_labels(value, new.get(name)) for name, value in old.items()}

@@ -8,10 +8,10 @@ from component_base.string_cache import cached_if_short
 
 @cached_if_short(4096)
 def canonical_quantity(text: str, *, finest: bool = True) -> str:
-    """The canonical text of an amount (`1000m` becomes `1`); an invalid text is returned unchanged.
+    """Returns the canonical form of a resource quantity: `1000m` becomes `1`.
 
-    Validation reports it later; this function must not fail. Without `finest`, the amount is rounded up to thousandths,
-    the finest ones that the API supports in lists of resources.
+    Invalid text is returned unchanged, for validation to report. With `finest=False`, the quantity is rounded up to
+    milli-units, the precision of resource lists.
     """
     try:
         amount = Quantity.parse(text)

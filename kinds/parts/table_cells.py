@@ -25,7 +25,9 @@ _MODES = (("ReadWriteOnce", "RWO"), ("ReadOnlyMany", "ROX"), ("ReadWriteMany", "
 
 
 def template_columns(path: str = "spec.template") -> tuple[str, str]:
-    """The columns of a pod template's containers."""
+    """Returns the definitions of the Containers and Images table columns, for a workload whose pod template is at
+    `path`.
+    """
     return (
         f"Containers|string||1|Names of the containers in the template.|{path}.spec.containers.name",
         f"Images|string||1|Images of the containers in the template.|{path}.spec.containers.image",
@@ -86,7 +88,9 @@ def format_access_modes(modes: Sequence[str] | None) -> str:
 
 
 def format_param_ref(reference: Obj | None) -> str:
-    """The target of a policy's `paramRef`."""
+    """Formats an admission policy binding's `paramRef` for a table cell, as `namespace/name` or as its label
+    selector.
+    """
     if reference and reference.get("name"):
         return f"{reference.get('namespace') or '*'}/{reference['name']}"
     return format_selector((reference or {}).get("selector"), empty=UNSET)

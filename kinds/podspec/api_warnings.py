@@ -340,7 +340,7 @@ def generation_changed(obj: Obj, old: Obj | None) -> bool:
 
 
 def changed_template_warnings(obj: Obj, old: Obj | None, path: Path = TEMPLATE) -> Warnings:
-    """Warnings about the template, if it is new or has changed."""
+    """Returns the API warnings for a workload's pod template, if the workload is new or its generation has changed."""
     return pod_template_warnings(obj["spec"].get("template"), path) if generation_changed(obj, old) else []
 
 

@@ -35,7 +35,9 @@ EPHEMERAL_FIELDS = frozenset(
 
 
 class PodValidationContext(Struct, frozen=True):
-    """Properties of the pod on which the rules for containers depend."""
+    """The pod-level facts needed to validate a container, such as the pod's volumes, resource claims and termination
+    grace period.
+    """
 
     volumes: Mapping[str, Obj]
     claims: Collection[str]

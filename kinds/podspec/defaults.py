@@ -38,7 +38,10 @@ def set_template_defaults(workload_spec: Obj) -> None:
 
 
 def set_pod_defaults(obj: Obj) -> None:
-    """Defaults for a Pod. Those that templates do not get come first, since they depend on the raw fields."""
+    """Applies API defaults to a Pod in place.
+
+    Pod-only defaults run before those shared with templates, since they depend on the undefaulted fields.
+    """
     pod_spec = obj.setdefault("spec", {})
     if obj.get("status"):
         sync_singular_and_plural(obj["status"], "podIP", "podIPs", "ip")
@@ -63,7 +66,7 @@ def set_pod_defaults(obj: Obj) -> None:
 
 
 def set_pod_spec_defaults(obj: Obj) -> None:
-    """Defaults for a PodSpec, in pods and templates."""
+    """Applies API defaults in place to the PodSpec of a pod or pod template."""
     _set_if_empty(obj, dnsPolicy="ClusterFirst", restartPolicy="Always", schedulerName="default-scheduler")
     if obj.get("securityContext") is None:
         obj["securityContext"] = {}
@@ -90,7 +93,9 @@ def mirror_service_account(obj: Obj) -> None:
 
 
 def default_pull_policy(image: str) -> str:
-    """`Always` for the tag `latest`, also if no tag is given; otherwise, also for an invalid name, `IfNotPresent`."""
+    """Returns the default imagePullPolicy for an image: `Always` if its tag is `latest`, explicitly or by default;
+    otherwise, also for an invalid name, `IfNotPresent`.
+    """
     name, _, digest = image.partition("@")
     head, colon, tag = name.rpartition(":")
     if not colon or "/" in tag:
@@ -100,7 +105,7 @@ def default_pull_policy(image: str) -> str:
 
 
 def set_volume_defaults(obj: Obj) -> None:
-    """Defaults for one volume; without a source it becomes an emptyDir."""
+    """Applies API defaults in place to a pod volume. A volume without a source becomes an emptyDir."""
     if not any(key != "name" and value is not None for key, value in obj.items()):
         obj["emptyDir"] = {}
         return
@@ -141,7 +146,9 @@ def _set_field_ref_defaults(source: Obj) -> None:
 
 
 def set_pvc_spec_defaults(obj: Obj) -> None:
-    """Defaults for a PersistentVolumeClaim's spec, also in the templates of pods and StatefulSets."""
+    """Applies API defaults in place to a PersistentVolumeClaim spec, including claim templates in pods and
+    StatefulSets.
+    """
     if obj.get("volumeMode") is None:
         obj["volumeMode"] = "Filesystem"
     resources = obj.setdefault("resources", {})
@@ -149,7 +156,7 @@ def set_pvc_spec_defaults(obj: Obj) -> None:
 
 
 def set_container_defaults(obj: Obj) -> None:
-    """Defaults of one container of any of the three lists."""
+    """Applies API defaults in place to a regular, init or ephemeral container."""
     if not obj.get("imagePullPolicy"):
         obj["imagePullPolicy"] = default_pull_policy(obj.get("image", ""))
     _set_if_empty(obj, terminationMessagePath="/dev/termination-log", terminationMessagePolicy="File")
@@ -176,7 +183,7 @@ def set_container_defaults(obj: Obj) -> None:
 
 
 def set_probe_defaults(obj: Obj) -> None:
-    """Defaults of a probe and its handler."""
+    """Applies API defaults in place to a container probe and its httpGet or grpc handler."""
     _set_if_empty(obj, timeoutSeconds=1, periodSeconds=10, successThreshold=1, failureThreshold=3)
     _set_if_empty(obj.get("httpGet"), path="/", scheme="HTTP")
     if obj.get("grpc") is not None and obj["grpc"].get("service") is None:

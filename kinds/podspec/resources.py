@@ -74,7 +74,11 @@ def is_pod_level(name: str) -> bool:
 def container_totals(
     spec: Mapping[str, Any], field: str, reader: Callable[[Obj], ResourceList] | None = None
 ) -> ResourceList:
-    """Requests or limits (`field`) of all containers together, without pod-level amounts and overhead."""
+    """Returns the combined resource requests or limits of a pod's containers, excluding pod-level resources and
+    overhead.
+
+    `field` is "requests" or "limits".
+    """
     read = reader or (lambda container: parse_resource_list((container.get("resources") or {}).get(field)))
     steps = [(read(container), is_sidecar(container)) for container in spec.get("initContainers") or ()]
     return aggregate_containers([read(container) for container in spec.get("containers") or ()], steps)

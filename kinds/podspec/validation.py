@@ -23,17 +23,17 @@ CONTAINER_FIELDS = ("initContainers", "containers", "ephemeralContainers")
 
 
 def each_container(spec: Obj, path: Path) -> Iterator[tuple[Obj, Path]]:
-    """All containers of a pod with their paths, init containers first."""
+    """Yields (container, field path) for every container in a PodSpec, init containers first."""
     for field in CONTAINER_FIELDS:
         for field_path, container in path.each(spec, field):
             yield container, field_path
 
 
 class PodValidationOptions(NamedTuple):
-    """The properties of the surrounding object that the rules for a PodSpec may use.
+    """Facts about the enclosing pod or template that PodSpec validation depends on, such as whether it is a mirror pod.
 
-    Valid specs are cached, with this object and the spec's text as the key. Rules get only these two, so that their
-    result cannot depend on anything else.
+    Valid PodSpecs are cached, keyed by these options and the spec's JSON. Validators receive nothing else, so that a
+    cached result is always correct.
     """
 
     is_pod: bool = False

@@ -47,7 +47,10 @@ def validate_long_running(spec: Obj, kind: str) -> Errors:
 
 
 def int_or_percent_value(value: int | str | None) -> int:
-    """The value of a number or percentage, for checks that only compare it with zero."""
+    """Returns the integer in an int-or-percent value, such as 25 for "25%", or 0 if unset.
+
+    Only meaningful for comparisons with zero.
+    """
     if isinstance(value, str):
         return parse_unsigned(value.removesuffix("%")) or 0
     return value or 0

@@ -37,7 +37,7 @@ class AccessRule(Struct, frozen=True):
         )
 
     def allows_any_name(self, attributes: Any) -> bool:
-        """Whether the rule allows the request for at least one name."""
+        """Returns whether this RBAC rule would allow a request if its `resourceNames` restriction were ignored."""
         if attributes.verb not in self.verbs and ALL not in self.verbs:
             return False
         if attributes.is_path:
@@ -54,7 +54,9 @@ class AccessRule(Struct, frozen=True):
         return f"{resource}/{subresource}" in self.resources or f"*/{subresource}" in self.resources
 
     def covers(self, atom: "AccessRule") -> bool:
-        """Whether this rule includes `atom`, one of the smallest rules that `atoms` returns."""
+        """Returns whether this RBAC rule grants the permission `atom`: a rule with a single verb on a single resource
+        or URL.
+        """
         if atom.verbs[0] not in self.verbs and ALL not in self.verbs:
             return False
         if atom.paths:
@@ -67,7 +69,9 @@ class AccessRule(Struct, frozen=True):
         return self._matches_resource(resource, subresource)
 
     def atoms(self) -> "list[AccessRule]":
-        """Splits the rule into the smallest ones: one verb, group, resource and name each, or one verb and path."""
+        """Splits this RBAC rule into single permissions, each with one verb, group, resource and name, or one verb and
+        non-resource URL.
+        """
         names: list[tuple[str, ...]] = [(name,) for name in self.names] or [()]
         parts = [
             AccessRule((verb,), (group,), (resource,), named)

@@ -39,7 +39,11 @@ def class_warnings(obj: Obj, old: Obj | None) -> Warnings:
 
 
 def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
-    """The name of the newest class marked as default; among equally old ones, the first by name; "" without any."""
+    """Returns the name of the newest class object, such as a StorageClass, that one of `annotations` marks as default;
+    "" if there is none.
+
+    Ties are broken by name.
+    """
     marked = [
         obj["metadata"]
         for obj in classes

@@ -7,7 +7,7 @@ from apimachinery import Obj
 
 
 def apply(obj: Obj) -> None:
-    """Completes a decoded and defaulted object in place."""
+    """Fills in fields that old stored objects may lack, in place: a Service's IP families and a PVC's data source."""
     if obj["kind"] == "Service":
         _default_ip_families(obj["spec"])
     elif obj["kind"] == "PersistentVolumeClaim":

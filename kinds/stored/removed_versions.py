@@ -47,7 +47,11 @@ _PRESERVE_ZERO_SHARES = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-sh
 
 
 def restore_fields(obj: Obj, unknown: list[UnknownField]) -> list[UnknownField]:
-    """Adds protobuf fields that only a removed version has to `obj`, by their old JSON names; returns the others."""
+    """Restores protobuf fields that exist only in a removed API version, by adding them to `obj` under their old JSON
+    names.
+
+    Returns the fields that are still unknown.
+    """
     remaining = []
     for field in unknown:
         parent: Any = obj

@@ -59,14 +59,20 @@ class HaproxyProcess:
         write_file(self._pid_file, f"{pid} {start_ticks(pid)}\n".encode(), 0o644)
 
     def write_files(self, files: Mapping[str, str]) -> None:
-        """Replaces these files. Only this user can read them, since some are private keys."""
+        """Writes HAProxy's configuration files, given as name to content.
+
+        Only their owner can read them, since some hold private keys.
+        """
         (self.directory / CHROOT_DIR).mkdir(mode=0o711, parents=True, exist_ok=True)
         (self.directory / CHROOT_DIR).chmod(0o711)  # the workers find their own sockets there
         for name, text in files.items():
             write_private(self.directory / name, text.encode())
 
     def remove_unused_files(self, keep: Set[str]) -> None:
-        """Deletes files that are no longer used; they may be private keys."""
+        """Deletes the files in HAProxy's directory that are not in `keep`, except its log and PID file.
+
+        Unused files may hold private keys.
+        """
         for path in self.directory.iterdir() if self.directory.exists() else ():
             if path.is_file() and path.name not in keep and path.name not in (LOG_FILE, HTTP_PROXY_PID):
                 path.unlink(missing_ok=True)
@@ -172,7 +178,7 @@ class HaproxyProcess:
             raise ProxyError(f"haproxy is not responding: {error}") from error
 
     async def wait_for_exit(self) -> None:
-        """Waits until the running process exits."""
+        """Waits until the HAProxy process exits."""
         if pid := self.pid:
             await wait_for_pid(pid)
         if self._child is not None:
@@ -188,7 +194,9 @@ class HaproxyProcess:
 
 
 def worker_identity() -> tuple[str, str]:
-    """Returns the workers' user and group, which Debian's package creates, or ("", "") if it cannot switch to them."""
+    """Returns the unprivileged (user, group) for HAProxy's worker processes, as created by Debian's package; ("", "")
+    if this process cannot switch to them.
+    """
     if os.geteuid() != 0:
         return "", ""
     for name in WORKER_USERS:

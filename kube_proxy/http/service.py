@@ -91,7 +91,10 @@ class HttpProxy:
         self._dirty.set()
 
     async def run(self, informers: InformerFactory) -> None:
-        """Runs the sync loop until cancelled. The caller runs `informers`."""
+        """Keeps HAProxy in sync with the ingress routes and endpoints until cancelled.
+
+        The caller must run `informers`.
+        """
         async with asyncio.TaskGroup() as group:
             group.create_task(self._secrets.run())
             await informers.synced()
@@ -127,9 +130,9 @@ class HttpProxy:
             self._dirty.set()
 
     async def sync(self) -> None:
-        """Brings HAProxy to the present routes and endpoints. Raises ProxyError or OSError.
+        """Updates HAProxy to match the current ingress routes and endpoints. Raises HaproxyError or OSError.
 
-        The cost of changed endpoints does not depend on the number of routes.
+        The cost of an endpoint change does not depend on the number of routes.
         """
         if self._applied is not None and not self._has_new_routes:
             changed, self._changed_backends = self._changed_backends, set()

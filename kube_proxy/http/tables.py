@@ -37,9 +37,9 @@ _SPACES = re.compile(r"\\(\s)|(\\.)|(\s)", re.DOTALL)
 
 
 class BackendSection(Struct, frozen=True):
-    """How requests reach the endpoints of a Service: a backend section of HAProxy. Times are in milliseconds.
+    """The settings of one HAProxy `backend` section, which forwards requests to a Service's endpoints.
 
-    `limit` is for all attempts together.
+    Timeouts are in milliseconds. The `limit` field bounds the total time of all attempts.
     """
 
     backend: routes.RouteBackend
@@ -125,10 +125,11 @@ def build_routing_tables(documents: Iterable[routes.RoutesDocument], directory: 
 
 
 def tls_terminators(port: PortListeners) -> dict[routes.ClientCertValidation | None, str]:
-    """Names the TLS terminators of a port's HTTP listeners: one for each way to verify clients.
+    """Returns a name for each HAProxy TLS terminator that a port needs, keyed by its client certificate (mTLS)
+    settings.
 
-    Each has a socket of its own, with its own CA bundle and session ticket keys. So neither a certificate nor a resumed
-    session that one has accepted counts at another.
+    Each terminator has its own socket, CA bundle and session ticket keys, so a client certificate or resumed session
+    accepted by one is not valid at another.
     """
     checks = sorted({listener.clients for listener in port.values() if listener.protocol == "http"}, key=repr)
     return {check: "http" if check is None else f"mtls{number}" for number, check in enumerate(checks)}

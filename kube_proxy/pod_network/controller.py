@@ -98,11 +98,14 @@ class PodNetworkController:
             self._dirty.set()
 
     def resync(self) -> None:
-        """Has the kernel's state checked at once."""
+        """Triggers an immediate resync of the pod network's tunnels and routes with the kernel."""
         self._dirty.set()
 
     async def run(self) -> None:
-        """Runs until cancelled. Until the watches have synced, the kernel keeps what an earlier process has set."""
+        """Keeps this host's pod network tunnels and routes up to date until cancelled.
+
+        Existing kernel state is left alone until the informers have synced.
+        """
         await self._nodes.synced.wait()
         if self._settings is not None:
             await self._settings.wait_for(lambda: self._data is not None)
@@ -129,7 +132,10 @@ class PodNetworkController:
             await wait_at_most(POLL_SECONDS if polls else next_sync - self._clock.monotonic(), self._dirty, self._clock)
 
     async def sync(self, connected: set[str]) -> None:
-        """Plans, applies and reports once. `connected` are the public keys with a working tunnel."""
+        """Computes this host's pod network tunnels and routes, applies them to the kernel, and reports the result.
+
+        `connected` holds the WireGuard public keys of the peers whose tunnels work.
+        """
         data = self._data or {}
         backend = data.get(BACKEND_KEY, HOST_GW)
         errors = set[str]()

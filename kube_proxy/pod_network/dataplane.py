@@ -25,11 +25,17 @@ class Dataplane:
         self._mtu = pod_mtu or links.DEFAULT_MTU
 
     def devices(self) -> dict[str, int]:
-        """Returns the index of each transport's device; 0 if it is missing."""
+        """Returns the interface indexes of the VXLAN and WireGuard devices by transport name; 0 for a missing
+        device.
+        """
         return {VXLAN: links.index_of(VXLAN_DEVICE), WIREGUARD: links.index_of(self.wireguard.name)}
 
     def apply(self, plan: NetworkPlan, is_filtered: bool) -> Status:
-        """Configures as much as possible; the status has the errors. VXLAN is off unless it `is_filtered`."""
+        """Configures the kernel's tunnel devices and routes from `plan`, continuing after errors, and returns a status
+        that lists the errors.
+
+        VXLAN stays off unless `is_filtered` says that the packet filter that protects it is installed.
+        """
         errors, peers = set(plan.errors), list[PeerStatus]()
         try:
             with IPRoute() as kernel:
@@ -51,7 +57,7 @@ class Dataplane:
         return Status(plan.backend, self._mtu, tuple(peers), tuple(sorted(errors)), plan.warnings)
 
     def remove(self) -> set[str]:
-        """Deletes our devices and routes, and returns the errors."""
+        """Deletes the pod network's tunnel devices and routes from this host, and returns the error messages."""
         try:
             with IPRoute() as kernel:
                 links.delete(kernel, VXLAN_DEVICE)

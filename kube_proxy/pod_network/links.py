@@ -26,7 +26,7 @@ def delete(kernel: IPRoute, device: str) -> None:
 
 
 def configure(kernel: IPRoute, index: int, mtu: int, addresses: Collection[str]) -> None:
-    """Sets a device up, with this MTU and exactly these global addresses."""
+    """Brings up the network interface with this index, and sets its MTU and exactly these global IP addresses."""
     (link,) = kernel.link("get", index=index)
     if link.get_attr("IFLA_MTU") != mtu or not link["flags"] & IFF_UP:
         kernel.link("set", index=index, mtu=mtu, state="up")
@@ -61,7 +61,9 @@ def path_mtu(address: str) -> int | None:
 
 
 def enable_forwarding(v6: bool) -> None:
-    """Turns on IP forwarding, for a relay that has no kubelet to do it."""
+    """Enables kernel IP forwarding for one IP family, on a host that relays pod traffic but runs no kubelet, which
+    would otherwise enable it.
+    """
     switch = Path("/proc/sys/net", "ipv6/conf/all/forwarding" if v6 else "ipv4/ip_forward")
     if switch.read_text().strip() == "1":
         return

@@ -33,7 +33,10 @@ class NodeReporter:
         self._dirty = asyncio.Event()
 
     def report(self, record: str, published: str, errors: Sequence[str], warnings: Sequence[str]) -> None:
-        """Schedules a write if anything has changed. `published` is the record that the Node has now."""
+        """Schedules an update of this Node's pod network annotation and condition, if they have changed.
+
+        `record` is the desired annotation value, and `published` its current value on the Node.
+        """
         # As in the kubelet's events, the name stands for the UID: `kubectl describe node` searches for that.
         node = {"apiVersion": "v1", "kind": "Node", "name": self._name, "uid": self._name}
         message = "; ".join(errors[:MAX_ERRORS])
@@ -46,7 +49,10 @@ class NodeReporter:
         self._record, self._message, self._warnings = record, message, warnings
 
     async def run(self) -> None:
-        """Writes until cancelled. It is a task of its own, so that tunnels fail over while the apiserver is down."""
+        """Writes pod network status updates to this Node until cancelled.
+
+        Runs as a separate task, so that tunnels can fail over while the apiserver is down.
+        """
         last_error = ""
         while True:
             await self._dirty.wait()
@@ -64,7 +70,10 @@ class NodeReporter:
                 await self._clock.sleep(RETRY_SECONDS)
 
     async def write(self, client: RestClient) -> None:
-        """Patches what differs. A node that never had an error does not get the condition."""
+        """Patches this Node's pod network annotation and condition where they are outdated.
+
+        The condition is added only once an error has occurred.
+        """
         path = f"/api/v1/nodes/{self._name}"
         if (node := await client.find(path)) is None:
             return

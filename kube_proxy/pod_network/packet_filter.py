@@ -12,7 +12,9 @@ OUR_VXLAN = f"udp dport {VXLAN_PORT} @th,96,24 {VXLAN_ID}"
 
 
 def table_script(plan: NetworkPlan, cluster_cidrs: Sequence[str], bridge: str, wireguard_device: str) -> str:
-    """Returns the nft script that replaces the table, or removes it if the plan needs none."""
+    """Returns the nft script that replaces the nftables table protecting the VXLAN and WireGuard tunnels, or deletes it
+    if `plan` uses no tunnels.
+    """
     if not (plan.backend == WIREGUARD or plan.hops_by(VXLAN) or plan.hops_by(WIREGUARD)):
         return DELETE_TABLE_SCRIPT
     ip = _family(plan.record.address)

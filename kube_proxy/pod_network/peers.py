@@ -34,10 +34,10 @@ def is_within(address: str, cidrs: Iterable[str]) -> bool:
 def find_peers(
     nodes: Iterable[Node], control_plane: Mapping[str, PeerRecord], own_name: str, cluster_cidrs: Sequence[str]
 ) -> tuple[dict[str, Peer], set[str]]:
-    """Returns all hosts by name, including this one, and an error for each rejected podCIDR.
+    """Returns all hosts of the pod network by name, including this one, and an error for each rejected podCIDR.
 
-    Anyone who can write a Node could claim any CIDR, so only subnets of the cluster CIDRs count. On overlap, this node
-    wins, then the older Node.
+    Anyone who can write a Node could claim any CIDR, so only subnets of the cluster CIDRs are accepted. If podCIDRs
+    overlap, this node wins, then the older Node.
     """
     peers, errors = dict[str, Peer](), set[str]()
     taken: dict[bool, list[Span]] = {False: [], True: []}

@@ -19,7 +19,7 @@ NEVER_RELAYED = ("169.254.0.0/16", "fe80::/10", "100.100.100.200/32", "fd00:ec2:
 
 @dataclass(frozen=True, slots=True)
 class Hop:
-    """A peer to which this host sends packets itself."""
+    """A pod network host that this host reaches without a relay, with the transport and underlay address to use."""
 
     peer: Peer
     transport: str
@@ -72,7 +72,10 @@ class NetworkPlan:
 
 
 def is_relayable(address: str) -> bool:
-    """Returns whether a relay forwards to this node IP, which a worker may have made up."""
+    """Returns whether a relay host may forward traffic to this node IP.
+
+    Only certain private ranges qualify, since a worker can report any IP.
+    """
     return is_within(address, PRIVATE) and not is_within(address, NEVER_RELAYED)
 
 
@@ -86,10 +89,10 @@ def overhead(transport: str, endpoint: str) -> int:
 def plan_network(
     backend: str, own: Peer, record: PeerRecord, peers: Mapping[str, Peer], connected: Set[str], is_outside: bool
 ) -> NetworkPlan:
-    """Plans the paths from the host `own`, whose current record is `record`.
+    """Chooses the transport and next hop from this host, `own`, to every other host of the pod network.
 
-    `connected` are the public keys with a working tunnel. `is_outside` says that this host reaches the control plane
-    only at its external IPs.
+    `record` is this host's current connection details. `connected` holds the WireGuard public keys of peers with a
+    working tunnel. `is_outside` means that this host reaches the control plane only at its external IPs.
     """
     plan = NetworkPlan(backend, replace(own, record=record), record)
     others = [peer for name, peer in sorted(peers.items()) if name != own.name and peer.cidrs]

@@ -30,7 +30,10 @@ class Route:
 
 
 def reconcile_routes(kernel: IPRoute, desired: Mapping[str, Route]) -> set[str]:
-    """Updates our routes to `desired`, which is by destination CIDR. Returns an error for each route that failed."""
+    """Updates the kernel's pod network routes to match `desired`, which is keyed by destination CIDR.
+
+    Returns an error message for each route that failed.
+    """
     ours, foreign = _read(kernel)
     routes, errors = dict(desired), set[str]()
     for cidr, route in desired.items():

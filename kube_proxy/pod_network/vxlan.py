@@ -25,7 +25,10 @@ def mac_address(name: str) -> str:
 
 
 def gateway(cidr: str, name: str) -> str:
-    """Returns the next hop for a CIDR behind the host `name`. It only selects a neighbour entry."""
+    """Returns the gateway IP for the VXLAN route to a pod CIDR on the host `name`.
+
+    The IP only serves to select that host's ARP or NDP entry.
+    """
     if ":" in cidr:
         return str(IPv6Address("fe80::") + int(mac_address(name).replace(":", ""), 16))
     return cidr.partition("/")[0]

@@ -50,9 +50,10 @@ class PeerState:
 
 
 def peer_configs(plan: NetworkPlan) -> dict[str, PeerConfig]:
-    """Returns the desired peers by public key.
+    """Returns the desired WireGuard peer configurations by public key.
 
-    Nodes that publish the same key are merged. So copying a key only sends one's own traffic to the key's owner.
+    Nodes that publish the same key are merged, so a node that copies another's key only diverts its own traffic to that
+    node.
     """
     configs = defaultdict[str, PeerConfig](PeerConfig)
     for hop in plan.hops_by(WIREGUARD):
@@ -71,7 +72,7 @@ def peer_configs(plan: NetworkPlan) -> dict[str, PeerConfig]:
 
 
 class Liveness:
-    """Tells from successive states of the peers which tunnels work."""
+    """Detects which WireGuard tunnels work, from changes in each peer's handshake time and byte count."""
 
     def __init__(self) -> None:
         #: By key: the last state, and the monotonic times at which its handshake and its byte count last changed.
@@ -123,7 +124,10 @@ class WireGuardDevice:
         return links.index_of(self.name)
 
     def reconcile_peers(self, plan: NetworkPlan) -> None:
-        """Applies only the differences, so that sessions and the endpoints learned from peers behind NAT are kept."""
+        """Updates the WireGuard device's peers to match `plan`.
+
+        Only differences are applied, which preserves sessions and the learned endpoints of peers behind NAT.
+        """
         identity, present = self._dump()
         desired, arguments = peer_configs(plan), list[str]()
         if identity != [plan.record.publicKey, str(WIREGUARD_PORT)]:
@@ -158,10 +162,10 @@ class WireGuardDevice:
 
 
 def send_probes(addresses: Iterable[str]) -> None:
-    """Sends a datagram to each tunnel IP.
+    """Sends a UDP datagram through WireGuard to each peer's tunnel IP, to revive broken sessions.
 
-    Unlike keepalives, data is acknowledged, and WireGuard starts a new handshake if it is not: a restarted peer cannot
-    do that through NAT.
+    Unlike keepalives, data is acknowledged, and WireGuard starts a new handshake if it is not. A restarted peer cannot
+    start one itself through NAT.
     """
     for address in addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET

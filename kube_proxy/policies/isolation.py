@@ -47,7 +47,9 @@ class IsolatedPod:
 
 @dataclass(slots=True, eq=False)
 class PolicyChain:
-    """The chain for all pods with the same policies in one direction, or for a group of their policies."""
+    """An nftables chain shared by all pods that the same NetworkPolicies select for ingress or egress, or a subchain
+    for some of these policies.
+    """
 
     chain: str
     #: The last part of a key is "drop" for a pod's chain, and "" for a group's.

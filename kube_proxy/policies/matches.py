@@ -10,9 +10,10 @@ PROTOCOLS = ("TCP", "UDP", "SCTP")
 
 
 def port_matches(policy_ports: Sequence[Port], family: str, named_port_set: Callable[[str, str], str]) -> list[str]:
-    """One match per protocol, and one per named port; [""] for all traffic.
+    """Returns nftables match expressions for a NetworkPolicy rule's ports: one per protocol and one per named port, or
+    [""] to match all traffic.
 
-    `named_port_set` returns the set with the pods' addresses and numbers for a port's name and protocol.
+    `named_port_set` maps a port name and protocol to the nftables set that holds the pod IPs and port numbers.
     """
     if not policy_ports:
         return [""]
@@ -35,10 +36,10 @@ def port_matches(policy_ports: Sequence[Port], family: str, named_port_set: Call
 
 
 def ip_block_matches(ip_blocks: Iterable[IPBlock], field: str, v6: bool) -> list[str]:
-    """One match for all blocks of this address family, without their exceptions; [] if none of them contains an
-    address.
+    """Returns a list with one nftables match expression for a NetworkPolicy rule's ipBlocks of one IP family, minus
+    their `except` ranges.
 
-    `field` is the address that is compared, such as `ip saddr`.
+    The list is empty if no address remains. `field` is the packet field to compare, such as `ip saddr`.
     """
     spans: list[Span] = []
     for block in ip_blocks:

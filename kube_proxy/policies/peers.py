@@ -20,7 +20,7 @@ Labels = dict[str, str]
 
 @dataclass(slots=True, eq=False)
 class PeerPods:
-    """The pods that one peer selects."""
+    """The pods selected by one NetworkPolicy peer (a `from` or `to` entry), whose IPs form an nftables set."""
 
     name: str
     pod_selector: LabelSelector

@@ -67,7 +67,10 @@ class NetworkPolicyController:
         self._tracker: PodIPTracker | None = None
 
     async def announce(self, pod: PodAddress) -> bool:
-        """Returns when the kernel has the rules for a new pod of this node, and whether there are any policies."""
+        """Registers a new pod of this node and waits until its NetworkPolicy rules are in the kernel.
+
+        Returns whether the cluster has any NetworkPolicies.
+        """
         for key, other in list(self._announced.items()):
             if not set(pod.addresses).isdisjoint(other.addresses):
                 del self._announced[key]

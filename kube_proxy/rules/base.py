@@ -68,7 +68,7 @@ class NetworkConfig:
 
 
 def set_declarations(network: NetworkConfig) -> dict[str, str]:
-    """Declarations of the maps and sets that contain one element per Service."""
+    """Returns the type declarations, by name, of the nftables maps and sets that hold per-Service elements."""
     by_address = f"type {network.address_type} . inet_proto . inet_service : verdict ;"
     by_port = "type inet_proto . inet_service : verdict ;"
     ip = network.family
@@ -102,7 +102,10 @@ def endpoint_keys(protocol: str, network: NetworkConfig) -> dict[str, str]:
 
 
 def base_chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
-    """All fixed chains with their rules; a first line in braces declares a hook."""
+    """Returns the rules of the Service-independent nftables chains, by chain name.
+
+    A first line in braces declares the chain's netfilter hook.
+    """
     ip = network.family
     by_address = f"{ip} daddr . meta l4proto . th dport vmap"
     node_port_cidrs = [network.node_ip if cidr == "primary" else cidr for cidr in network.node_port_addresses]

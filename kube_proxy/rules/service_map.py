@@ -90,7 +90,10 @@ class ServicePort:
 def service_ports(
     service: views.Service, slices: Iterable[views.EndpointSlice], node_name: str, want_v6: bool = False
 ) -> list[ServicePort]:
-    """All ports that this proxy serves, sorted by key; headless Services have none. `slices` are the Service's."""
+    """Returns one record per port of a Service, with its endpoints from `slices`, sorted by key.
+
+    Empty for a Service that kube-proxy does not handle, such as a headless one.
+    """
     if not cluster_ip(service, want_v6):
         return []
     family = "IPv6" if want_v6 else "IPv4"

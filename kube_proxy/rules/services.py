@@ -39,7 +39,10 @@ class ServiceRules:
         self._node_addresses = frozenset[str]()
 
     def set_node_ips(self, addresses: frozenset[str]) -> None:
-        """Sets the hosts that may connect to pods through a firewall. Ignores host names and the other IP family."""
+        """Sets the node IPs from which the host's firewall should accept connections to pods.
+
+        Ignores hostnames and the other IP family.
+        """
         # Control-plane nodes without pods have no Node object.
         addresses |= {endpoint.ip for port in self.ports.get("default/kubernetes", ()) for endpoint in port.endpoints}
         if addresses == self._node_addresses:
@@ -61,9 +64,10 @@ class ServiceRules:
         self.desired.put_chain("cluster-ips-check", base.cluster_ips_check(self.network))
 
     def put(self, name: str, ports: Iterable[ServicePort]) -> tuple[ServicePort, ...]:
-        """Replaces the ports of a Service, and returns the old ones. Without ports it is gone.
+        """Replaces a Service's ports in the desired nftables rules, and returns its previous ports. Empty `ports`
+        removes the Service.
 
-        If this raises, its old rules stay, and the next call replaces them.
+        If this raises, the Service's old rules stay until the next call.
         """
         before = self.ports.get(name, ())
         after = tuple(ports)

@@ -45,7 +45,7 @@ class PodClaimStatus(Struct, frozen=True):
 
 
 class ClaimNotCreatedError(Exception):
-    """The controller has not created a claim yet."""
+    """The ResourceClaim for a pod's claim template has not been generated yet."""
 
 
 def claim_name(pod_claim: PodClaim, statuses: Iterable[PodClaimStatus]) -> str | None:
@@ -72,7 +72,9 @@ class CapacityRequirements(Struct, frozen=True):
 
 
 class DeviceSubRequest(Struct, frozen=True):
-    """Which devices, and how many: an exact request, or one of several alternatives, which have a name."""
+    """A ResourceClaim's request for devices of one DeviceClass: either the `exactly` field or a named `firstAvailable`
+    alternative.
+    """
 
     name: str = ""
     deviceClassName: str = ""
@@ -148,7 +150,7 @@ class Consumer(Struct, frozen=True, omit_defaults=True):
 
 
 class DeviceStatus(Struct, frozen=True):
-    """What its driver says about an allocated device."""
+    """The status that a DRA driver reports for a device allocated to a ResourceClaim."""
 
     driver: str = ""
     pool: str = ""
@@ -210,7 +212,7 @@ class ResourceClaim(Struct, frozen=True):
 
 
 class ClaimTemplateSpec(Struct, frozen=True):
-    """Metadata and spec of the claims made from it."""
+    """The spec of a ResourceClaimTemplate: the metadata and spec of the ResourceClaims generated from it."""
 
     metadata: Obj = {}
     spec: Obj = {}

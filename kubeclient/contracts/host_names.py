@@ -23,7 +23,10 @@ ADOPTED = 0
 
 
 class HostClaim(Struct, frozen=True, omit_defaults=True):
-    """A namespace's accepted use of a host pattern. The claim with the lowest `order` is the owner's."""
+    """Records that a namespace uses an Ingress or Gateway hostname, possibly a wildcard.
+
+    The namespace whose claim has the lowest `order` owns the hostname.
+    """
 
     host: str
     namespace: str
@@ -35,7 +38,10 @@ class HostClaim(Struct, frozen=True, omit_defaults=True):
 
 
 def host_pattern(host: str, one_label: bool) -> str:
-    """Returns the pattern for a host as Ingresses (`one_label`) or Gateways write it."""
+    """Returns the pattern under which ownership of an Ingress or Gateway hostname is tracked.
+
+    With `one_label`, as for Ingresses, a leading `*` matches only one DNS label and is written as `?`.
+    """
     return f"?{host[1:]}" if one_label and host.startswith("*") else host
 
 
@@ -57,7 +63,9 @@ def listed_namespaces(annotations: Mapping[str, str], key: str) -> tuple[str, ..
 
 
 def trusted_namespaces(claims: Iterable[HostClaim]) -> dict[str, set[str]]:
-    """Returns for each owned pattern the namespaces whose wildcard and host-less rules may serve it."""
+    """Maps each claimed Ingress or Gateway hostname to the namespaces whose wildcard or hostless rules may also serve
+    its requests.
+    """
     by_host: dict[str, list[HostClaim]] = {}
     adopted: dict[str, set[str]] = {}
     for claim in claims:

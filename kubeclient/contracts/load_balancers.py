@@ -26,7 +26,7 @@ class LoadBalancerIPPool:
             raise ValueError(f"the pool has {size} addresses; the maximum is {MAX_ADDRESSES}")
 
     def addresses_in_family(self, family: str) -> Iterator[str]:
-        """The addresses of `IPv4` or `IPv6`."""
+        """Yields the load balancer pool's IP addresses of one family, `IPv4` or `IPv6`, in allocation order."""
         for first, last in self._ranges:
             if family == f"IPv{first.version}":
                 yield from (str(first + offset) for offset in range(int(last) - int(first) + 1))

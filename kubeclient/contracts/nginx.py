@@ -61,7 +61,10 @@ _HTPASSWD_LINE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Canary:
-    """Another backend for some requests: the first condition that is met decides, else `weight` of `total` go there."""
+    """The settings of an ingress-nginx canary, which diverts some requests to another backend.
+
+    The first matching entry of `conditions` decides. Otherwise `weight` out of every `total` requests go to the canary.
+    """
 
     conditions: tuple[tuple[ValueMatch, bool], ...]
     weight: int
@@ -152,7 +155,9 @@ class NginxAnnotations:
         return self.is_closed or (admission is not None and admission.restricts_clients)
 
     def reject_users(self, reason: str) -> None:
-        """Closes the routes, and keeps their password hashes away from the proxies."""
+        """Rejects the Ingress's basic auth Secret for `reason`: its routes fail closed, and its password hashes are not
+        sent to the proxies.
+        """
         self._reject("auth-secret", reason, fail_closed=True)
         self._filters = replace(self._filters, admission=None)
 

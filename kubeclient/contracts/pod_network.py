@@ -29,7 +29,10 @@ MIN_MTU, MIN_IPV6_MTU, MAX_MTU = 576, 1280, 65000
 
 
 class PeerRecord(Struct, frozen=True, omit_defaults=True):
-    """How to reach a host. It never determines which addresses are routed to a worker."""
+    """The connection details that a host publishes for pod network tunnels, such as its node IP and external IP.
+
+    A worker's record is untrusted, and never determines which addresses are routed to that worker.
+    """
 
     #: The node IP of the primary family.
     address: str
@@ -61,7 +64,10 @@ class PeerStatus(Struct, frozen=True):
 
 
 class Status(Struct, frozen=True):
-    """What kube-proxy has configured on this host. It does not say that packets arrive."""
+    """The pod network configuration that kube-proxy has applied on this host: backend, MTU and peers.
+
+    It does not prove connectivity.
+    """
 
     backend: str
     mtu: int
@@ -89,7 +95,10 @@ def is_unicast(text: str) -> bool:
 
 
 def parse_record(text: str) -> PeerRecord | None:
-    """Decodes and validates a record. Returns None if it is missing or invalid."""
+    """Decodes and validates the JSON with a host's pod network connection details.
+
+    Returns None if it is missing or invalid.
+    """
     try:
         record = msgspec.json.decode(text, type=PeerRecord)
     except (msgspec.MsgspecError, RecursionError):
@@ -99,7 +108,9 @@ def parse_record(text: str) -> PeerRecord | None:
 
 
 def control_plane_records(settings: Mapping[str, str]) -> dict[str, PeerRecord]:
-    """Returns the records in the data of the ConfigMap `SETTINGS`, by host name."""
+    """Returns the pod network connection details of the control-plane hosts by host name, from the data of the pod
+    network's ConfigMap.
+    """
     return {
         key.removeprefix(PEER_PREFIX): record
         for key, text in sorted(settings.items())

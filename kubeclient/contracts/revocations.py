@@ -49,7 +49,10 @@ class Revocation(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RevocationList:
-    """An immutable set of entries. Of several entries for one user, the highest generation counts."""
+    """An immutable list of revoked users, client certificates and node UIDs.
+
+    If a user has several entries, the highest certificate generation applies.
+    """
 
     def __init__(self, entries: Iterable[Revocation] = ()) -> None:
         ascending = sorted(entries, key=lambda entry: entry.generation)
@@ -68,11 +71,15 @@ class RevocationList:
         return cls(entries)
 
     def data(self) -> dict[str, str]:
-        """Returns the ConfigMap's data."""
+        """Serializes the revocation list as the `data` of its ConfigMap."""
         return {entry.key: msgspec.json.encode(entry).decode() for entry in self.entries}
 
     def generation(self, user_name: str) -> int:
-        """Returns the lowest generation that is valid for a user."""
+        """Returns the lowest client certificate generation that is still valid for a user; 0 if the user was never
+        revoked.
+
+        Certificates of earlier generations are revoked.
+        """
         entry = self._entries.get(("user", user_name))
         return entry.generation if entry is not None else 0
 
@@ -97,5 +104,9 @@ class RevocationList:
 
 
 def is_generation(group: str) -> bool:
-    """Returns whether a group states a generation, which only the issuer of a certificate may choose."""
+    """Returns whether a group name has the form `skiff:generation:N`, which versions a client certificate for
+    revocation.
+
+    Only the issuer may set such a group.
+    """
     return _GENERATION.fullmatch(group) is not None

@@ -69,7 +69,10 @@ MISSING_BACKEND = RouteBackend("", "", "absent")
 
 
 class ValueMatch(Struct, frozen=True, omit_defaults=True):
-    """A header or query parameter; names of headers are in lower case."""
+    """A routing condition on an HTTP header or query parameter, by exact value or regular expression.
+
+    Header names are lowercase.
+    """
 
     name: str
     value: str
@@ -160,7 +163,10 @@ class AuthRequest(Struct, frozen=True, omit_defaults=True):
 
 
 class RouteAccessPolicy(Struct, frozen=True, omit_defaults=True):
-    """Which requests are served. The others get status 403 (addresses), 401 (users), 413 (body) or 429 (rate)."""
+    """The access restrictions of an ingress route.
+
+    Rejected requests get 403 (client IP), 401 (authentication), 413 (body size) or 429 (rate limit).
+    """
 
     #: Client CIDRs. If `allowed` is empty, every client not in `denied` is allowed.
     allowed: tuple[str, ...] = ()
@@ -241,7 +247,9 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
 
     @property
     def rank(self) -> tuple[bool, int]:
-        """The order of rules that come from Ingresses or from several documents."""
+        """The sort key for routing rules from Ingresses or from merged route documents: exact paths first, then longer
+        paths.
+        """
         return self.kind != "exact", -1 if self.any_service else -len(self.path)
 
 
@@ -274,10 +282,11 @@ class ClientCertValidation(Struct, frozen=True, omit_defaults=True):
 
 
 class ProxyListener(Struct, frozen=True, omit_defaults=True):
-    """A port of the nodes, for requests to `host` (as in `VirtualHost`). The most specific listener gets it.
+    """A port on which the nodes' ingress proxies accept traffic for the hostname `host`. The listener with the most
+    specific hostname wins.
 
-    `protocol` is `http` or `tcp`. `tls` is "", `terminate` or `pass` (the application has the certificate; `tcp` only).
-    A `tcp` listener without TLS has one site for all hosts, whose first rule says where connections go.
+    `protocol` is `http` or `tcp`. `tls` is "", `terminate` or `pass` (TLS passthrough, `tcp` only). A `tcp` listener
+    without TLS has a single virtual host, whose first rule selects the backend.
     """
 
     port: int

@@ -323,9 +323,9 @@ def can_bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
 
 
 def binding_sort_key(volume: PersistentVolume, fewest_modes: bool = False) -> tuple[int, int, str]:
-    """The order in which volumes are chosen. The name comes last, so that the choice is always the same.
+    """Returns the sort key for choosing a PV for a PVC: smallest size, then fewest access modes, then name.
 
-    `fewest_modes`: access modes count before the size. Upstream's binder chooses so, its scheduler does not.
+    With `fewest_modes`, access modes come before size, as in upstream's PV binder but not its scheduler.
     """
     size = storage_bytes(volume.spec.capacity)
     modes = len(volume.spec.accessModes)
@@ -333,6 +333,9 @@ def binding_sort_key(volume: PersistentVolume, fewest_modes: bool = False) -> tu
 
 
 def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
-    """If several classes are marked as default, the newest counts, then the first by name (KEP-3333)."""
+    """Returns the default StorageClass, or None.
+
+    If several are marked as default, the newest wins, then the first by name (KEP-3333).
+    """
     defaults = sorted((c for c in classes if c.is_default), key=lambda c: c.metadata.name)
     return max(defaults, key=lambda c: c.metadata.creationTimestamp or "", default=None)

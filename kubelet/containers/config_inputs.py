@@ -7,7 +7,10 @@ from kubelet.pod import Amount, Mount
 
 
 class ConfigError(Exception):
-    """The container cannot be configured now (CreateContainerConfigError); its status shows the text."""
+    """A container's configuration cannot be built now.
+
+    The message appears in its status with the reason CreateContainerConfigError.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -136,7 +136,7 @@ def resize_requires_restart(pod: Pod, container: Container, last: RuntimeContain
 
 @dataclass(frozen=True, slots=True)
 class PodCgroup:
-    """Limits of the pod's own cgroup; None keeps the kernel's default (no limit)."""
+    """The CPU and memory settings of a pod-level cgroup. None keeps the kernel's default, which is no limit."""
 
     shares: int
     quota: int | None = None

@@ -47,7 +47,9 @@ _MAX_LENGTH = 253
 
 @dataclass(frozen=True, slots=True)
 class AllowedSysctls:
-    """Allowed names and prefixes of names, each with its namespace: Net or IPC."""
+    """The sysctls that pods may set, by exact name or prefix, each mapped to the Linux namespace that isolates it: Net
+    or IPC.
+    """
 
     names: Mapping[str, str]
     prefixes: Mapping[str, str] = field(default_factory=dict)
@@ -88,7 +90,9 @@ def allowed_sysctls(kernel: str, unsafe: Sequence[str] = ()) -> AllowedSysctls:
 
 
 def normalize_sysctl_name(name: str) -> str:
-    """Converts to dots between the parts: `net/ipv4/conf/eth0.1/rp_filter` becomes `net.ipv4.conf.eth0/1.rp_filter`."""
+    """Converts a sysctl name to dot-separated form: `net/ipv4/conf/eth0.1/rp_filter` becomes
+    `net.ipv4.conf.eth0/1.rp_filter`.
+    """
     first_separator = re.search("[./]", name)
     return (
         name.translate(str.maketrans("./", "/.")) if first_separator is not None and first_separator[0] == "/" else name

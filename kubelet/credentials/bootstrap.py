@@ -111,7 +111,10 @@ class ServingCertificate:
         self.key = settings.tls_private_key_file or settings.cert_dir / "kubelet.key"
 
     def prepare(self, ips: Sequence[str]) -> None:
-        """Ensures that a serving certificate exists. Blocking: run it in a thread."""
+        """Ensures that the kubelet has a TLS serving certificate.
+
+        `ips` are the node's addresses. Blocks, so run it in a thread.
+        """
         if self._settings.tls_cert_file is not None:
             return
         stored = certificate_files.read(self._settings.cert_dir / certificate_files.SERVER_CERT_FILE, self._clock.now())

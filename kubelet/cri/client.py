@@ -56,7 +56,10 @@ class CriClient:
         return await self._call("Version", cri.VersionRequest(version="0.1.0"), timeout=10)
 
     async def status(self) -> cri.StatusResponse:
-        """Returns the runtime's status. Old runtimes report neither handlers nor features."""
+        """Calls the CRI method Status and returns the container runtime's response.
+
+        Old runtimes leave the lists of runtime handlers and features empty.
+        """
         return await self._call("Status", cri.StatusRequest(), timeout=10)
 
     async def set_pod_cidr(self, cidr: str) -> None:
@@ -172,7 +175,10 @@ class CriClient:
         return str((await self._call("PullImage", request, timeout=PULL_TIMEOUT)).image_ref)
 
     async def pull_progress(self, image: str) -> str:
-        """Describes a running pull. CRI has no call for this, so other runtimes than our shim yield ""."""
+        """Returns a progress message for an image pull that is in progress.
+
+        This is an extension of CRI in skiff's own runtime; with any other runtime the result is "".
+        """
         request = cri.ImageRequest(image=cri.ImageSpec(image=image), verbose=True)
         return str((await self._call("ImageStatus", request)).info.get("pullProgress", "")).strip('"')
 

@@ -55,7 +55,8 @@ async def get_runtime_pod(runtime: CriClient, uid: str) -> RuntimePod:
 
 
 def with_lost_containers(runtime_pod: RuntimePod, status: Obj) -> RuntimePod:
-    """Adds containers that appear only in the pod's last API `status`, e.g. after a power failure.
+    """Returns `runtime_pod` plus the containers that the runtime has lost, for example in a power failure, but that the
+    pod's last API `status` lists.
 
     They count as exited, so that nothing runs twice under restartPolicy Never and restart counts continue.
     """

@@ -56,7 +56,10 @@ class CpuTopology:
 
     @cached_property
     def numa_masks(self) -> dict[str, int]:
-        """Returns the NUMA node bitmask of each CPU, in the same form as for devices."""
+        """Returns a map from CPU ID to a bitmask in which the bit of the CPU's NUMA node is set.
+
+        Device plugins use the same form.
+        """
         return {str(cpu): 1 << location.node for cpu, location in self.locations.items()}
 
     @cached_property
@@ -140,7 +143,10 @@ def from_flags(
     directory: Path = SYSFS_CPU_DIR,
     options: Mapping[str, bool] = {},
 ) -> CpuTopology:
-    """Discovers the CPU topology and reserves `amount` of CPU. Raises ValueError that names the flag."""
+    """Reads the machine's CPU topology from sysfs and applies the CPU manager's flags to it.
+
+    `amount` is the CPU quantity reserved for the system. Raises ValueError, naming the flag, for an invalid setting.
+    """
     if policy == "none":
         return CpuTopology({})
     if not milli_value(amount):

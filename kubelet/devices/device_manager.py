@@ -303,7 +303,10 @@ class DeviceManager:
         return set(selected)
 
     async def prepare(self, pod: Pod, container: Container) -> api.ContainerAllocateResponse:
-        """Returns the plugins' merged Allocate responses. Call it before each container start. Raises DeviceError."""
+        """Returns the merged Allocate responses of the device plugins whose devices a container uses.
+
+        Call it before each container start. Raises DeviceError if the devices cannot be prepared.
+        """
         merged = api.ContainerAllocateResponse()
         for resource, _ in self._requested_resources(pod, container):
             await self.write_checkpoint()  # may have failed at admission; a restart would then reallocate the devices

@@ -103,7 +103,11 @@ class DraDriverRegistry:
             self._wipe_deadlines[driver.name] = self._clock.monotonic() + DRIVER_GRACE_SECONDS
 
     def find(self, name: str) -> DraDriver:
-        """Returns the driver's newest instance that is listening on its socket. Raises ClaimError."""
+        """Returns the newest registered instance of the DRA driver `name`, preferring those that listen on their
+        socket.
+
+        Raises ResourceClaimError if the driver is not registered.
+        """
         instances = [driver for driver in self._by_socket.values() if driver.name == name]
         if not instances:
             raise ClaimError(f"DRA driver {name} is not registered")
@@ -127,7 +131,10 @@ class DraDriverRegistry:
 
 
 class PreparedDevice(msgspec.Struct, frozen=True):
-    """A device prepared by its driver. Empty `requests` means that it serves all requests of the claim."""
+    """A device that a DRA driver has prepared for a ResourceClaim.
+
+    `requests` names the claim's requests that the device serves; if it is empty, the device serves all of them.
+    """
 
     requests: list[str]
     cdi: list[str]

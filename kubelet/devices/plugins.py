@@ -112,7 +112,10 @@ class DevicePlugins:
         self.by_resource = {resource: DevicePlugin(resource) for resource in checkpointed_resources}
 
     def capacity_and_allocatable(self) -> tuple[dict[str, int], dict[str, int]]:
-        """Returns (capacity, allocatable) by resource name. The resource of a removed plugin remains, with 0."""
+        """Returns the node's capacity and allocatable device counts, each as a map by extended resource name.
+
+        The resource of a removed device plugin stays in both maps with a count of 0.
+        """
         cutoff = self._clock.monotonic() - PLUGIN_GRACE_SECONDS
         present = {
             name: plugin

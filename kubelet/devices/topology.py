@@ -35,8 +35,9 @@ class TopologyManager:
     distances: Mapping[int, Mapping[int, int]] | None = None
 
     def merge(self, resources: Iterable[Sequence[TopologyHint]]) -> TopologyHint:
-        """Merges the hints of all resources into the best one. If it is not preferred, only `best-effort` admits the
-        pod.
+        """Merges the NUMA topology hints of all resources and returns the best merged hint.
+
+        If that hint is not marked as preferred, only the `best-effort` policy admits the pod.
         """
         all_hints = [hints or [TopologyHint(None, False)] for hints in resources]
         is_single_numa = self.policy == "single-numa-node"

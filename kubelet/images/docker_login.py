@@ -24,9 +24,10 @@ def config_files(kubelet_root: Path) -> list[Path]:
 
 
 def lookup(image: str, kubelet_root: Path, environ: Mapping[str, str]) -> list[cri.AuthConfig]:
-    """Returns the credentials to try: from $DOCKER_CONFIG, the node's files, then those of the user behind sudo.
+    """Returns the `docker login` credentials to try when pulling an image.
 
-    Blocks. Raises ValueError that names a file that cannot be read.
+    They come from $DOCKER_CONFIG, the node's Docker config files, and then those of the user who ran sudo. Blocks.
+    Raises ValueError, naming the file, if one cannot be read.
     """
     own_files = config_files(kubelet_root)
     if directory := environ.get("DOCKER_CONFIG"):

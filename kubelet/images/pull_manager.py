@@ -42,8 +42,9 @@ class ImagePullManager:
     async def is_accessible(
         self, image: str, image_ref: str, credentials: Callable[[], Awaitable[Sequence[Credential]]]
     ) -> bool:
-        """Returns whether the pod may use the image `image_ref` without a pull. `credentials` is only
-        called if needed.
+        """Returns whether a pod may use the image `image_ref`, which is already on the node, without pulling it again.
+
+        `credentials` fetches the pod's registry credentials and is only called if they are needed.
         """
         try:
             record, pulled_by_us = await asyncio.to_thread(self._read_record, image, image_ref)
@@ -90,14 +91,19 @@ class ImagePullManager:
             await self.abandon_pull(image)
 
     async def abandon_pull(self, image: str) -> None:
-        """Removes the pull intent after a failed pull, unless another pull of the image is running."""
+        """Records that an image pull has failed, by deleting its ImagePullIntent file unless another pull of the image
+        is running.
+        """
         async with self._lock:
             self.interrupt_pull(image)
             if image not in self._pulls:
                 await asyncio.to_thread(self._records.intents.delete, image)
 
     def interrupt_pull(self, image: str) -> None:
-        """Records a cancelled pull. The pull intent stays, since the runtime may still finish it."""
+        """Records that an image pull was cancelled.
+
+        Its ImagePullIntent file is kept, since the container runtime may still finish the pull.
+        """
         self._pulls[image] -= 1
         if self._pulls[image] <= 0:
             del self._pulls[image]

@@ -40,7 +40,10 @@ class ServiceAccountRef(RecordStruct, frozen=True):
 
 
 class ImagePullCredentials(RecordStruct, frozen=True):
-    """The pods that may use an image under one of its names."""
+    """Lists the pull Secrets and ServiceAccounts with which an image was pulled.
+
+    Pods that have one of them may use the image without pulling it again.
+    """
 
     kubernetesSecrets: tuple[PullSecretRef, ...] = ()
     kubernetesServiceAccounts: tuple[ServiceAccountRef, ...] = ()
@@ -58,7 +61,10 @@ class PulledRecord(RecordStruct, frozen=True, tag_field="kind", tag="ImagePulled
 
 
 class PullIntent(RecordStruct, frozen=True, tag_field="kind", tag="ImagePullIntent"):
-    """Written before a pull and removed after it: an image that arrives during a restart is known to be ours."""
+    """A marker file that is written before an image pull and removed after it.
+
+    If the pull finishes while the kubelet restarts, the marker shows that the kubelet pulled the image.
+    """
 
     image: str
     apiVersion: str
@@ -87,7 +93,7 @@ class RecordStore(Generic[Record]):
             return None
 
     def all(self) -> list[Record]:
-        """Returns all readable records."""
+        """Returns all image pull records in this store's directory, skipping unreadable files."""
         records = []
         for path in sorted(self._directory.glob(f"{_PREFIX}*[0-9a-f]")):
             with contextlib.suppress(OSError, ValueError):
@@ -121,7 +127,7 @@ _TAG_AND_DIGEST = re.compile(r"(:[\w][\w.-]{0,127})?(@[A-Za-z][\w+.-]*:[0-9a-fA-
 
 
 def repository(image: str) -> str:
-    """Returns the name without tag and digest; a registry's port stays."""
+    """Returns an image reference without its tag and digest. A registry port is kept."""
     head, slash, last = image.rpartition("/")
     return head + slash + _TAG_AND_DIGEST.sub("", last, count=1)
 

@@ -30,7 +30,11 @@ Link = dict[str, Any]
 
 
 async def repair(pod_cidrs: Sequence[str], cluster_cidrs: Sequence[str], leases: Path) -> None:
-    """Runs one pass, and logs errors. `leases` is host-local's directory, with one file named after each pod IP."""
+    """Repairs the pods' Linux bridge if it was deleted or set down, or has lost its addresses or ports. Errors are only
+    logged.
+
+    `leases` is the directory of the host-local IPAM plugin, with one file named after each pod IP.
+    """
     try:
         pod_ips = {name for name in os.listdir(leases) if not name.startswith(("lock", "last_reserved_ip"))}
     except FileNotFoundError:

@@ -32,7 +32,10 @@ class EvictionManager:
     """Sets the node's pressure conditions, and evicts pods for node pressure or exceeded storage limits."""
 
     def __init__(self, agent: Agent, stats: StatsProvider, reclaim_disk_space: Callable[[], Awaitable[None]]) -> None:
-        """`reclaim_disk_space` removes files that no running pod needs."""
+        """Creates the eviction manager.
+
+        `reclaim_disk_space` is a callback that deletes files that no running pod needs.
+        """
         self._agent = agent
         self._stats = stats
         self._clock = agent.clock

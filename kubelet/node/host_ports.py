@@ -41,7 +41,9 @@ class HostPortChecker:
         self._wake = asyncio.Event()
 
     def on_node_update(self, node: Obj | None) -> None:
-        """Reads port check requests from the annotations of an updated Node."""
+        """Reads from an updated Node's annotations which host ports must be checked for availability, for Services of
+        type LoadBalancer.
+        """
         annotations = node["metadata"].get("annotations") or {} if node is not None else {}
         statuses = host_ports.parse_annotations(annotations)
         if statuses != self._port_statuses:
@@ -49,7 +51,10 @@ class HostPortChecker:
             self._wake.set()
 
     async def run(self) -> None:
-        """Checks the requested ports until cancelled; sleeps while all are free."""
+        """Periodically checks whether the host ports requested for LoadBalancer Services are free, until cancelled.
+
+        Sleeps while all of them are free.
+        """
         while True:
             are_free = all(status == FREE for status in self._port_statuses.values())
             await wait_at_most(None if are_free else PERIOD, self._wake, self._clock)

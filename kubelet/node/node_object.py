@@ -184,7 +184,9 @@ def _conditions(inputs: NodeStatusInputs, before: Obj, now: float) -> list[Obj]:
 
 
 def image_list(images: Iterable[tuple[Sequence[str], int]]) -> list[Obj]:
-    """Returns the images as (names, bytes), largest first, limited to the number that upstream reports."""
+    """Converts (names, size in bytes) pairs to a Node's `status.images`: largest first, and limited to as many images
+    as upstream reports.
+    """
     ordered = sorted(images, key=lambda pair: -pair[1])
     return [{"names": list(names)[:MAX_NAMES], "sizeBytes": size} for names, size in ordered if names][:MAX_IMAGES]
 
@@ -197,7 +199,10 @@ def comparable_status(status: Obj) -> Obj:
 
 
 def status_patch(status: Obj, before: Obj) -> Obj:
-    """Returns a strategic merge patch: conditions merge by type; addresses and images are replaced as a whole."""
+    """Returns the strategic merge patch that changes a Node's status from `before` to `status`.
+
+    Conditions merge by type; addresses and images are replaced as a whole.
+    """
     patch = {key: value for key, value in status.items() if before.get(key) != value}
     if "volumesInUse" in before and "volumesInUse" not in status:
         patch["volumesInUse"] = None

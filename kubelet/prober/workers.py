@@ -51,7 +51,10 @@ class ProbeState:
         self.result = INITIAL_RESULTS[self.kind]
 
     def observe(self, ok: bool) -> bool:
-        """Records a probe outcome; returns whether the result has changed, given the thresholds."""
+        """Records one success or failure of a container probe.
+
+        Returns whether the probe's overall result changed because its successThreshold or failureThreshold was reached.
+        """
         self.consecutive = self.consecutive + 1 if ok == self.last_outcome else 1
         self.last_outcome = ok
         threshold = self.probe.successThreshold if ok else self.probe.failureThreshold

@@ -236,7 +236,9 @@ def _log_routes(app: FastAPI, agent: Agent, log_offsets: LogReadOffsets) -> None
 
 
 def log_source(worker: PodWorker, container: str, previous: bool) -> RuntimeContainer:
-    """Returns the container attempt whose log is requested."""
+    """Returns the container instance whose log `kubectl logs` should show: the current one, or with `previous` the one
+    that terminated before it.
+    """
     name = worker.pod.metadata.name
     attempts = [c for c in worker.runtime_pod.attempts(container) if c.log_path]
     if previous:

@@ -50,7 +50,10 @@ _CPU_LIMIT_METRICS = ("container_cpu_cfs_", "container_spec_cpu_quota")
 def cadvisor_metrics(
     sample: StatsSample, workers: Sequence[PodWorker], cgroups: CgroupManager, root: str, machine: MachineInfo
 ) -> str:
-    """Renders /metrics/cadvisor. `root` is the kubepods cgroup. Blocks on a few files per container."""
+    """Returns the Prometheus text for the kubelet's /metrics/cadvisor endpoint.
+
+    `root` is the kubepods cgroup. Blocks while it reads a few files per container.
+    """
     paths = {worker.pod.uid: pod_cgroup_path(worker.pod, root) for worker in workers}
     images = {
         (pod_worker.pod.uid, container.name): container.image

@@ -91,7 +91,7 @@ def tail_offset(file: BinaryIO, lines: int) -> int:
 
 
 class LineFilter:
-    """Converts CRI lines to the client's format, and counts bytes for limitBytes."""
+    """Converts the lines of a CRI log file to the output of `kubectl logs`, and enforces limitBytes."""
 
     def __init__(self, options: LogOptions) -> None:
         self._options = options
@@ -153,7 +153,11 @@ class LogReadOffsets:
         self._offsets[container] = (now + READ_OFFSET_TTL, position)
 
     def pop_attach_query(self, container: str) -> str:
-        """Returns the query for the URL of an attach, with the length of the log that the client has read."""
+        """Returns a URL query string that tells the runtime, on attach, how much of the container's log the client has
+        already read.
+
+        The stored offset is then forgotten. Returns "" if the log was not read recently.
+        """
         expires_at, position = self._offsets.pop(container, (0.0, 0))
         return f"?heard={position}" if expires_at > self._clock.monotonic() else ""
 

@@ -63,7 +63,10 @@ class HealthApp:
 
 
 class LazyApiApp:
-    """The HTTPS API, whose routes are imported at the first request."""
+    """The ASGI application of the kubelet's HTTPS API.
+
+    It imports the FastAPI routes only when the first request arrives.
+    """
 
     def __init__(self, agent: Agent, stats: StatsProvider) -> None:
         self._health = HealthApp(agent)

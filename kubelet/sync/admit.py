@@ -105,7 +105,10 @@ def pod_requests(pod: Pod) -> ResourceList:
 
 
 def check_resource_fit(pod: Pod, used: ResourceList, count: int, node: NodeAdmissionInfo) -> PodFailure | None:
-    """Returns an OutOf… rejection if a pod does not fit alongside `count` pods that request `used`; otherwise None."""
+    """Checks whether a pod's requests fit on the node next to `count` other pods that together request `used`.
+
+    Returns None if they fit, and otherwise a rejection with a reason such as OutOfcpu.
+    """
     allocatable = {"pods": 110, **node.allocatable}
     used = {**used, "pods": Quantity.of(count)}
     dra_resources = {resource for _, resource in pod.dra_extended_resources}

@@ -20,8 +20,10 @@ from kubelet.sync.admit import NodeAdmissionInfo, PodFailure, check_resource_fit
 
 
 class PodAllocation:
-    """A pod's desired and allocated resources. `pod` carries the allocated resources, and other
-    components act on it.
+    """Tracks a pod's desired and allocated resources for in-place resize.
+
+    `desired` is the pod as it is in the API. `pod` is the same pod with its allocated resources, which the rest of the
+    kubelet acts on.
     """
 
     def __init__(self, pod: Pod) -> None:
@@ -62,7 +64,7 @@ class PodAllocation:
             self.pending_since = math.inf
 
     def has_completed(self, before: Obj, after: Obj) -> bool:
-        """Returns whether a resize was under way at the time of the pod's last status, and is not in the next one."""
+        """Returns whether an in-place pod resize finished between the pod statuses `before` and `after`."""
         was_resizing, is_resizing = (
             find_condition({"status": status}, "PodResizeInProgress") for status in (before, after)
         )
@@ -111,7 +113,10 @@ class NodeResourcePool:
         self._used = aggregate_containers(self._requests.values(), ())
 
     def try_reserve(self, pod: Pod) -> PodFailure | None:
-        """Replaces a pod's reservation with its new requests. If they do not fit, changes nothing and returns why."""
+        """Tries to reserve node resources for a resized pod in place of its previous requests.
+
+        Returns None on success. If the new requests do not fit, nothing changes and the reason is returned.
+        """
         previous = self._requests[pod.uid]
         if (
             self._node.static_cpus

@@ -48,7 +48,11 @@ CONTAINER_TYPES = {
 
 @dataclass(slots=True)
 class SyncResult:
-    """The result of executing PodActions. `waiting` holds containers that could not start; `retry_at` is pod-wide."""
+    """The result of executing the actions of one pod sync.
+
+    `waiting` holds the waiting state of each container that could not start. `retry_at` is the time at which to retry
+    the whole pod.
+    """
 
     waiting: dict[str, Waiting] = field(default_factory=dict)
     retry_at: float = 0.0
@@ -62,8 +66,9 @@ class PodActionExecutor:
         self._launcher = ContainerLauncher(deps)
 
     async def execute(self, pod: Pod, runtime_pod: RuntimePod, actions: PodActions, backoff: Backoff) -> SyncResult:
-        """Executes a plan: kills, sandbox creation and container starts. A finished pod is stopped by its worker
-        instead.
+        """Executes the planned actions of a pod sync: kills containers, creates the sandbox and starts containers.
+
+        The result says which containers could not start. Stopping a finished pod is left to its pod worker.
         """
         result = SyncResult(waiting=dict(actions.waiting))
         if not pod.spec.hostNetwork and (error_message := self._deps.state.network_error):

@@ -20,7 +20,10 @@ CACHE_SIZE = 1000
 
 
 class PolicyTimeoutError(Exception):
-    """kube_proxy has not confirmed the pod's rules, so the pod's containers must not start."""
+    """Raised when kube-proxy does not confirm in time that a new pod's NetworkPolicies are enforced.
+
+    The pod's containers must not start yet.
+    """
 
 
 class NetworkPolicyGate:
@@ -33,10 +36,11 @@ class NetworkPolicyGate:
         self._confirmed: dict[str, None] = {}
 
     async def wait_for_policies(self, pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
-        """Waits until kube-proxy enforces a new pod's NetworkPolicies.
+        """Waits until kube-proxy enforces a new pod's NetworkPolicies, and returns whether the cluster has any
+        NetworkPolicies.
 
-        Returns whether the cluster has any; False at once for a sandbox that was already announced. Raises
-        `PolicyTimeoutError`.
+        Returns False at once if kube-proxy has already confirmed this sandbox. Raises `NetworkPolicyTimeoutError` if it
+        does not respond in time.
         """
         if self._path is None or sandbox_id in self._confirmed:
             return False

@@ -66,14 +66,18 @@ def restarted_at(pod: Pod, runtime_pod: RuntimePod) -> float:
 
 
 def predates_restart(attempt: RuntimeContainer, since: float) -> bool:
-    """Returns whether the attempt is older than the restart at `since`, as `restarted_at` returns it."""
+    """Returns whether a container instance dates from before `since`, the time at which a RestartAllContainers rule
+    last restarted its pod.
+    """
     return (attempt.decided_at or attempt.created_at or attempt.started_at) < since
 
 
 def decided_at(pod: Pod, runtime_pod: RuntimePod) -> float:
-    """Returns the decision time to record on containers that start now; 0.0 without a RestartAllContainers rule.
+    """Returns the timestamp to record on containers that are started now, or 0.0 if the pod has no RestartAllContainers
+    rule.
 
-    It makes them count as older than a pod restart that has not been observed yet.
+    The timestamp is that of the pod state on which the start was decided. If a container exit that has not been
+    observed yet triggers the rule, these containers count as older and are restarted too.
     """
     return max(runtime_pod.observed_at, restarted_at(pod, runtime_pod)) if can_restart_all(pod) else 0.0
 

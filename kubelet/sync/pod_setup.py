@@ -21,14 +21,19 @@ MAX_EVENT_INTERVAL = 122.0
 
 @dataclass(frozen=True, slots=True)
 class MountEventBackoff:
-    """The last event about a volume that cannot be set up, and the time from which it may be repeated."""
+    """The back-off state that limits how often a pod's volume mount failure is reported as an Event: the last message,
+    and when it may be repeated.
+    """
 
     message: str = ""
     interval: float = 0.0
     next_event_at: float = 0.0
 
     def postponed(self, message: str, now: float) -> "MountEventBackoff":
-        """Returns a state that delays the first event, for conditions that are only errors if they persist."""
+        """Returns a back-off state that delays the first Event with `message`.
+
+        Used for volume mount problems that are only errors if they persist.
+        """
         return (
             self
             if message == self.message
@@ -36,7 +41,9 @@ class MountEventBackoff:
         )
 
     def after_event(self, message: str, now: float) -> "MountEventBackoff | None":
-        """Returns the state after emitting an event; None if it would repeat the last event too soon."""
+        """Returns the new back-off state if a mount failure Event with `message` may be recorded now, or None if it
+        would repeat the last Event too soon.
+        """
         if message != self.message:
             return MountEventBackoff(message, VOLUME_RETRY, now + VOLUME_RETRY)
         if now < self.next_event_at:

@@ -42,7 +42,7 @@ class ManifestError(Exception):
 
 
 def parse_static_pod(text: str, file: str, node: str, now: float) -> Obj:
-    """Returns the pod in a manifest, with the defaults that the apiserver would add, its node and its uid."""
+    """Parses a static pod's manifest and returns the Pod, with API defaults, its node name and its UID filled in."""
     try:
         body = next(yaml.safe_load_all(text), None)  # as in upstream, only the first document counts
     except yaml.YAMLError as error:

@@ -30,9 +30,10 @@ class HookError(Exception):
 
 
 def grace_period(pod: Pod, container: Container | None, cause: str = "", override: int | None = None) -> int:
-    """Returns the seconds between SIGTERM and SIGKILL.
+    """Returns a container's termination grace period, the seconds between SIGTERM and SIGKILL.
 
-    This is the smaller of `override` and the deletion grace period; without either, the failed probe's or the pod's.
+    This is the smaller of `override` and the pod's deletionGracePeriodSeconds. If neither is set,
+    terminationGracePeriodSeconds of the failed probe or of the pod applies.
     """
     if cause == CAUSE_RESTART_ALL:
         return 0

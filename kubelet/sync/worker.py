@@ -149,9 +149,9 @@ class PodWorker:
 
     @property
     def reserves_resources(self) -> bool:
-        """Whether resources must be reserved for the pod, even before admission.
+        """Whether the pod's requests count against the node's resources, which they do even before admission.
 
-        False once it is deleted: the scheduler may have assigned its resources to other pods.
+        False once the pod is deleted, since the scheduler may have assigned its resources to other pods.
         """
         return not self.is_gone and self.state in ACTIVE_STATES
 

@@ -26,7 +26,11 @@ class FileProjection:
 
 
 def write_atomically(target: Path, payload: Mapping[str, FileProjection], *, fs_group: int | None = None) -> bool:
-    """Makes `target` contain exactly `payload`. Returns False if it did already. Raises ValueError for unsafe paths."""
+    """Atomically replaces the files in the volume directory `target` with `payload`, a map from relative path to
+    content.
+
+    Returns whether anything changed. Raises ValueError for unsafe paths.
+    """
     for path in payload:
         parts = path.split("/")
         if not path or path.startswith("/") or len(path) > 4096:

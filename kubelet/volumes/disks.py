@@ -34,7 +34,10 @@ class VolumeMounter:
         self._locks = KeyedLocks()
 
     async def is_mounted(self, target: str) -> bool:
-        """Reads only the mount table, so it also returns if the filesystem is unresponsive."""
+        """Returns whether `target` is a mount point.
+
+        Reads only the mount table, so an unresponsive filesystem cannot block the call.
+        """
         return target in await asyncio.to_thread(self._mounts.mount_points, Path(target))
 
     def target(self, uid: str, volume: str) -> Path:
@@ -42,9 +45,10 @@ class VolumeMounter:
         return self._root / "pods" / uid / "volumes" / PLUGIN_DIR / volume
 
     async def bind(self, uid: str, volume: str, source: str, options: Sequence[str], bidirectional: bool) -> str:
-        """Bind-mounts a directory unless that is done, applies `options`, and returns the mount point.
+        """Bind-mounts the host directory `source` as a pod's local volume with the mount `options`, and returns the
+        mount point.
 
-        Raises VolumeError or OSError. Upstream: pkg/volume/local/local.go.
+        An existing mount is reused. Raises VolumeError or OSError. Upstream: pkg/volume/local/local.go.
         """
         target = self.target(uid, volume)
 

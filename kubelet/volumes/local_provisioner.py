@@ -53,7 +53,9 @@ class LocalProvisioner:
         self._removal_lock = asyncio.Lock()
 
     def on_node_update(self, node: Obj | None) -> None:
-        """Reads provisioning requests from the annotations of an updated Node."""
+        """Reads from an updated Node's annotations which local volumes the provisioner asks this kubelet to create or
+        delete.
+        """
         annotations = node["metadata"].get("annotations") or {} if node is not None else {}
         self._requests = {
             name: value
@@ -75,13 +77,20 @@ class LocalProvisioner:
                         group.create_task(self._handle_request(name, request))
 
     async def expire_trash(self, retention: float) -> None:
-        """Runs forever. Removes deleted volumes after `retention` seconds, or earlier while their disk is low."""
+        """Periodically erases the data of deleted local volumes from the trash directory, until cancelled.
+
+        Data is erased after `retention` seconds, or earlier if disk space is low.
+        """
         while True:
             await self._clock.sleep(PURGE_PERIOD)
             await self._purge(lambda entry: self._clock.now() - entry.time >= retention or self._volumes.is_disk_low())
 
     async def reclaim(self, filesystem: Path) -> bool:
-        """Empties the trash if it is on the same filesystem as this path. Returns whether anything was removed."""
+        """Frees disk space by erasing the data of deleted local volumes, if their trash directory is on the same
+        filesystem as the path `filesystem`.
+
+        Returns whether anything was removed.
+        """
         try:  # eviction must not wait for a volumes directory on an unresponsive NAS
             is_same = await probe(
                 str(self.volumes_dir), lambda: self.volumes_dir.stat().st_dev == filesystem.stat().st_dev

@@ -77,7 +77,11 @@ def unmount_all(mounts: Mounts, below: Path) -> None:
 
 
 def open_subpath(root: Path, relative: str, create_mode: int | None) -> int:
-    """Opens root/relative (O_PATH). Missing directories are created if there is a mode for them. Raises VolumeError."""
+    """Opens the subPath `relative` in the volume at `root` without following symlinks, and returns an O_PATH file
+    descriptor.
+
+    If `create_mode` is given, missing directories are created with that mode. Raises VolumeError for an unsafe path.
+    """
     parts = [p for p in relative.split("/") if p not in ("", ".")]
     if ".." in parts:
         raise VolumeError(f'subPath "{relative}" must not contain ".."')
@@ -156,7 +160,10 @@ def link_block_device(root: Path, uid: str, plugin: str, volume: str, device: st
 
 
 def unlink_block_devices(root: Path, uid: str) -> None:
-    """Removes a pod's block device links from the plugin directories. Needs the pod's directory, which names them."""
+    """Removes the symlinks to a pod's block devices from the volume plugins' directories.
+
+    Call it before the pod's directory is deleted, since the links are found through it.
+    """
     for link in (root / "pods" / uid / VOLUME_DEVICES_DIR).glob("*/*"):
         directory = _global_map_path(root, link.parent.name, link.name)
         (directory / uid).unlink(missing_ok=True)

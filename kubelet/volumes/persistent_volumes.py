@@ -53,7 +53,10 @@ class ClaimedVolume:
 
     @property
     def is_kubelet_mount(self) -> bool:
-        """Whether the kubelet has mounted it. Without that mount, `path` is an empty directory."""
+        """Whether the kubelet itself mounts this volume (a local disk, local directory or NFS export).
+
+        Without that mount, `path` is an empty directory.
+        """
         return bool(self.disk or self.directory) or self.plugin == NFS
 
 

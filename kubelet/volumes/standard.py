@@ -31,13 +31,18 @@ _TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED})\.({VOLUME_NAME.patter
 
 
 def is_standard(volume: Obj) -> bool:
-    """Returns whether a PersistentVolume was created by the provisioner of the class `standard`."""
+    """Returns whether a PersistentVolume was created by skiff's built-in local provisioner, which serves the
+    StorageClass `standard`.
+    """
     annotations = volume["metadata"].get("annotations") or {}
     return annotations.get(PROVISIONED_BY) == PROVISIONER and "local" in volume["spec"]
 
 
 class ClaimRecord(msgspec.Struct, frozen=True):
-    """What is needed to recognize a volume and create its PVC again after the API objects are gone."""
+    """The namespace, name, size and StorageClass of the PVC that last used a local volume.
+
+    It is stored on disk, so that the PVC can be created again after the API objects are gone.
+    """
 
     namespace: str = ""
     name: str = ""
@@ -46,7 +51,7 @@ class ClaimRecord(msgspec.Struct, frozen=True):
 
     @classmethod
     def from_pv(cls, volume: Obj) -> "ClaimRecord":
-        """Returns the record for a PersistentVolume."""
+        """Returns a record of the PVC to which a PersistentVolume is bound, with the volume's size and StorageClass."""
         spec = volume["spec"]
         claim = spec.get("claimRef") or {}
         size = spec["capacity"]["storage"]
@@ -71,7 +76,7 @@ class StandardVolumes:
         self.trash = directory / ".trash"
 
     def names(self) -> list[str]:
-        """Returns the names of the volumes that are not in the trash."""
+        """Returns the sorted names of the locally provisioned volumes on this node, excluding deleted ones."""
         return sorted(path.name for path in self.directory.glob("pvc-*") if VOLUME_NAME.fullmatch(path.name))
 
     def claim(self, volume: str) -> ClaimRecord:
@@ -88,9 +93,11 @@ class StandardVolumes:
                 (self.claims / volume).write_bytes(msgspec.json.encode(claim))
 
     def locate(self, volume: str) -> Path | None:
-        """Returns the directory of a volume that exists in the API, or None if its data are not here.
+        """Returns the data directory of a locally provisioned PersistentVolume, or None if its data is not on this
+        node.
 
-        A deleted volume is taken out of the trash: a restore has brought its PersistentVolume back.
+        The PersistentVolume must exist in the API. If its data is in the trash directory, as after a restore from a
+        backup, it is moved back.
         """
         if not VOLUME_NAME.fullmatch(volume):
             return None
@@ -103,18 +110,23 @@ class StandardVolumes:
         return path
 
     def trashed(self) -> list[TrashEntry]:
-        """Returns the contents of the trash, oldest first."""
+        """Returns the local volumes whose data is still kept in the trash directory, oldest first."""
         matches = filter(None, (_TRASH_ENTRY.fullmatch(path.name) for path in self.trash.glob("*")))
         return sorted(TrashEntry(int(match[1]), match[2], match[3], self.trash / match[0]) for match in matches)
 
     def trash_path(self, volume: str, reason: str, now: float) -> Path:
-        """Returns an unused path in the trash."""
+        """Returns an unused path in the trash directory to which a local volume's data can be moved.
+
+        Its name contains the time and `reason`.
+        """
         while (path := self.trash / f"{int(now)}.{reason}.{volume}").exists():
             now += 1
         return path
 
     def delete(self, volume: str, now: float) -> None:
-        """Moves a volume to the trash."""
+        """Deletes a local volume by moving its data to the trash directory, from which it can be recovered until it is
+        purged.
+        """
         self.trash.mkdir(mode=0o700, exist_ok=True)
         (self.directory / volume).rename(self.trash_path(volume, DELETED, now))
         sync_directory(self.directory)

@@ -88,7 +88,11 @@ class VolumeStatsCollector:
 
 
 def measure_volume(path: str, claimed: ClaimedVolume | None) -> VolumeStats:
-    """Returns the usage of a claimed volume's filesystem, or adds up the files of any other volume. Blocks."""
+    """Returns a pod volume's capacity and usage. Blocks.
+
+    For a PVC, CSI or NFS volume (`claimed`), these are the filesystem's statistics. For other volumes, file sizes are
+    added up.
+    """
     if claimed is not None and claimed.block_pv_name:
         with open(path, "rb") as device:
             return VolumeStats(capacity=device.seek(0, os.SEEK_END))

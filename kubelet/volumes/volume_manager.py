@@ -138,9 +138,10 @@ class VolumeManager:
         self._paths[pod.uid] = paths
 
     async def verify(self, pod: Pod, container: Container) -> None:
-        """Checks a container's volumes before each of its starts. Raises ConfigError.
+        """Checks before each container start that the container's volumes still exist on the host. Raises ConfigError
+        if not.
 
-        The runtime would create a missing directory, and the container would run without its data.
+        Otherwise the runtime would create a missing directory, and the container would run without its data.
         """
         names = {mount.name for mount in container.volumeMounts or ()} & self.volume_paths(pod.uid).keys()
         for volume in pod.used_volumes():
@@ -285,7 +286,10 @@ class VolumeManager:
         return any(path in self._sources(uid) for uid in [*self._paths, *self._claimed])
 
     def env_files(self, pod: Pod, container: Container) -> dict[tuple[str, str], bytes | None]:
-        """Returns the files that the container's variables refer to, by volume and path. Blocks. Raises ConfigError."""
+        """Reads the files that a container's environment variables refer to through `fileKeyRef`.
+
+        Returns their contents by (volume name, path), with None for a missing file. Blocks. Raises ConfigError.
+        """
         contents: dict[tuple[str, str], bytes | None] = {}
         for variable in container.env or ():
             ref = variable.valueFrom.fileKeyRef if variable.valueFrom is not None else None

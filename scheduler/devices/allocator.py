@@ -50,7 +50,10 @@ class SearchLimitError(Exception):
 
 
 class AllocationError(Exception):
-    """A ResourceClaim cannot be allocated on any node, due to itself or a pool whose devices it requests in full."""
+    """Raised when a ResourceClaim cannot be allocated on any node.
+
+    The cause is the claim itself, or a resource pool from which it requests all devices.
+    """
 
 
 #: Whether a device fulfils the selectors of a request and of its class.

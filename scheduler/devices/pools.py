@@ -24,7 +24,10 @@ class Pool:
     slices: Sequence[SliceSpec]
 
     def unusable_reason(self, accessible: Sequence[SliceSpec]) -> str:
-        """Returns why the pool is unusable now, or "". `accessible` are the slices that the node can use."""
+        """Returns why no devices can be allocated from this DRA resource pool now, or "" if they can.
+
+        `accessible` are the pool's ResourceSlices that the candidate node can use.
+        """
         if len(self.slices) != self.slices[0].pool.resourceSliceCount:
             return "being updated"  # by its driver, which has not published all of it yet
         devices = [device.name for spec in accessible for device in spec.devices]
@@ -62,7 +65,11 @@ class AllocatedDevices:
     _share_counts: Counter[DeviceId] = field(default_factory=Counter)
 
     def count(self, results: Sequence[DeviceResult], step: int) -> None:
-        """Adds (`step` 1) or removes (-1) allocation results. Changes nothing if it raises."""
+        """Marks the devices in a ResourceClaim's allocation `results` as allocated (`step` is 1) or as released (`step`
+        is -1).
+
+        Nothing changes if it raises.
+        """
         counted = [result for result in results if not result.adminAccess]  # admin access leaves a device free
         deltas = [
             {name: Quantity.parse(text) * step for name, text in result.consumedCapacity.items()} for result in counted

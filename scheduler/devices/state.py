@@ -20,7 +20,10 @@ from scheduler.queue import DEVICE_CLASS_CHANGED, DEVICES_CHANGED
 
 @dataclass(frozen=True)
 class Reservation:
-    """A ResourceClaim update due before binding: the pod as a consumer, and the allocation if it has none yet."""
+    """An update that must be written to a ResourceClaim before its pod is bound.
+
+    It adds the pod to reservedFor, and sets the allocation if the claim has none.
+    """
 
     claim: devices.ResourceClaim
     allocation: Obj | None = None
@@ -173,9 +176,10 @@ class DeviceState:
                 self._pending[_pending_key(reservation)] = reservation
 
     async def forget(self, reservations: Sequence[Reservation], written: Sequence[int]) -> bool:
-        """Drops assumed allocations once the informer has passed the `written` revisions, even if it skipped them.
+        """Drops the in-memory (assumed) device allocations of `reservations`, and returns whether that frees any
+        devices.
 
-        Returns whether that frees devices.
+        First waits until the ResourceClaim informer has reached or passed the resourceVersions in `written`.
         """
         await self.claims.wait_for(lambda: self.claims.revision >= max(written, default=0))
         keys = [_pending_key(r) for r in reservations if self._pending.get(_pending_key(r)) is r]

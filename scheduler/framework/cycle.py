@@ -81,7 +81,9 @@ def schedule_with_diagnosis(
 
 
 def find_feasible_nodes(pod: PodInfo, table: NodeTable, filters: Iterable[FilterPlugin]) -> Mask:
-    """The nodes that pass all filters."""
+    """Runs the filter plugins for a pod, and returns a boolean array that is true for each node that passes all of
+    them.
+    """
     mask = table.live.copy()
     for plugin in filters:
         mask &= plugin.filter(pod, table).passing(table)
@@ -91,7 +93,10 @@ def find_feasible_nodes(pod: PodInfo, table: NodeTable, filters: Iterable[Filter
 def select_host(
     pod: PodInfo, table: NodeTable, mask: Mask, scores: Scores, plugins: WeightedPlugins, rng: Rng, nominated: str
 ) -> str:
-    """The best of the nodes in `mask`; the scores of `plugins` are added to `scores`."""
+    """Returns the name of the highest-scoring node among the feasible nodes in `mask`.
+
+    The weighted scores of `plugins` are added to the precomputed `scores`. The `nominated` node wins if it is feasible.
+    """
     if nominated in table.rows and mask[table.rows[nominated]]:
         return nominated
     if np.count_nonzero(mask) > 1:

@@ -120,7 +120,10 @@ class Profile:
         ]
 
     def with_extender_results(self, filter_and_score: Any, unresolvable: FilterPlugin) -> "Profile":
-        """Returns a copy with the extenders' results for one pod. Preemption cannot change the `unresolvable` part."""
+        """Returns a copy of this scheduling profile that also applies the scheduler extenders' responses for one pod.
+
+        `unresolvable` holds the node rejections that preemption cannot resolve.
+        """
         profile = copy(self)
         profile.filters = [*self.filters, filter_and_score]
         profile.scores = [*self.scores, (filter_and_score, 1.0)]

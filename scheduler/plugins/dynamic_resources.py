@@ -58,7 +58,9 @@ class DynamicResources:
         self._extended_claim_for: Callable[[str], ExtendedClaim | None] = lambda node: None
 
     def is_dra_resource(self, resource: str) -> bool:
-        """Whether a DeviceClass stands for an extended resource, on nodes without a device plugin for it."""
+        """Returns whether a DRA DeviceClass provides the extended resource `resource` on nodes that have no device
+        plugin for it.
+        """
         return "/" in resource and resource in self._state.extended_resources
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:

@@ -34,7 +34,9 @@ SYSTEM_DEFAULTS: Sequence[Obj] = (
 
 
 def effective_selector(constraint: SpreadConstraint, pod: PodInfo) -> LabelSelector | None:
-    """The selector with the pod's own values for matchLabelKeys."""
+    """Returns the label selector of a topology spread constraint, extended by the pod's own values for the constraint's
+    matchLabelKeys.
+    """
     selector = constraint.labelSelector
     pod_labels = {k: pod.pod.metadata.labels[k] for k in constraint.matchLabelKeys if k in pod.pod.metadata.labels}
     if selector is None or not pod_labels:

@@ -50,11 +50,14 @@ class BytePipe(Protocol):
     async def send(self, data: bytes) -> None: ...
 
     async def close(self) -> None:
-        """Sends nothing more. The code that accepted the connection closes it."""
+        """Ends the sending direction of the byte stream.
+
+        The underlying connection is closed by the code that accepted it.
+        """
 
 
 class ConnectionPipe:
-    """A TCP or unix connection after its HTTP head."""
+    """A bidirectional byte stream over a TCP or Unix socket connection whose HTTP headers have already been read."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader

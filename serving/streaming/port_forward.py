@@ -22,7 +22,10 @@ WEBSOCKET_VERSIONS = (TUNNEL_PROTOCOL, "v4.channel.k8s.io", "v4.base64.channel.k
 
 
 async def serve_spdy(session: SpdySession, connect: Connect) -> None:
-    """Pairs streams as they arrive and serves each pair in its own task, until the client disconnects."""
+    """Serves port-forwarding over SPDY until the client disconnects.
+
+    Each forwarded connection consists of a data stream and an error stream, and is served in its own task.
+    """
     unpaired: dict[str, SpdyStream] = {}
     async with background_tasks() as start:  # cancelled on exit, since a pod may never close its connection
         start(session.run())
@@ -87,9 +90,10 @@ async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, write
 
 
 async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], connect: Connect) -> None:
-    """For the i-th port, channel 2i carries data and 2i+1 errors; each begins with the port number.
+    """Serves port-forwarding over WebSocket channels.
 
-    Returns when the client leaves, or when the pod has closed all connections: channels cannot end one by one.
+    For the i-th port, channel 2i carries data and channel 2i+1 errors; each begins with the port number. Channels
+    cannot be closed individually, so this returns when the client leaves or the pod has closed all connections.
     """
 
     writers: dict[int, StreamWriter] = {}

@@ -67,7 +67,7 @@ Event = StreamOpened | StreamData | StreamReset
 
 
 class SpdyConnection:
-    """The server's side of a connection."""
+    """The state machine of the server side of a SPDY/3.1 connection. It parses and produces frames, and does no I/O."""
 
     #: Clients open streams with odd ids.
     _peer_parity = 1

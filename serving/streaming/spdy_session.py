@@ -9,7 +9,10 @@ from serving.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, St
 
 
 class InputBuffer:
-    """A bounded buffer of unread stream input. End of file needs no room, so that nothing before it is lost."""
+    """A bounded buffer for the unread input of a SPDY stream.
+
+    End of file can be recorded even when the buffer is full, so no data is lost.
+    """
 
     def __init__(self) -> None:
         self._parts: asyncio.Queue[bytes] = asyncio.Queue(64)
@@ -83,7 +86,10 @@ class SpdyStream:
 
 
 class SpdySession:
-    """`run` reads the connection; `accept` returns the streams that the peer opens."""
+    """A SPDY/3.1 session over a byte stream.
+
+    `run` reads and dispatches frames, and `accept` returns each stream that the peer opens.
+    """
 
     def __init__(self, pipe: BytePipe) -> None:
         self._pipe = pipe

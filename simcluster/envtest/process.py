@@ -74,7 +74,11 @@ async def _run(loop: ClusterLoop, stub: socket.socket, import_cache: ImportCache
 
 
 def receive_flags(stub: socket.socket) -> tuple[list[str], list[int]]:
-    """Returns the flags and extra file descriptors that a stub sends, and adopts the stub's stdout and stderr."""
+    """Receives and returns the command-line flags and extra file descriptors of envtest's stand-in `etcd` or
+    `kube-apiserver` executable.
+
+    `stub` is the socket connected to it. This process also takes over its stdout and stderr.
+    """
     stub.setblocking(True)  # it sends them at once
     message, descriptors, _, _ = socket.recv_fds(stub, 1 << 17, 3)
     for std_fd in (1, 2):

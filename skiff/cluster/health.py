@@ -26,7 +26,11 @@ MAX_CLOCK_SKEW_SECONDS = 60.0
 
 
 def inspect_node(layout: Layout) -> Iterator[Finding]:
-    """Yields problems only: missing data, and components that run outdated code. Works without settings, too."""
+    """Checks this node for missing data and for components that run outdated code, and yields a `skiff doctor` result
+    for each problem.
+
+    Works even if the settings file is missing.
+    """
     try:
         storage.check(layout)
     except SettingsError as error:

@@ -91,7 +91,9 @@ async def create_temporary_admin(client: RestClient, name: str, ttl_seconds: int
 
 
 async def delete_temporary_admin(client: RestClient, name: str) -> None:
-    """Deletes the ServiceAccount and its binding, which invalidates its token."""
+    """Deletes the temporary cluster-admin ServiceAccount of a dashboard login and its binding, which invalidates the
+    login token.
+    """
     for collection in (BINDINGS, ACCOUNTS.format(NAMESPACE)):
         with tolerate(404):
             await client.delete(f"{collection}/{name}")

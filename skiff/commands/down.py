@@ -81,7 +81,10 @@ def _confirm_deletion(layout: Layout) -> None:
 
 
 def deletion_summary(layout: Layout) -> list[str]:
-    """Returns one line for each kind of data that will be deleted. Works with unreadable settings too."""
+    """Returns the lines that tell the user which data `skiff delete` will remove from this node.
+
+    Works even if the node's settings are unreadable.
+    """
     node = teardown.readable_settings(layout)
     lines = [_describe_node(node, layout)]
     volumes = [path for path in storage.volumes_directory(layout).glob("pvc-*") if path.is_dir()]

@@ -9,7 +9,10 @@ from skiff.cluster.host.preflight import Finding
 
 
 def print_findings(findings: Iterable[Finding]) -> None:
-    """Prints one line per finding, followed by the advice if it is a warning or a failure."""
+    """Prints one line for each diagnostic check result, marked ok, warn or FAIL.
+
+    Warnings and failures are followed by a suggested fix.
+    """
     for finding in findings:
         mark = "ok  " if finding.ok else ("FAIL" if finding.fatal else "warn")
         click.echo(f"{mark}  {finding.subject}: {finding.detail}")

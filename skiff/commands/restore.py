@@ -22,7 +22,9 @@ from skiff.commands.conventions import STATE_DIR, Progress, fail
 
 @dataclass(frozen=True)
 class Prompts:
-    """Prompts for the decisions that no flag has made."""
+    """Asks the user whether `skiff restore` may replace the datastore and overwrite volumes, unless command-line flags
+    have already answered that.
+    """
 
     yes: bool
     overwrite: bool | None
@@ -40,7 +42,10 @@ class Prompts:
 
 
 def confirm(question: str, flags: str) -> bool:
-    """Returns the user's decision. Without a user, ends the command and names the `flags` to pass instead."""
+    """Asks a yes/no question on the terminal and returns whether the user agreed.
+
+    If no answer can be read, exits with a message that suggests passing `flags` instead.
+    """
     try:
         return click.confirm(question)
     except click.Abort:

@@ -272,7 +272,10 @@ def resolve_settings(layout: Layout, overrides: dict[str, object], apiserver_por
 
 
 def parse_extra_config(entries: Sequence[str]) -> dict[str, str]:
-    """`COMPONENT.FLAG` -> value. Empty entries are ignored, so a single empty one removes all earlier settings."""
+    """Parses --extra-config entries of the form `COMPONENT.FLAG=VALUE` into a map from `COMPONENT.FLAG` to value.
+
+    Empty entries are ignored, so passing a single empty one clears all earlier settings.
+    """
     parsed = {}
     for entry in filter(None, entries):
         name, equals, value = entry.partition("=")
@@ -284,7 +287,8 @@ def parse_extra_config(entries: Sequence[str]) -> dict[str, str]:
 
 
 def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process], is_running: bool = False) -> None:
-    """Has the components validate their flags before anything is changed. Raises SettingsError.
+    """Validates the --extra-config flags by having each component check them, before anything is changed. Raises
+    SettingsError if one is invalid.
 
     If the cluster `is_running`, the apiserver also validates its configuration files, since a mistake would cause an
     outage.
@@ -303,7 +307,11 @@ def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process
 
 
 def parse_history(text: str) -> float:
-    """Returns --history in seconds, and prints its memory cost. Raises SettingsError."""
+    """Parses the --history flag, which sets how long the datastore keeps old object versions, and returns it in
+    seconds.
+
+    Also prints its memory cost. Raises SettingsError if it is invalid.
+    """
     try:
         seconds = parse_ttl(text)
     except ValueError:

@@ -105,7 +105,9 @@ def find_plugin(arguments: list[str]) -> list[str] | None:
 
 
 def is_mutating_command() -> bool:
-    """Whether the running command must not be interrupted half-way."""
+    """Returns whether the running skiffctl command makes changes, and so must finish even if its output pipe is
+    closed.
+    """
     context = click.get_current_context(silent=True)
     command_path = context.command_path.split() if context is not None else []
     return len(command_path) > 1 and COMMANDS[command_path[1]].section in (

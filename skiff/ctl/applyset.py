@@ -24,7 +24,10 @@ _TOOL = "kubectl"
 
 
 class ApplySet:
-    """The set that --applyset names. Call `begin` before the first object is applied, and `finish` after pruning."""
+    """An ApplySet (KEP-3659): the group of objects that `apply --prune --applyset` manages.
+
+    Call `begin` before the first object is applied, and `finish` after pruning.
+    """
 
     def __init__(self, session: Session, mapper: RESTMapper, options: Obj) -> None:
         namespace = session.flags.namespace or ""
@@ -43,7 +46,10 @@ class ApplySet:
         self.namespaces: set[str] = set()
 
     async def begin(self, objects: list[Obj]) -> None:
-        """Loads the set and labels `objects` in place. Raises CommandError if the parent is not usable."""
+        """Reads the ApplySet's parent Secret or ConfigMap, and adds the membership label to `objects` in place.
+
+        Raises CommandError if the parent is not usable.
+        """
         annotations = await self._read_parent()
         kinds = set(annotations.get(_KINDS, "").split(",")) - {""}
         self.namespaces = set(annotations.get(_NAMESPACES, "").split(",")) - {""}
@@ -61,7 +67,9 @@ class ApplySet:
         await self._write_parent(kinds | _kinds(objects), self.namespaces | _namespaces(objects))
 
     async def finish(self, applied: list[Obj]) -> None:
-        """Records that the set now consists of the `applied` objects."""
+        """Updates the ApplySet's parent object so that it lists exactly the kinds and namespaces of the `applied`
+        objects.
+        """
         await self._write_parent(_kinds(applied), _namespaces(applied))
 
     async def _read_parent(self) -> dict[str, str]:

@@ -56,9 +56,9 @@ def rank(message: str) -> int:
 
 
 def explain(message: str, values: Mapping[str, str]) -> str:
-    """Explains a message as "cause; fix".
+    """Returns a plain-language explanation of an error message from a cluster component, in the form "cause; fix".
 
-    `values` fills placeholders such as `owner`, the object that the user can edit.
+    `values` fills placeholders in the explanation, such as `owner`, the object that the user can edit.
     """
     message, values = (
         _CONTAINER_OUTPUT.sub("", message),
@@ -77,7 +77,10 @@ def explain(message: str, values: Mapping[str, str]) -> str:
 
 
 def suggest_names(unknown: str, existing: Iterable[str]) -> str:
-    """Returns a clause that suggests existing names for an unknown name, or ""."""
+    """Returns text such as ", but there is web" to append to a not-found message.
+
+    It suggests `existing` names in place of `unknown`, and is "" if there are none.
+    """
     names = sorted(set(existing) - {""})
     suggestions = difflib.get_close_matches(unknown, names, 1) or names[:3]
     return f", but there is {', '.join(suggestions)}" if suggestions else ""
@@ -119,7 +122,9 @@ def status_problems(obj: Obj) -> list[str]:
 
 
 def lost_node(volume: Obj, nodes: Sequence[Obj]) -> str:
-    """Returns a finding if a PersistentVolume is tied to hosts of which none is a node, otherwise ""."""
+    """Returns a problem description if a PersistentVolume's node affinity names only hosts that are not nodes of the
+    cluster, otherwise "".
+    """
     required = find(".spec.nodeAffinity.required.nodeSelectorTerms", volume)
     hosts = find(".spec.nodeAffinity..[?(@.key=='kubernetes.io/hostname')].values[*]", volume)
     if not required or not hosts:
@@ -164,8 +169,9 @@ def selector_mismatch(service: Obj, pods: Sequence[Obj]) -> str:
 
 
 def pod_placeholders(pod: Obj, container: str = "") -> dict[str, str]:
-    """Returns the placeholder values for messages about a pod. `owner` is the object to edit, such as
-    `deployment/web`.
+    """Returns the values to fill into the message templates of `skiffctl why` for a pod.
+
+    For example, `owner` is the object that the user should edit, such as `deployment/web`.
     """
     metadata = pod["metadata"]
     container_path = f"..[?(@.name=='{container}')]"

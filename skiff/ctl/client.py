@@ -50,7 +50,7 @@ class Client(ExecAuthClient):
             await self._retired.close()
 
     def auth_headers(self) -> dict[str, str]:
-        """The headers with the user's identity, for connections outside of this client."""
+        """Returns the user's HTTP authentication headers, for API connections that do not go through this client."""
         return self._headers()
 
     def _headers(self) -> dict[str, str]:

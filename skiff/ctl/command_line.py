@@ -30,7 +30,10 @@ class CommandEntry:
 
 
 def normalize_arguments(arguments: Sequence[str], options: Sequence[click.Parameter]) -> list[str]:
-    """Rewrites arguments to click's form; leaves everything after `--` unchanged."""
+    """Rewrites kubectl-style arguments, such as `-o=json` and `--wait=false`, into the syntax that click parses.
+
+    Everything after `--` stays unchanged.
+    """
     switches = [option for option in options if isinstance(option, click.Option) and option.is_flag]
     flags = {name: option for option in switches for name in option.opts}
     with_value = {name for option in options if not getattr(option, "is_flag", True) for name in option.opts}

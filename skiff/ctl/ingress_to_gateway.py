@@ -142,7 +142,10 @@ class SourceIngress:
         return result
 
     def backend_ref(self, backend: Obj, ports: dict[tuple[str, str, str], int]) -> Obj:
-        """The backendRef for a backend."""
+        """Converts an Ingress backend to an HTTPRoute backendRef.
+
+        `ports` maps (namespace, Service name, port name) to port numbers.
+        """
         if resource := backend.get("resource"):
             return {"group": resource.get("apiGroup", ""), "kind": resource["kind"], "name": resource["name"]}
         name = backend["service"]["name"]

@@ -40,7 +40,11 @@ async def pods_of(session: Session, target: ObjectTarget) -> list[dict[str, Any]
 
 
 async def resolve_pod(session: Session, reference: str) -> dict[str, Any]:
-    """The pod called `NAME`, or the best pod of `TYPE/NAME`. Raises CommandError if there is none."""
+    """Returns the pod that a command-line argument refers to: the pod `NAME`, or for `TYPE/NAME` a pod of that workload
+    or Service, preferably a ready one.
+
+    Raises CommandError if there is none.
+    """
     if reference and "/" not in reference:
         return await session.client.get(f"/api/v1/namespaces/{session.namespace}/pods/{reference}")
     target = parse_targets([reference], await session.rest_mapper(), session.namespace)[0]

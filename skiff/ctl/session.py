@@ -63,7 +63,7 @@ class Flags:
 
 
 def parse_seconds(text: str) -> float:
-    """Parses `90`, `90s`, `1m30s`. Raises a usage error for other texts."""
+    """Parses a duration such as `90`, `90s` or `1m30s` into seconds. Raises click.UsageError if it is invalid."""
     try:
         return float(text) if re.fullmatch(r"-?\d+(\.\d+)?", text) else parse_duration(text)
     except ValueError:
@@ -71,7 +71,9 @@ def parse_seconds(text: str) -> float:
 
 
 def kubeconfig_paths(flags: Flags) -> list[Path]:
-    """The files, most important first: --kubeconfig, or those in $KUBECONFIG, or ~/.kube/config."""
+    """Returns the kubeconfig files in order of precedence: the --kubeconfig file, or else those in $KUBECONFIG, or else
+    ~/.kube/config.
+    """
     if flags.kubeconfig:
         return [Path(flags.kubeconfig)]
     if paths := [Path(part) for part in os.environ.get("KUBECONFIG", "").split(os.pathsep) if part]:

@@ -40,7 +40,9 @@ _MAX_MESSAGE = 16 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class StreamOptions:
-    """Which streams to connect, and whether this end has a terminal."""
+    """The options of an exec or attach session: which standard streams to connect, and whether the client uses a
+    TTY.
+    """
 
     stdin: bool = False
     stderr: bool = True
@@ -160,7 +162,9 @@ def parse(message: bytes | str) -> tuple[int, bytes]:
 
 
 def exit_code(status: Obj) -> tuple[int, str]:
-    """The exit code of the process, and a message if it never ran."""
+    """Returns the remote process's exit code from the Status that ends an exec session, together with an error message
+    if the process never ran.
+    """
     if status.get("status") == "Success":
         return 0, ""
     if status.get("reason") == "NonZeroExitCode":

@@ -93,7 +93,11 @@ async def resolve(session: Session, args: Sequence[str], *, everywhere: bool = F
 async def list_objects(
     session: Session, target: ObjectTarget, selector: str = "", field_selector: str = ""
 ) -> list[Obj]:
-    """The objects of a target, each with its apiVersion and kind; raises StatusError for a missing one."""
+    """Fetches the object that `target` names, or lists all matching objects if it has no name. Each includes apiVersion
+    and kind.
+
+    Raises StatusError if a named object does not exist.
+    """
     if target.name:
         return [await session.client.get(target.path)]
     responses = list_pages(session, target.path, list_params(selector, field_selector), {})
@@ -153,7 +157,7 @@ def write_params(dry_run: str, manager: str = "", validation: str = "") -> dict[
 
 
 def delete_options(flags: Mapping[str, Any]) -> Obj:
-    """The options of a deletion, from --cascade and --grace-period."""
+    """Builds the DeleteOptions request body from the flags --cascade and --grace-period."""
     options = {"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": flags["cascade"]}
     return options | ({"gracePeriodSeconds": flags["grace_period"]} if flags["grace_period"] >= 0 else {})
 
@@ -235,7 +239,10 @@ async def resolve_targets(
 
 
 async def select_targets(session: Session, options: Mapping[str, Any], allow_empty: bool = False) -> list[ObjectTarget]:
-    """The objects by name, file, label, or all. Raises CommandError if none of these is given."""
+    """Returns references to the objects that a command selects by name, manifest file, selector or --all.
+
+    Raises CommandError if none of these is given.
+    """
     resolved = await resolve_targets(session, options, allow_empty)
     if options.get("filename") or options.get("kustomize") or any(item.name for item in resolved):
         return resolved
@@ -288,7 +295,10 @@ async def watch_after_list(
 
 
 async def watch_object(session: Session, target: ObjectTarget) -> AsyncIterator[Obj | None]:
-    """Each state of an object from now on; None when it does not exist. Reconnects as often as necessary."""
+    """Watches one object, and yields its current state and every later one, or None while it does not exist.
+
+    Reconnects whenever the watch ends.
+    """
     collection = target.type.path(target.namespace)
     params = {"fieldSelector": f"metadata.name={target.name}"}
     while True:

@@ -38,7 +38,9 @@ class KubeconfigCluster(Cluster):
     """A cluster accessed by kubeconfig, with the `skiff.testing` methods that work against any apiserver."""
 
     def __init__(self, kubeconfig: Obj, namespace: str) -> None:
-        """The namespace becomes that of the kubeconfig's current context, too."""
+        """Creates a client for the kubeconfig's cluster that works in `namespace`, and sets that namespace in the
+        current context.
+        """
         config = KubeConfig.from_document(
             kubeconfig, Path("kubeconfig"), run_exec_plugin=exec_credentials.run_exec_plugin
         )

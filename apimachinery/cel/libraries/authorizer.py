@@ -68,7 +68,10 @@ DecisionLookup = Callable[[AuthorizationCheck], AuthorizerDecision]
 
 @dataclass(frozen=True, slots=True)
 class Authorizer(Opaque):
-    """The variable `authorizer`. `account` returns the user of a service account for its namespace and name."""
+    """The value of the CEL variable `authorizer`, with which expressions check a user's permissions.
+
+    `account` maps the namespace and name of a service account to its user.
+    """
 
     cel_type: ClassVar[Type] = AUTHORIZER_TYPE
     user: Any

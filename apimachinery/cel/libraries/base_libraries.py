@@ -13,6 +13,6 @@ from apimachinery.cel.library import Library
 
 
 def available() -> tuple[Library, ...]:
-    """Returns the libraries of the emulated release."""
+    """Returns the CEL function libraries that the emulated Kubernetes release offers to all expressions."""
     lists = (LISTS,) if features.is_before("1.35") else (LISTS, LIST_EXTENSIONS)
     return STANDARD, OPTIONALS, AUTHORIZER, STRINGS, *lists, SETS, QUANTITIES, NETWORK, FORMATS

@@ -18,7 +18,10 @@ FORMATS = Library({"Format": FORMAT_TYPE})
 
 @dataclass(frozen=True, slots=True)
 class Format(Opaque):
-    """A format; `cost` is the length that upstream assumes for its pattern."""
+    """A named string format, such as `dns1123Label`, as a CEL value.
+
+    `cost` is the length that upstream assumes for the format's regular expression when it computes CEL costs.
+    """
 
     cel_type: ClassVar[Type] = FORMAT_TYPE
     name: str

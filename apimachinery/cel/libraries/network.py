@@ -21,7 +21,7 @@ _SAFE_PATH = "$&+,/:;=@-_.~!*'()"
 
 @dataclass(frozen=True, slots=True)
 class IP(Opaque):
-    """An address; never an IPv4 address in IPv6 notation, and never with a zone."""
+    """An IP address as a CEL value. It is never an IPv4-mapped IPv6 address and never has a zone."""
 
     cel_type: ClassVar[Type] = IP_TYPE
     address: ipaddress.IPv4Address | ipaddress.IPv6Address

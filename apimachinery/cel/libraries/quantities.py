@@ -94,7 +94,9 @@ class Semver(Opaque):
     pre: tuple[str, ...]
 
     def key(self) -> tuple[object, ...]:
-        """Sort key: a release comes after its pre-releases, and numbers before words."""
+        """Returns the sort key of SemVer precedence: pre-releases before their release, numeric identifiers before
+        others.
+        """
         words = tuple((0, int(part), "") if part.isdigit() else (1, 0, part) for part in self.pre)
         return self.major, self.minor, self.patch, not self.pre, words
 

@@ -20,14 +20,17 @@ _DIGITS, _BINARY_DIGITS, _NANO = 18, 15, -9
 
 
 class ScaledAmount(NamedTuple):
-    """`value` times ten to the power of `scale`."""
+    """A resource quantity as CEL represents it: `value` times ten to the power of `scale`."""
 
     value: int
     scale: int
     is_int64: bool
 
     def plus(self, other: ScaledAmount) -> ScaledAmount:
-        """Returns the sum, which has the int64 form if both have it and the result fits."""
+        """Returns the sum of two quantities.
+
+        It has `is_int64` set if both operands do and the result fits into an int64.
+        """
         both = self.is_int64 and other.is_int64
         if both and (self.value == 0 or other.value == 0):
             return self if other.value == 0 else other
@@ -47,7 +50,9 @@ class ScaledAmount(NamedTuple):
         return (left > right) - (left < right)
 
     def integer(self) -> int | None:
-        """Returns the amount as an int64, or None if its form is not an integer, even if the amount is whole."""
+        """Returns the quantity as an int64, or None if it overflows or is not stored as an integer (such as
+        "1000m").
+        """
         if not self.is_int64 or self.scale < 0:
             return None
         value = self._value_at(0)

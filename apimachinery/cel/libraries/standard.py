@@ -20,7 +20,7 @@ MAX_LIST_LENGTH = 1_000_000
 
 
 def string_scan_cost(size: int) -> int:
-    """The cost of reading this many characters once."""
+    """Returns the CEL runtime cost of scanning a string of `size` characters once."""
     return (size + 9) // 10
 
 

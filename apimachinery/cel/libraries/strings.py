@@ -30,7 +30,7 @@ def _result_size_cost(_args: tuple[Any, ...], result: Any) -> int:
 
 
 def value_traversal_cost(value: Any) -> int:
-    """The cost of reading a whole value."""
+    """Returns the CEL runtime cost of traversing a value, including all nested elements."""
     if isinstance(value, str | bytes):
         return len(value) // 10
     if isinstance(value, list):

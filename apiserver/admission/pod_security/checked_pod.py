@@ -18,7 +18,7 @@ ForbiddenValueFinder = Callable[[Mapping[str, Any]], Collection[str]]
 
 
 class CheckedPod:
-    """Metadata and spec of a pod or a template, and the minor version of the standard to apply."""
+    """A pod or pod template to check against the Pod Security Standards of Kubernetes 1.`minor`."""
 
     def __init__(self, pod: Mapping[str, Any], minor: int) -> None:
         self.minor = minor
@@ -44,7 +44,10 @@ class CheckedPod:
         )
 
     def find_in_security_contexts(self, find_forbidden: ForbiddenValueFinder) -> tuple[str, list[str]]:
-        """Returns what sets forbidden securityContext values (pod, containers or both), and those values."""
+        """Searches the pod's and its containers' securityContexts with `find_forbidden`.
+
+        Returns a phrase that names the offenders (the pod, containers or both), and the forbidden values.
+        """
         pod_values, (names, container_values) = (
             find_forbidden(self.security),
             self.find_in_containers(lambda container: find_forbidden(security_context(container))),

@@ -66,7 +66,10 @@ class PodSecurity(Plugin):
         self._exempt = Exemptions()
 
     def configure(self, data: bytes) -> None:
-        """Takes a PodSecurityConfiguration. Raises ValueError."""
+        """Loads the plugin's defaults and exemptions from a PodSecurityConfiguration.
+
+        Raises ValueError if it is invalid.
+        """
         group = "pod-security.admission.config.k8s.io"
         versions = ("v1", "v1beta1", "v1alpha1")
         config = decode(data, "PodSecurityConfiguration", versions, PodSecurityConfiguration, group)

@@ -81,7 +81,7 @@ class CelVariables(dict[str, Any]):
         return value
 
     def with_variables(self, **extra: Any) -> "CelVariables":
-        """A copy with more variables; values that are computed already are kept."""
+        """Returns a copy of these CEL variables with `extra` added. Lazily computed values are not computed again."""
         return CelVariables({**self, **extra}, self._factories)
 
 
@@ -121,7 +121,7 @@ def build_variables(
 async def build_policy_variables(
     invocation: Invocation[P], request: AdmissionRequest, authorizer_cache: AuthorizerCache, objects: Objects
 ) -> CelVariables:
-    """The variables of a policy's expressions, as the request is now."""
+    """Builds the CEL variables for one evaluation of an admission policy from the request's current object."""
     namespace: Obj | None = None
     if request.namespace and request.info.group_resource != "namespaces":
         namespace = await find_namespace(objects, request.namespace)

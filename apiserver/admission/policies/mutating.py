@@ -41,7 +41,7 @@ class MutationError(Exception):
 
 
 class MutatingPolicy(CompiledPolicy):
-    """A policy with its mutations."""
+    """A MutatingAdmissionPolicy with its compiled CEL mutation expressions."""
 
     @cached_property
     def _programs(self) -> tuple[CompositedCompiler, list[CompilationResult | None]]:

@@ -100,6 +100,6 @@ class PolicyParamAuthorization(Plugin):
 
 
 def format_user(user: User) -> str:
-    """Formats a user as Go does."""
+    """Formats a user as Go prints its struct, `&{name uid [groups] map[extra]}`, to match upstream's messages."""
     extra = " ".join(f"{key}:[{' '.join(values)}]" for key, values in sorted(user.extra.items()))
     return f"&{{{user.name} {user.uid} [{' '.join(user.groups)}] map[{extra}]}}"

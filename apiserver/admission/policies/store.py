@@ -47,7 +47,11 @@ class MatchResources:
     def match_resource(
         self, request: AdmissionRequest, equivalent_resources: Sequence[ResourceInfo]
     ) -> ResourceInfo | None:
-        """The version of the resource in which the rules match; None if they do not. Ignores selectors."""
+        """Returns the API resource (the requested one or an equivalent) in which an admission policy's resource rules
+        match the request, or None if they do not.
+
+        Ignores label selectors.
+        """
         attributes = rule_attributes(request)
         if self._match_rules(self.excluded, attributes, request.name, equivalent_resources) is not None:
             return None
@@ -80,7 +84,7 @@ class MatchResources:
 
 
 class CompiledPolicy:
-    """A policy; its expressions are compiled for the first request that it concerns."""
+    """An admission policy whose CEL expressions are compiled when the first request matches it."""
 
     def __init__(self, obj: Obj) -> None:
         self.rank = rank(obj)
@@ -166,7 +170,9 @@ class PolicyStore(Generic[P]):
             )
 
     def candidates(self, request: AdmissionRequest) -> tuple[tuple[P, ...], tuple[ResourceInfo, ...]]:
-        """The policies whose rules match, in the order of their ranks, and the other versions of the resource."""
+        """Returns the admission policies whose resource rules may match a request, in evaluation order, and the other
+        API versions of the requested resource.
+        """
         if not self._policies or not self._bindings or request.info.group in _EXEMPT_GROUPS:
             return (), ()
         if self._generation != self._catalog.generation:

@@ -45,7 +45,10 @@ class PolicyDecision:
 
 @dataclass(slots=True)
 class PolicyResult:
-    """A policy's result for a request. `annotations` go to the audit log; `failures` could not be computed."""
+    """The result of evaluating a ValidatingAdmissionPolicy for one request.
+
+    `annotations` go to the audit log; `failures` reports the annotations that could not be computed.
+    """
 
     decisions: list[PolicyDecision] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
@@ -53,7 +56,7 @@ class PolicyResult:
 
 
 class ValidatingPolicy(CompiledPolicy):
-    """A policy with its validations and annotations."""
+    """A ValidatingAdmissionPolicy with its compiled CEL validations and audit annotations."""
 
     @cached_property
     def programs(self) -> "_Programs":

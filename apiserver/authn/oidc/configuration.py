@@ -104,7 +104,7 @@ class Issuer(StrictConfig, frozen=True, kw_only=True):
 
 
 class Mapping(StrictConfig, frozen=True):
-    """Either a claim, to which the prefix is added, or an expression."""
+    """Maps a JWT to a user attribute, either from a `claim` with a `prefix` prepended or by a CEL `expression`."""
 
     claim: str = ""
     prefix: str | None = None

@@ -19,10 +19,10 @@ _FLAG = "authentication-config"
 
 
 class OidcAuthenticator:
-    """Accepts the tokens of all configured issuers."""
+    """Authenticates OpenID Connect ID tokens from any of the configured issuers."""
 
     def __init__(self, values: Values, clock: Clock) -> None:
-        """Raises OSError, or ValueError that names the flag."""
+        """Loads the OIDC issuers that the flags configure. Raises OSError, or ValueError naming the invalid flag."""
         self._clock = clock
         self._service_account_issuers = tuple(values["service-account-issuer"])
         self._file: ReloadableFile | None = None
@@ -60,7 +60,10 @@ class OidcAuthenticator:
             await self._file.run(self.reload)
 
     async def reload(self, content: bytes) -> None:
-        """Replaces the issuers. Raises ValueError for an invalid file, and keeps the earlier issuers."""
+        """Replaces the trusted JWT issuers with those of the AuthenticationConfiguration in `content`.
+
+        If it is invalid, raises ValueError and keeps the current issuers.
+        """
         config = configuration.parse(content, self._service_account_issuers)
         if config.anonymous != self.anonymous:
             raise ValueError("anonymous: changing this field requires an apiserver restart")

@@ -220,7 +220,9 @@ async def check_member(backend: ServiceBackend, request: Any, context: CallConte
 
 
 def unary(handler: Handler) -> Handler:
-    """Adds the checks for all unary calls."""
+    """Decorates a unary gRPC handler so that it first checks that this etcd member can serve the request
+    (`check_member`).
+    """
 
     @functools.wraps(handler)
     async def serve(self: Any, request: Any, context: CallContext) -> Any:

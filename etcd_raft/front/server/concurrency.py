@@ -28,7 +28,9 @@ SESSION_SECONDS: Final = 60
 
 @dataclass(frozen=True, slots=True)
 class Contender:
-    """A contender's key, and the revision that created it."""
+    """A client that holds or waits for an etcd lock or election: its key, and the revision at which that key was
+    created.
+    """
 
     name: bytes
     key: bytes
@@ -46,7 +48,7 @@ def prefix_end(prefix: bytes) -> bytes:
 
 
 class PrefixWaiter:
-    """Wakes its waiter when something in a range changes (a watching.Sink)."""
+    """Lets a task wait until any key under a prefix changes. Implements `watching.Sink`."""
 
     def __init__(self, backend: ServiceBackend, prefix: bytes) -> None:
         self._store = backend.store
@@ -84,7 +86,11 @@ class ContenderQueue:
         self._rng = rng
 
     async def enter(self, name: bytes, lease: int, value: bytes, context: CallContext) -> Contender:
-        """Creates the contender's key, or returns the one that its lease already has. Raises EtcdError."""
+        """Joins the queue of the etcd lock or election `name` by creating a key for `lease`, or reusing its existing
+        key.
+
+        Returns that queue entry. Raises EtcdError.
+        """
         if not lease:
             lease = self._rng.getrandbits(63) or 1
             await self.backend.propose(requests.LeaseGrant(lease, SESSION_SECONDS), context)
@@ -172,7 +178,10 @@ class LockAndElectionService:
     async def campaign(
         self, request: election_pb2.CampaignRequest, context: CallContext
     ) -> election_pb2.CampaignResponse:
-        """Returns when elected. A second call with the same lease proclaims the new value."""
+        """Implements etcd's Election.Campaign: waits until the caller is the leader.
+
+        A second call with the same lease updates the caller's value.
+        """
         contender = await self._queue.enter(request.name, request.lease, request.value, context)
         if contender.value != request.value:
             await self._queue.proclaim(contender, request.value, context)

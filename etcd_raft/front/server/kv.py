@@ -43,7 +43,10 @@ class KvService:
     async def range_stream(
         self, request: rpc_pb2.RangeRequest, context: CallContext
     ) -> AsyncIterator[rpc_pb2.RangeStreamResponse]:
-        """A range in several messages, all of one revision; the last one contains the count."""
+        """Implements etcd's RangeStream: yields the keys of a range in several messages, all read at one revision.
+
+        The last message has the total count.
+        """
         await check_member(self.backend, request, context)
         check_range(request)
         if request.sort_target != rpc_pb2.RangeRequest.KEY or request.sort_order == rpc_pb2.RangeRequest.DESCEND:
@@ -74,7 +77,10 @@ class KvService:
         return await self.backend.propose_and_encode(request, context)
 
     def begin_put(self, message: bytes, call: DirectCall) -> bool:
-        """A fast path for `put` with only a key and a value."""
+        """Tries the fast path for an etcd Put that has only a key and a value.
+
+        Returns False if the regular `put` handler must serve it.
+        """
         request = requests.PLAIN_PUT + message
         if not plain_key(request) or not self.backend.can_use_fast_path(len(message)):
             return False
@@ -108,7 +114,10 @@ class KvService:
         _check_writes(request.failure)
 
     def begin_txn(self, message: bytes, call: DirectCall) -> bool:
-        """A fast path for `txn` in its most common form with a write."""
+        """Tries the fast path for the most common form of writing etcd transaction.
+
+        Returns False if the regular `txn` handler must serve it.
+        """
         data = requests.TXN + message
         if not self.backend.can_use_fast_path(len(message)):
             return False

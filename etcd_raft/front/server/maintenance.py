@@ -103,7 +103,9 @@ class MaintenanceService:
         )
 
     async def snapshot(self, request: rpc_pb2.Empty, context: CallContext) -> AsyncIterator[rpc_pb2.SnapshotResponse]:
-        """A database in etcd's format, followed by its SHA-256, with which etcdctl checks that it is complete."""
+        """Streams a backup of the datastore in etcd's database format, followed by the SHA-256 with which etcdctl
+        verifies it.
+        """
         await check_member(self.backend, request, context)
         self.backend.check_admin(context)
         with closing(DatabaseImage(self.backend.store)) as image:

@@ -44,7 +44,7 @@ class Role(msgspec.Struct, array_like=True):
 
 
 class Caller(msgspec.Struct, frozen=True):
-    """The user who makes a request, with the revision of this table at that time."""
+    """The etcd user who makes a request, with the auth store's revision at the time of authentication."""
 
     user: str
     revision: int

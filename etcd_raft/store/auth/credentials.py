@@ -44,7 +44,10 @@ def verify_password(password: str, hashed: str) -> bool:
 
 
 class SimpleTokens:
-    """The tokens that this member knows from the log. They expire when unused for a while, and with a restart."""
+    """The store of etcd's "simple" auth tokens, which members learn through the Raft log.
+
+    Tokens expire after a period of disuse, and on restart.
+    """
 
     #: They are distributed through the log, since the other members cannot verify them otherwise.
     is_replicated = True

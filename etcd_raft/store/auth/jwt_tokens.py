@@ -22,7 +22,7 @@ VERIFY_ONLY: Final = "auth: token signing attempted with verify-only key"
 
 
 class SigningError(ValueError):
-    """The keys do not fit the options; the text is one sentence."""
+    """The JWT options of --auth-token are invalid, or do not match the key files."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,9 @@ class LeaseClock(TableWatcher):
     # -- Called on the leader
 
     def restart(self, extension: float) -> None:
-        """Starts all leases now: with the remaining time that the last leader recorded, or the full TTL."""
+        """Restarts the expiry timer of every etcd lease, from its last checkpointed TTL or else its full TTL, plus
+        `extension` seconds.
+        """
         now = self._clock.monotonic()
         self._deadlines = {
             lease.id: now + (lease.remaining or lease.ttl) + extension for lease in self._table.leases.values()
@@ -56,7 +58,7 @@ class LeaseClock(TableWatcher):
         return self._deadlines[lease.id] - self._clock.monotonic()
 
     def remaining_by_id(self, lease_id: int) -> float:
-        """Like `remaining`, by id; negative if there is no such lease."""
+        """Returns the seconds until the lease with this ID expires, or a negative number if it does not exist."""
         deadline = self._deadlines.get(lease_id)
         return -1.0 if deadline is None else max(0.0, deadline - self._clock.monotonic())
 
@@ -77,7 +79,9 @@ class LeaseClock(TableWatcher):
         return [lease_id for _, lease_id in due]
 
     def checkpoints(self) -> list[tuple[int, int]]:
-        """The remaining time of all leases that live longer than the time between two calls."""
+        """Returns (lease ID, remaining seconds) for each lease that outlives the checkpoint interval, so that a new
+        leader need not restart its TTL.
+        """
         now = self._clock.monotonic()
         checkpoints: list[tuple[int, int]] = []
         for lease in self._table.leases.values():

@@ -45,7 +45,7 @@ class Watcher:
     def on_revoked(self, lease_id: int) -> None: ...
 
     def on_restored(self) -> None:
-        """The whole table was replaced."""
+        """Called after all leases in the lease table have been replaced by restored ones."""
 
 
 class LeaseTable:

@@ -26,9 +26,10 @@ _FILLER = LENGTH.pack(1) + b"\0"
 
 
 def dump(keyspace: Keyspace, title: bytes) -> Iterator[bytes]:
-    """The state at the time of this call, after the caller's `title`.
+    """Serializes the MVCC key space as of this call into snapshot chunks. `title` is the caller's metadata, written
+    first.
 
-    The key space keeps its history until the iterator is exhausted or closed.
+    History is not pruned until the iterator is exhausted or closed.
     """
     keyspace.pin()
     header = encode_item(title) + encode_item(HEADER.pack(keyspace.compacted, keyspace.revision))

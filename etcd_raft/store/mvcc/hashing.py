@@ -10,10 +10,11 @@ _YIELD_EVERY = 5000
 
 
 def hash_steps(keyspace: Keyspace, revision: int) -> Iterator[int]:
-    """A hash of the state at `revision` and of all changes since the compaction; the last yielded item is the result.
+    """Computes incrementally the HashKV of the key space at `revision`, including its history since the last
+    compaction.
 
-    The earlier items are pauses, in which the caller can do other work; the history must stay pinned meanwhile. Changes
-    after `revision` make no difference, so members may be queried at different moments.
+    The last yielded value is the hash. Earlier yields only let the caller do other work; it must keep the history
+    pinned meanwhile. Later changes do not affect the hash, so members may be queried at different times.
     """
     compacted = keyspace.compacted
     current_revision = keyspace.revision

@@ -96,7 +96,7 @@ class Keyspace:
         return tombstone
 
     def commit(self, changes: Sequence[KeyRecord]) -> None:
-        """The changes made since the last commit become the next revision."""
+        """Commits `changes`, the records written since the last commit, as the key space's next revision."""
         self.revision += 1
         assert changes[0].mod == self.revision, "changes belong to the next revision"
         self.log += changes

@@ -20,7 +20,10 @@ Item = tuple[bytes, int, int]
 
 
 def items(chunks: Iterable[bytes]) -> Iterator[Item]:
-    """The items of a stream, whose chunks may have other boundaries than when they were written."""
+    """Splits snapshot data into its length-prefixed items, and yields each as (buffer, start, end).
+
+    Items may span chunk boundaries.
+    """
     buffer = b""
     for chunk in chunks:
         buffer = buffer + chunk if buffer else chunk
@@ -38,7 +41,10 @@ def items(chunks: Iterable[bytes]) -> Iterator[Item]:
 
 
 def load(stream: Iterator[Item], recent: RecentRecords | None = None, pause: Pause = tuple) -> Keyspace:
-    """Reads `stream` (of `items`, after the title) up to the end of the history."""
+    """Rebuilds the MVCC key space from a snapshot.
+
+    `stream` comes from `iter_snapshot_items`, with its first item, the metadata, already consumed.
+    """
     buffer, start, _ = next(stream)
     compacted, revision = HEADER.unpack_from(buffer, start)
     keyspace = Keyspace(recent)

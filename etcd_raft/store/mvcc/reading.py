@@ -59,7 +59,10 @@ class RangeResult(NamedTuple):
 
 
 def range_body(keyspace: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None) -> bytes:
-    """The response without its header. `uncommitted` are the changes made so far by the same transaction."""
+    """Executes an etcd range request and returns the encoded RangeResponse without its header.
+
+    `uncommitted` holds earlier writes of the same transaction.
+    """
     result = select(keyspace, request, uncommitted)
     return result.encode() + result.tail
 

@@ -70,7 +70,10 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
 
 
 class RecordCompressor:
-    """Compresses records that resemble each other: a cluster's Events to a fifth. That takes 15 µs, reading one 5."""
+    """Compresses similar key-value records with a shared zlib dictionary.
+
+    Kubernetes Events shrink to about a fifth. Compressing a record takes about 15 µs, and reading it 5 µs.
+    """
 
     def __init__(self) -> None:
         self._dictionary = b""
@@ -91,7 +94,9 @@ class RecordCompressor:
 
 
 class Reply(msgspec.Struct, frozen=True, gc=False):
-    """A response without its header, and the revision for that header."""
+    """The result of applying an etcd request: the encoded response body, and the store revision to put in the response
+    header.
+    """
 
     revision: int
     body: bytes

@@ -8,7 +8,10 @@ Pause = Callable[[], object]
 
 
 def sorted_in_steps(keys: list[bytes], step: int = 4096, pause: Pause = tuple) -> list[bytes]:
-    """Sorts runs of `step` keys, then merges them range by range. A sample tells where the ranges end."""
+    """Returns `keys` sorted, working in short steps so that the GIL is never held for long.
+
+    Sorts runs of `step` keys and merges them range by range, calling `pause` between steps.
+    """
 
     def sort_run(run_keys: list[bytes]) -> list[bytes]:
         pause()

@@ -56,7 +56,9 @@ class RecentRecords:
                 start += len(part)
 
     def forget(self, is_gone: Callable[[KeyRecord], bool]) -> None:
-        """Drops what compaction has removed."""
+        """Stops tracking the in-memory records that compaction has removed, which are those for which `is_gone` returns
+        True.
+        """
         self._records = [record for record in self._records if not is_gone(record)]
         self._size = sum([record.extent & LENGTH_MASK for record in self._records])
 

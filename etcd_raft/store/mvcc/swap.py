@@ -18,9 +18,10 @@ _MAX_KEY_BYTES: Final = 110
 
 
 def parse(request: bytes) -> tuple[bytes, int, int, int, int] | None:
-    """Key, expected revision, start and end of the value, and lease; None if the transaction has another form.
+    """Parses the compare-and-swap etcd transaction with which apiservers write objects.
 
-    `request` is a log entry: one byte for its type, then the TxnRequest.
+    Returns (key, expected revision, value start offset, value end offset, lease), or None for any other transaction.
+    `request` is a type byte followed by the encoded TxnRequest.
     """
     try:
         return _parse(request)

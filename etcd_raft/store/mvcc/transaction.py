@@ -159,7 +159,11 @@ def has_puts(request: rpc_pb2.TxnRequest) -> bool:
 
 
 def is_serializable(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether all reads accept this member's state, which may be older than the leader's; never with nested ones."""
+    """Returns whether an etcd transaction consists only of serializable reads, which may use a member's possibly stale
+    state.
+
+    False if it has nested transactions.
+    """
     return all(
         operation.request_range.serializable
         for operations in (request.success, request.failure)

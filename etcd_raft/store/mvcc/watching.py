@@ -142,9 +142,11 @@ class WatchTable:
         return not watcher.is_synced and watcher.next_revision < self._space.compacted
 
     def catch_up(self, watcher: Watcher, revisions: int, size: int) -> Batch | None:
-        """The next part of the history: at most so many revisions, and fewer if they reach `size` bytes.
+        """Returns the next batch of past changes for a lagging watcher, covering at most `revisions` revisions and
+        about `size` bytes.
 
-        None if this part has no changes for the watcher. The watcher is synced when it has read everything.
+        Returns None if those revisions do not affect the watched keys. The watcher becomes synced when it reaches the
+        current revision.
         """
         assert not self.is_compacted(watcher), "the caller has checked for compaction"
         first = watcher.next_revision
@@ -248,7 +250,9 @@ class WatchTable:
 
 
 def all_synced(watchers: Iterable[Watcher], revision: int) -> bool:
-    """Whether a progress notice for that revision is correct for all of them: none is behind, and none starts later."""
+    """Returns whether a watch progress notification for `revision` is valid for all `watchers`: none lags behind, and
+    none starts at a later revision.
+    """
     return all(watcher.is_synced and watcher.next_revision <= revision + 1 for watcher in watchers)
 
 

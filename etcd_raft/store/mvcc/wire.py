@@ -43,9 +43,10 @@ def _varint_size(value: int) -> int:
 
 
 def plain_key(request: bytes) -> bytes | None:
-    """The key, if the request is its type byte and a PutRequest with just a key and a value; otherwise None.
+    """Returns the key of an encoded PutRequest that has only a key and a value, or None for any other request.
 
-    Most writes are of this kind. Parsing them by hand takes a fifth of the time, and the value need not be copied.
+    `request` starts with its type byte. Most writes have this form; parsing them by hand is five times faster and
+    avoids copying the value.
     """
     if len(request) < 6 or request[1] != _FIELD_1 or request[2] > 127:
         return None

@@ -101,7 +101,9 @@ def _validate_root(schema: Obj, path: Path) -> Errors:
 
 
 def unsupported_field_error(schema: Obj) -> str:
-    """Returns the error for a keyword that structural schemas cannot have, or "". Other checks reject it, too."""
+    """Returns an error message if a CRD schema uses an OpenAPI keyword that structural schemas do not support,
+    otherwise "".
+    """
     for field in _UNSUPPORTED_FIELDS:
         if schema.get(field) is not None if field == "additionalItems" else schema.get(field):
             return f"OpenAPIV3Schema '{'schema' if field == '$schema' else field}' is not supported"
@@ -141,7 +143,7 @@ def walk_schemas(*schemas: Obj) -> Iterator[Obj]:
 
 
 def child_schemas(schema: Obj) -> Iterator[tuple[str, Obj]]:
-    """The schemas directly inside a schema, each with the last part of its path."""
+    """Yields (relative field path, schema) for each direct subschema of an OpenAPI schema."""
     for field in ("additionalProperties", "items", "not"):
         if isinstance(schema.get(field), dict):
             yield field, schema[field]

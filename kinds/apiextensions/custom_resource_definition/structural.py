@@ -32,7 +32,7 @@ _FORBIDDEN_WHEN_NESTED = {
 
 
 def validate_structural(schema: Obj, path: Path) -> list[FieldError]:
-    """The reasons why the schema is not structural."""
+    """Returns the errors that prevent a CRD's OpenAPI schema from being a structural schema; empty if it is one."""
     return sorted(
         [*_validate_invariants(schema, "root", path), *_validate_completeness(schema, schema, path, path)], key=str
     )

@@ -7,7 +7,10 @@ CONTROLLER_UID_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 
 
 def prepare_for_create(job: Obj, now: str) -> None:
-    """Select the job's pods by its uid, unless the user manages the selector; a conflict is left for validation."""
+    """Generates a new Job's pod selector and labels from its UID, unless spec.manualSelector is set.
+
+    Conflicting values are left for validation to reject.
+    """
     spec = job.setdefault("spec", {})
     if spec.get("manualSelector"):
         return

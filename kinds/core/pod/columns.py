@@ -10,7 +10,9 @@ from kinds.parts.table_cells import NONE
 
 
 def row_conditions(pod: Obj) -> list[Obj] | None:
-    """The row condition with which `kubectl get` recognises completed pods."""
+    """Returns the Table row conditions that mark a Succeeded or Failed pod as completed for `kubectl get`; None for
+    other pods.
+    """
     phase = (pod.get("status") or {}).get("phase")
     message = {"Succeeded": "The pod has completed successfully.", "Failed": "The pod failed."}.get(phase or "")
     if message is None:

@@ -140,7 +140,7 @@ def _validate_state_transitions(new: Sequence[Obj], old: Sequence[Obj], field: s
 
 
 def may_restart(container: Obj, spec: Obj, exit_code: int) -> bool:
-    """Whether a container that ended with `exit_code` is restarted."""
+    """Returns whether the container's or pod's restart policy restarts a container that exited with `exit_code`."""
     if container.get("restartPolicy") is not None:
         for rule in container.get("restartPolicyRules") or ():
             codes = rule.get("exitCodes") or {}

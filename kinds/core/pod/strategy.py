@@ -84,8 +84,10 @@ def _merge_label_keys(term: Obj, field: str, operator: str, labels: Obj) -> None
 
 
 def prepare_for_status_update(pod: Obj, old: Obj, now: str) -> None:
-    """Keeps the QoS class and observed generations, which a kubelet's status update must not change, and the names of
-    claims, which old clients leave out.
+    """Prepares a pod status update by restoring fields from the stored pod `old`.
+
+    These are the QoS class and observed generations, which a kubelet must not change, and the ResourceClaim statuses,
+    which old clients omit.
     """
     status, old_status = pod.setdefault("status", {}), old.get("status") or {}
     for field in ("resourceClaimStatuses", "extendedResourceClaimStatus"):
@@ -118,8 +120,9 @@ def _keep_all_but_spec(pod: Obj, old: Obj) -> None:
 
 
 def prepare_for_resize(pod: Obj, old: Obj, now: str) -> None:
-    """Keeps everything except resources and resize policies; validation reports added, removed or renamed
-    containers.
+    """Prepares a write to a pod's resize subresource: discards all changes except to resources and resize policies.
+
+    Added, removed or renamed containers are left for validation to reject.
     """
     spec, old_spec = pod.get("spec") or {}, old.get("spec") or {}
     if any(len(spec.get(field) or ()) != len(old_spec.get(field) or ()) for field in ("containers", "initContainers")):
@@ -141,7 +144,10 @@ def prepare_for_resize(pod: Obj, old: Obj, now: str) -> None:
 
 
 def drop_empty_overhead(pod: Obj) -> Obj:
-    """The pod without an empty `overhead`, which is kept for admission."""
+    """Returns the pod with an empty `spec.overhead` removed.
+
+    Until this call, the empty field is kept so that admission sees it.
+    """
     spec = pod.get("spec") or {}
     if "overhead" not in spec or spec["overhead"]:
         return pod

@@ -62,7 +62,7 @@ class CompiledRule:
 
     @property
     def display_text(self) -> str:
-        """The text that represents the rule in messages."""
+        """The text that identifies this CEL validation rule in errors: its `message`, or else its expression."""
         message: str = self.raw.get("message") or self.raw["rule"]
         return message.strip()
 
@@ -85,7 +85,7 @@ def _compile(
 
 
 def references_identifier(tree: CelNode, name: str) -> bool:
-    """Whether an expression uses a name."""
+    """Returns whether a parsed CEL expression refers to the identifier `name`."""
     return any(isinstance(node, Ident) and node.name.removeprefix(".") == name for node in walk_nodes(tree))
 
 
@@ -192,7 +192,10 @@ def _evaluation_error_message(error: CelError, rule: CompiledRule) -> str:
 
 
 def resolve_field_path(text: str, schema: Schema) -> str:
-    """Converts `.a['b']` to the path of a field. Raises ValueError if the schema has no such field."""
+    """Converts the `fieldPath` of a CEL validation rule, such as `.a['b']`, to a field path for errors.
+
+    Raises ValueError if the schema has no such field.
+    """
     path: Path | None = None
     current: Schema | bool | None = schema
     offset = 0

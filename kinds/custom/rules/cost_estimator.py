@@ -53,7 +53,9 @@ class _Variable:
 
 
 def estimate_cost(tree: CelNode, declared: DeclType) -> int:
-    """The highest cost of a checked tree in which `self` (and `oldSelf`) has the declared type."""
+    """Returns the worst-case cost of a type-checked CEL expression whose `self` and `oldSelf` have the type
+    `declared`.
+    """
     return _Coster(declared).cost(tree)
 
 
@@ -281,7 +283,7 @@ class _Coster:
 
 @dataclass(frozen=True, slots=True)
 class CallContext:
-    """The call whose cost is estimated."""
+    """A CEL function call and its resolved overload, as the input for estimating the call's worst-case cost."""
 
     coster: _Coster
     node: Call

@@ -48,7 +48,9 @@ def unescape(name: str) -> str:
 
 
 def cel_field_names(name: str) -> tuple[str, ...]:
-    """All names that expressions may use for a field: reserved words also work unescaped."""
+    """Returns the names by which CEL expressions can refer to a JSON field: its escaped name and, for a reserved word,
+    also its plain name.
+    """
     escaped = escape(name)
     if escaped is None:
         return ()
@@ -72,7 +74,10 @@ class DeclType:
         self.fields: dict[str, tuple[str, DeclType]] | None = None
 
     def child(self, name: str) -> "DeclType | None":
-        """The node to which one step of a path leads."""
+        """Returns the CEL type of a child of this type, or None.
+
+        `name` is a field name, or `@items`, `@keys` or `@values` for lists and maps.
+        """
         if name in {"@items", "@values"}:
             return self.element
         if name == "@keys":
@@ -168,7 +173,10 @@ def _root_field_schemas(schema: Schema) -> dict[str, Schema]:
 
 
 def register_types(declared: DeclType, name: str, provider: ObjectTypes) -> Type:
-    """Names object types by their position, registers them with the provider, and returns the type."""
+    """Registers the object types within `declared` with a CEL type provider, each named by its path below `name`.
+
+    Returns the CEL type of `declared`.
+    """
     if declared.fields is not None:
         declared.type = types.struct(name)
         fields: dict[str, FieldType] = {}
@@ -188,8 +196,8 @@ Convert = Callable[[Any], Any]
 
 
 def value_converter(schema: Schema) -> Convert | None:
-    """The function that converts a JSON value to its declared type; None if no conversion is needed, as in most
-    cases.
+    """Returns a function that converts JSON values of a CRD schema to their CEL type, such as integers to doubles; None
+    if no conversion is needed.
     """
     kind = schema.types[0] if len(schema.types) == 1 else ""
     if kind == "number":

@@ -12,20 +12,21 @@ if TYPE_CHECKING:
 
 
 def evaluate_rules(schema: Schema, value: Any, old: Any, path: Path) -> Iterator[FieldError]:
-    """The errors from all rules for an object, outer nodes before inner ones; nulls are skipped.
+    """Evaluates a CRD's CEL rules (`x-kubernetes-validations`) on a custom resource and yields the errors, outer fields
+    first.
 
-    `old` is `ABSENT` on creation, and for values whose old state cannot be found (items of atomic lists, new fields).
-    Rules that use `oldSelf` are then skipped, unless they declare it as optional. Unchanged values may break the other
-    rules: these errors are `tolerated`. All rules of an object share one budget.
+    Nulls are skipped. `old` is `ABSENT` on creation and for values without an old counterpart (items of atomic lists,
+    new fields); rules that use `oldSelf` are then skipped unless they set optionalOldSelf. Errors of other rules on
+    unchanged values are marked `tolerated` (ratcheting). All rules share one cost budget.
     """
     return _run(schema, value, old, path, root=True, ratchets=True)
 
 
 def evaluate_rules_for_default(schema: Schema, path: Path) -> list[FieldError]:
-    """The errors from all rules for a schema's default value.
+    """Evaluates a CRD schema's CEL validation rules on its default value, and returns the errors.
 
-    An object can get the default on creation and keep it on updates, so the rules are evaluated for it first as an
-    unchanged value and then as a new one. No error is tolerated because the value is unchanged.
+    An object can get the default on creation and keep it on updates, so it is checked both as an unchanged value and as
+    a new one. Ratcheting does not apply.
     """
     value = schema.default
     root = schema.embedded

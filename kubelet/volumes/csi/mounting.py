@@ -266,7 +266,9 @@ class CsiMounter:
             self._notify()
 
     def renew_at(self, uid: str) -> float:
-        """Returns when a pod's volumes must be republished; infinity if never."""
+        """Returns the time at which the CSI volumes of the pod with this UID need another NodePublishVolume call, or
+        infinity if they never do.
+        """
         pod_dir = self._root / "pods" / uid
         return min(
             (deadline for volume_dir, deadline in self._republish_at.items() if volume_dir.is_relative_to(pod_dir)),
@@ -277,7 +279,9 @@ class CsiMounter:
         return self.renew_at(uid) <= self._clock.now()
 
     def in_use(self) -> list[str]:
-        """Returns the attached volumes that must not be detached now, by their names in the Node's status."""
+        """Returns the names for the Node's `status.volumesInUse`: the attached CSI volumes that must not be detached
+        now.
+        """
         all_records = (*self._records.values(), *self.unstager.pending.values())
         return sorted({record.unique_name for record in all_records if record.attached})
 
@@ -306,7 +310,9 @@ class CsiMounter:
         return sorted(by_name.items())
 
     def record_for_target(self, target: str) -> CsiVolumeRecord | None:
-        """Returns the record of the volume published at a path, or None."""
+        """Returns the stored record (vol_data.json) of the CSI volume that is published at the path `target`, or
+        None.
+        """
         return next((record for record in self._records.values() if record.target == target), None)
 
     def driver(self, record: CsiVolumeRecord) -> CsiNodeClient:

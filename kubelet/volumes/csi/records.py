@@ -156,8 +156,9 @@ class Unstager:
         self._wake.set()
 
     async def cancel_unstage(self, staging: str) -> bool:
-        """Cancels unstaging for a new pod, whose record already exists. Returns whether the volume may
-        still be staged.
+        """Cancels the pending NodeUnstageVolume call for the path `staging`, because a new pod needs the CSI volume.
+
+        The new pod's volume record must already exist. Returns whether the volume may still be staged.
         """
         record = self.pending.pop(staging, None)
         if record is not None:

@@ -175,7 +175,9 @@ class PluginManager:
             log.warning("cannot refresh the volume attach limit of CSI driver %s: %s", name, error)
 
     async def run(self) -> None:
-        """Watches the registration directory for sockets until cancelled."""
+        """Watches the kubelet's `plugins_registry` directory and registers the plugins whose sockets appear there,
+        until cancelled.
+        """
         await asyncio.to_thread(self.directory.mkdir, mode=0o750, parents=True, exist_ok=True)
         with watch_directories(self.directory, self._wake.set):
             prepared = False

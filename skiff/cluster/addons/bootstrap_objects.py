@@ -42,7 +42,11 @@ async def patch_if_changed(client: RestClient, path: str, patch: dict[str, Any])
 
 
 async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server: str) -> int:
-    """Creates missing objects and updates ours. Returns how many were created."""
+    """Creates the cluster's missing bootstrap objects, such as RBAC roles and the DNS Service, and updates those that
+    skiff manages.
+
+    Returns the number created.
+    """
     created = 0
     objects = manifests.objects(settings, ca_pem, kubelet_ca_pem, server)
     objects += entry.extra_rbac_objects((await client.get(entry.ROLES))["items"], manifests.LABELS)

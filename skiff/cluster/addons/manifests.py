@@ -36,7 +36,9 @@ LABELS = {"kubernetes.io/cluster-service": "true", MANAGED_BY: "skiff"}
 
 
 def objects(settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server: str) -> list[tuple[str, Obj]]:
-    """(collection path, object) in the order of creation."""
+    """Returns the API objects that every cluster starts with, as (collection URL path, object) pairs in the order of
+    creation.
+    """
     ports = {"dns_ip": settings.dns_ip, "dns": settings.ports.dns, "dns_metrics": settings.ports.dns_metrics}
     return [
         *load_section("dns", **ports),
@@ -96,7 +98,10 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
 
 
 def storage_class(*, default: bool) -> Obj:
-    """A volume of this class is a directory on the node to which its first pod is scheduled."""
+    """Returns the manifest of the StorageClass `standard`, marked as the default class if `default` is set.
+
+    A volume of this class is a directory on the node to which its first pod is scheduled.
+    """
     annotations = {DEFAULT_CLASS: "true"} if default else {}
     metadata = {"name": "standard", "labels": LABELS, "annotations": annotations}
     return {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": metadata, **STORAGE_CLASS}

@@ -29,7 +29,7 @@ _CHUNK = 1 << 20
 
 
 class ArchiveError(Exception):
-    """The file cannot be used; the text says why, without the file's name."""
+    """Raised when a backup archive cannot be used. The message gives the reason, but not the file name."""
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):

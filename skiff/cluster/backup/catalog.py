@@ -84,7 +84,10 @@ def by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
 
 
 def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
-    """Returns the newest backup, preferring those of `node`. Raises SettingsError rather than guess."""
+    """Returns the newest backup, preferring those made by `node`.
+
+    Raises SettingsError if there is none or the choice is ambiguous.
+    """
     candidates = [backup for backup in backups if backup.node == node] or backups
     hint = "choose one with --snapshot; `skiff backup --list --repository ...` shows them"
     if not candidates:
@@ -99,6 +102,9 @@ def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
 
 
 def current_backup_of(volume: str, backups: Sequence[NodeBackup], now: float) -> NodeBackup | None:
-    """Returns the newest backup that has this volume, unless it is overdue."""
+    """Returns the newest backup that contains `volume`, or None if there is none or it is too old.
+
+    A scheduled backup is too old after 1.5 schedule intervals, and any other after `CURRENT_SECONDS`.
+    """
     last = next((backup for backup in reversed(backups) if volume in backup.volumes), None)
     return last if last and now - last.time <= (1.5 * last.interval or CURRENT_SECONDS) else None

@@ -20,7 +20,11 @@ _NAME = "io.containerd.image.name"
 
 
 async def local_images(layout: Layout) -> list[Obj]:
-    """Returns an entry of an OCI index for each local tag, except skiff's own. Raises RpcError, ValueError."""
+    """Returns an OCI index entry for each tag of the images that were built or loaded on this node, except skiff's own
+    images.
+
+    Raises RpcError or ValueError.
+    """
     entries = []
     async with open_images(f"unix://{layout.containerd_socket}") as images:
         for image in await images.all():

@@ -36,7 +36,9 @@ class Journal(msgspec.Struct):
 
 
 def pending(layout: Layout) -> Journal | None:
-    """Returns the journal of an interrupted command."""
+    """Returns the journal of file moves that an interrupted command, such as `skiff restore`, has left unfinished, or
+    None.
+    """
     try:
         return msgspec.json.decode(layout.move_journal.read_bytes(), type=Journal)
     except FileNotFoundError:
@@ -54,7 +56,10 @@ def check_finished(layout: Layout) -> None:
 
 
 def begin(layout: Layout, command: str, subject: str, moves: list[Move], restored: Summary | None = None) -> Journal:
-    """Flushes the sources and commits to the moves. Raises OSError."""
+    """Writes and returns a journal of planned file moves, so that they can be resumed after a crash.
+
+    The source files are flushed to disk first. `command` is the command that resumes the moves. Raises OSError.
+    """
     for directory in {source.parent.stat().st_dev: source.parent for source, _ in moves}.values():
         sync_filesystem(directory)
     journal = Journal(command, subject, [(str(source), str(target)) for source, target in moves], restored)

@@ -26,7 +26,7 @@ OWNERS_PENDING = "backup.skiff.dev/owners-pending"
 
 
 def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
-    """Returns the objects to restore. Raises SettingsError, OSError."""
+    """Reads from a backup the API objects that are needed to restore `namespace`. Raises SettingsError or OSError."""
 
     def resource(key: str) -> str:
         return ".".join(filter(None, reversed(resource_of(key))))

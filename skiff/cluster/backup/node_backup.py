@@ -25,7 +25,10 @@ PASSES = 2
 
 
 class BackupRun:
-    """One backup. A failure of one pod, volume or image does not stop it, but is added to `problems`."""
+    """One run of backing up this node to a restic repository.
+
+    A failure with one pod, volume or image does not stop the run, but is added to `problems`.
+    """
 
     def __init__(self, config: ClusterSettings, layout: Layout, restic: Restic, report: Callable[[str], None]) -> None:
         worker_passwords.check_owner(restic.access.password, config.role, config.node_name)

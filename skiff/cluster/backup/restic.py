@@ -50,9 +50,9 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
 
     @classmethod
     def from_flags(cls, location: str, password_file: Path | None) -> "RepositoryAccess":
-        """Completes the flags from the environment. Raises SettingsError, OSError.
+        """Returns a restic repository's location and credentials, from command-line flags and environment variables.
 
-        A worker's password selects that worker's repository below `location`.
+        A worker node's password selects that worker's own repository below `location`. Raises SettingsError or OSError.
         """
         password = read_password(password_file)
         if location.startswith("s3://"):
@@ -65,7 +65,11 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
         return cls(worker_passwords.location_for(os.path.abspath(location), password), password)
 
     def for_worker(self, node: str) -> "RepositoryAccess":
-        """Returns the access to a worker's repository below this one. Raises SettingsError."""
+        """Returns the location and derived password of the separate restic repository that the worker `node` has below
+        this one.
+
+        Raises SettingsError.
+        """
         password = worker_passwords.derive(self.password, node)
         return RepositoryAccess(worker_passwords.location_for(self.location, password), password, self.environment)
 

@@ -64,7 +64,10 @@ class RestorePlan:
 
 @contextmanager
 def staging_directory(layout: Layout) -> Iterator[Path]:
-    """Yields an empty private directory, and removes it unless a journal still needs it."""
+    """Yields an empty private directory in which a restore is prepared.
+
+    It is removed afterwards, unless unfinished file moves still need it.
+    """
     journal.remove(layout.restore_staging)
     existed = layout.state.exists()
     make_directories(layout.state)
@@ -142,7 +145,10 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
 
 
 def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
-    """Returns the moves that apply the plan. The node must be stopped."""
+    """Returns the (source, target) file moves that replace the node's data with the restored backup.
+
+    The node must be stopped.
+    """
     staged = plan.backup.directory
     settings.save(staged / SETTINGS, plan.config)
     old = _datastore_entries(layout)

@@ -14,14 +14,18 @@ class Backup(Protocol):
 
     @property
     def defects(self) -> frozenset[str]:
-        """Why the backup may be worth less than an older one, such as "empty"."""
+        """Labels, such as "empty", for the ways in which this backup is incomplete.
+
+        It cannot cause an older backup without these defects to expire.
+        """
 
 
 T = TypeVar("T", bound=Backup)
 
 
 def expired(backups: Sequence[T], keep: int) -> list[T]:
-    """Returns the backups that have `keep` newer ones of the same cluster without additional defects.
+    """Returns the backups that may be deleted, because the same cluster has at least `keep` newer backups that are no
+    less complete.
 
     `backups` is ordered oldest first. Backups without a cluster ID, which earlier versions wrote, never expire.
     """

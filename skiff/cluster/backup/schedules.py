@@ -51,7 +51,10 @@ def save(layout: Layout, repository_schedule: RepositorySchedule) -> None:
 
 @contextmanager
 def backup_lock(layout: Layout, report: Callable[[str], None]) -> Iterator[None]:
-    """Excludes other backups and restores. Not the lock of `workflow`: a long upload must not delay a shutdown."""
+    """Holds a file lock that prevents concurrent backups and restores on this node.
+
+    It is separate from the lock of other skiff commands, so that a long upload does not delay a shutdown.
+    """
     layout.run.mkdir(mode=0o711, parents=True, exist_ok=True)
     path = layout.run / "backup.lock"
     path.touch(mode=0o600)
@@ -65,7 +68,9 @@ def backup_lock(layout: Layout, report: Callable[[str], None]) -> Iterator[None]
 
 
 def inspect(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Finding]:
-    """Yields a finding for each schedule."""
+    """Checks whether each of the node's backup schedules has produced a recent backup, and yields the results for
+    `skiff status` and `skiff doctor`.
+    """
     supervisor = status.read(layout.status) if launch.supervisor_pid(layout) else None
     uptime = now - supervisor.started if supervisor else 0.0
 

@@ -51,7 +51,11 @@ def staging_directory(directory: Path, layout: Layout) -> Iterator[Path]:
 
 
 def download(restic: Restic, backup: NodeBackup, names: Sequence[str], staging: Path) -> list[Move]:
-    """Extracts volumes, and returns the moves that put them in place and the present data into the trash."""
+    """Downloads the volumes `names` from a restic backup into `staging`.
+
+    Returns the (source, target) file moves that put the volumes' current data in the trash directory and the downloaded
+    data in its place.
+    """
     volumes = StandardVolumes(staging.parent)
     moves = list[Move]()
     if not names:

@@ -16,7 +16,10 @@ _NODE = r"[a-z0-9][-a-z0-9.]*"
 
 
 def derive(main_password: str, node: str) -> str:
-    """Returns a worker's password. Existing backups depend on every parameter. Raises SettingsError."""
+    """Derives the password of a worker node's restic repository from the main repository's password.
+
+    Changing the derivation would make existing backups unreadable. Raises SettingsError for invalid input.
+    """
     if worker_of(main_password):
         raise SettingsError("this is a worker's password; pass the main password of the repository")
     if not re.fullmatch(_NODE, node):
@@ -46,7 +49,10 @@ def location_for(main_location: str, password: str) -> str:
 
 
 def check_owner(password: str, role: str, node: str) -> None:
-    """Raises SettingsError unless the password is the one that this node should hold."""
+    """Checks that a restic password belongs to this node: a worker must use its own derived password, not the main one.
+
+    Raises SettingsError otherwise.
+    """
     owner = worker_of(password)
     if role == "worker" and owner != node:
         raise SettingsError(

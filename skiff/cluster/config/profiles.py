@@ -28,7 +28,7 @@ def flags(component: str, settings: ClusterSettings, layout: Layout) -> list[str
 
 
 def check(settings: ClusterSettings) -> None:
-    """Raises SettingsError if another setting would silently undo a part of the profile."""
+    """Raises SettingsError if `--profile=hardened` is combined with a setting that would silently weaken it."""
     if settings.profile != "hardened" or settings.role == "worker":
         return
     if settings.classic_tokens:

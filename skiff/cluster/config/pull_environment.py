@@ -19,7 +19,10 @@ COMPONENTS = ("containerd", "cri_shim", "kubelet")
 
 
 def select(environ: Mapping[str, str]) -> dict[str, str]:
-    """Returns the relevant variables that are set, even to "", with upper-case names and absolute paths."""
+    """Returns the proxy and CA variables for image pulls that are set in `environ`, even to "".
+
+    Names are made upper-case and paths absolute.
+    """
     selected = {}
     for name in PROXY_VARIABLES:
         if name in environ or name.lower() in environ:
@@ -31,7 +34,10 @@ def select(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def load(layout: Layout) -> dict[str, str]:
-    """Returns the saved variables; "" marks a removed one. Raises SettingsError."""
+    """Returns the proxy and CA environment variables that were saved for image pulls.
+
+    The value "" marks a removed variable. Raises SettingsError.
+    """
     try:
         return select(msgspec.json.decode(layout.pull_environment.read_bytes(), type=dict[str, str]))
     except FileNotFoundError:
@@ -41,7 +47,11 @@ def load(layout: Layout) -> dict[str, str]:
 
 
 def save(layout: Layout, environ: Mapping[str, str]) -> list[str]:
-    """Saves the variables that `environ` sets, and keeps the others. Returns the names of those that changed."""
+    """Saves the proxy and CA variables that `environ` sets, for later image pulls, and returns the names of those that
+    changed.
+
+    Other saved variables are kept.
+    """
     saved = load(layout)
     changes = {name: value for name, value in select(environ).items() if saved.get(name, "") != value}
     if changes:
@@ -50,13 +60,18 @@ def save(layout: Layout, environ: Mapping[str, str]) -> list[str]:
 
 
 def apply(saved: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, str]:
-    """Returns `environ` with the saved variables in place of its own."""
+    """Returns a copy of `environ` in which the `saved` proxy and CA variables override the existing ones.
+
+    A saved value of "" removes the variable.
+    """
     retained = {name: value for name, value in environ.items() if name.upper() not in saved}
     return retained | {name: value for name, value in saved.items() if value}
 
 
 def is_outdated(layout: Layout, component: str, pid: int) -> bool:
-    """Returns whether a running component has other values than the saved ones."""
+    """Returns whether the component with process ID `pid` runs with other proxy or CA environment variables than those
+    saved for image pulls.
+    """
     if component not in COMPONENTS:
         return False
     try:

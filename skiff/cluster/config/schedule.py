@@ -61,7 +61,9 @@ def leftovers(schedule: BackupSchedule) -> list[Path]:
 
 
 class Timing(msgspec.Struct, frozen=True, kw_only=True):
-    """The part of a repository's schedule that the supervisor reads."""
+    """The interval and last run time of scheduled restic backups, from which the supervisor computes when the next one
+    is due.
+    """
 
     every_seconds: float
     #: The time of the last backup, in seconds since the epoch.
@@ -69,7 +71,10 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_timing(path: Path) -> Timing | None:
-    """Returns None if there is no readable schedule; `skiff doctor` reports a damaged one."""
+    """Reads the interval and last run time of restic backups from the schedule file `path`.
+
+    Returns None if the file is missing or damaged; `skiff doctor` reports the latter.
+    """
     try:
         return msgspec.json.decode(path.read_bytes(), type=Timing)
     except (OSError, msgspec.DecodeError):
@@ -77,7 +82,9 @@ def read_timing(path: Path) -> Timing | None:
 
 
 def next_repository_time(path: Path, now: float) -> float:
-    """Like `next_time`, for the schedule in this file. Infinite once that is removed."""
+    """Returns the Unix time at which the next restic backup is due according to the schedule file `path`, or infinity
+    if there is no readable schedule.
+    """
     timing = read_timing(path)
     if timing is None:
         return float("inf")

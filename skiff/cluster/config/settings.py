@@ -34,7 +34,11 @@ ENCRYPTION = "encryption.yaml"
 
 
 class Layout:
-    """`state` survives restarts, `run` contains sockets and pid files, `logs` has one file per component."""
+    """The paths of all files and directories that skiff uses for one node.
+
+    The directory `state` holds persistent data, `run` holds sockets and PID files, and `logs` has one file per
+    component.
+    """
 
     def __init__(self, state: Path, run: Path, logs: Path) -> None:
         self.state = state
@@ -151,7 +155,10 @@ class Layout:
 
     @property
     def super_admin_kubeconfig(self) -> Path:
-        """The kubeconfig in system:masters, for skiff's own commands. Until an upgrade, that is admin.conf."""
+        """The path of the kubeconfig whose user is in the group system:masters, for skiff's own commands.
+
+        This is super-admin.conf, or admin.conf on an older node that has not been upgraded yet.
+        """
         path = self.kubeconfigs / "super-admin.conf"
         return path if os.path.exists(path) else self.admin_kubeconfig
 
@@ -305,7 +312,10 @@ IMMUTABLE_FIELDS = (
 
 
 def validate(settings: ClusterSettings) -> ClusterSettings:
-    """Raises SettingsError for values that would cause a less clear error later."""
+    """Validates the cluster settings and returns them.
+
+    Raises SettingsError for values that would otherwise cause a less clear error later.
+    """
     parsed = []
     for flag, cidrs in (("--service-cidr", settings.service_cidr), ("--pod-cidr", settings.pod_cidr)):
         try:

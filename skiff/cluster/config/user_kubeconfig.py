@@ -22,9 +22,9 @@ SECTIONS = ("clusters", "contexts", "users")
 
 
 def user_paths(environment: Mapping[str, str]) -> list[Path]:
-    """The first file of $KUBECONFIG, else ~/.kube/config: where kubectl would write.
+    """Returns the kubeconfig paths that kubectl would write to: the first file of $KUBECONFIG, or else ~/.kube/config.
 
-    Under sudo these are the files of root and of the calling user, who will probably use kubectl without sudo.
+    Under sudo, returns the files of both root and the calling user, who will probably use kubectl without sudo.
     """
     if first := environment.get("KUBECONFIG", "").split(":")[0]:
         return [Path(first)]

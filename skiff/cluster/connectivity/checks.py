@@ -61,7 +61,10 @@ def _proxy_client(layout: Layout) -> RestClient:
 
 
 class ConnectivityTest:
-    """One run of the test. It changes nothing in the API, and borrows one pod IP."""
+    """Tests a node's network paths to the API server, cluster DNS and other nodes.
+
+    It changes no API objects, and temporarily uses one pod IP.
+    """
 
     def __init__(self, node: ClusterSettings, layout: Layout, clock: Clock) -> None:
         self._node = node

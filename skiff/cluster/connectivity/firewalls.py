@@ -48,7 +48,11 @@ FORWARDING = Allow("forwarding for pods")
 
 @dataclass(frozen=True, slots=True)
 class Firewall:
-    """An active firewall, the commands whose rules it lacks, and a shell line to follow them."""
+    """An active firewall on the host.
+
+    `missing` holds the commands that would add the rules that the cluster still needs. `last_line` is a shell command
+    to run after them.
+    """
 
     name: str
     missing: list[Command]

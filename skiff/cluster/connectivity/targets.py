@@ -14,7 +14,7 @@ from kubeclient.rest import RestClient
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:
-    """What the test needs of a Node."""
+    """The fields of a Node that the connectivity test needs, such as its addresses and kubelet port."""
 
     name: str
     ips: tuple[str, ...]
@@ -25,7 +25,10 @@ class NodeInfo:
 
 @dataclass(slots=True)
 class Targets:
-    """A snapshot of the cluster. All addresses are validated, since they end up in commands for root to run."""
+    """The nodes, API servers and DNS service that the connectivity test probes.
+
+    All addresses are validated, since they appear in firewall commands that are suggested to root.
+    """
 
     nodes: dict[str, NodeInfo] = field(default_factory=dict)
     apiserver_ips: set[str] = field(default_factory=set)
@@ -36,13 +39,19 @@ class Targets:
 
     @property
     def host_ips(self) -> set[str]:
-        """The source addresses of other hosts. Nodes behind NAT use the tunnel instead."""
+        """The IP addresses from which the cluster's API servers and nodes send traffic.
+
+        Nodes behind NAT are left out, since they use the tunnel.
+        """
         direct = (node for node in self.nodes.values() if not (node.record and node.record.behindNAT))
         return self.apiserver_ips.union(*(node.ips for node in direct))
 
 
 async def read(client: RestClient) -> Targets:
-    """Returns the current targets. Raises what requests raise."""
+    """Fetches from the API the nodes and addresses that the connectivity test should probe.
+
+    API errors are passed on.
+    """
 
     async def items(path: str, name: str = "") -> list[Obj]:
         response = await client.get(path, {"fieldSelector": f"metadata.name={name}"} if name else None)

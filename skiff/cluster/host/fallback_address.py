@@ -35,7 +35,8 @@ async def maintain(
     on_new_address: Callable[[], Awaitable[object]] | None = None,
     interface: str = "",
 ) -> None:
-    """Maintains the fallback address until cancelled, or until the host forbids it.
+    """Keeps the node IP on the loopback interface whenever the host has lost that address. Runs until cancelled, or
+    until the host forbids the change.
 
     Calls `on_new_address` once the host has had a different address for two polls. Ignores IPv6 addresses. If
     `interface` is set, only an address on it counts.

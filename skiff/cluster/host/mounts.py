@@ -27,7 +27,10 @@ def component_mounts(layout: Layout) -> list[str]:
 
 
 def unmount(layout: Layout) -> None:
-    """Detaches the components' mounts, then the recorded ones. Raises SettingsError if any of the former remain."""
+    """Unmounts what the kubelet, CSI drivers and container runtimes have mounted, and then skiff's own mounts.
+
+    Raises SettingsError if a component's mount remains.
+    """
     points = component_mounts(layout)
     for point in points:
         if any(other.startswith(f"{point}/") for other in points):
@@ -50,7 +53,9 @@ def unmount(layout: Layout) -> None:
 
 
 def adopt(layout: Layout) -> None:
-    """Records the bind mount that an earlier version has made; see `shared_mounts.py`."""
+    """Records the bind mount of the kubelet directory as created by skiff, if an earlier skiff version made it, so that
+    it is undone with the node.
+    """
     if (point := str(layout.kubelet.resolve())) in mount_table.self_binds(mount_table.read()):
         record.add(layout, record.MOUNT, point)
 

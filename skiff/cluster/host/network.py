@@ -18,7 +18,11 @@ TABLES = ("ip kube-proxy", "ip6 kube-proxy", "ip network-policies", "ip6 network
 
 
 def claim(layout: Layout, *, existing_bridge: bool = False) -> None:
-    """Records what the components will create. An existing bridge of no known node needs `existing_bridge`."""
+    """Records the bridge, nftables tables and other network resources as owned by this node, so that they are removed
+    with it.
+
+    A bridge that already exists and belongs to no known node is only recorded if `existing_bridge` is set.
+    """
     is_managed = existing_bridge or BRIDGE in record.of_other_nodes(layout, record.LINK)
     if is_managed or BRIDGE not in (name for _, name in socket.if_nameindex()):
         record.add(layout, record.LINK, BRIDGE)

@@ -62,7 +62,9 @@ def _of_version(addresses: Iterable[str], version: int) -> str:
 
 
 def replacement(node: ClusterSettings, version: int) -> str:
-    """Returns the address that would replace a lost, detected node IP, or ""."""
+    """Returns the address of IP version `version` to use if the host has lost its auto-detected node IP, or "" if there
+    is none.
+    """
     if node.node_interface:
         return interfaces.address_of(node.node_interface, version)
     return preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES) or ""
@@ -79,7 +81,11 @@ def _detect(node: ClusterSettings, previous: str, version: int) -> str:
 
 
 def for_restore(node: ClusterSettings, flag: str) -> ClusterSettings:
-    """Like `select`, for settings from a backup, whose addresses and interface may be those of another host."""
+    """Returns the settings from a backup with node IPs that are valid on this host, since the backup may come from
+    another one.
+
+    `flag` is the value of --node-ip.
+    """
     explicit = tuple(filter(is_local_ip, node.explicit_node_ips))
     interface = node.node_interface if is_local_ip(node.node_ip) else ""
     return select(replace(node, explicit_node_ips=explicit, node_interface=interface), flag)

@@ -13,7 +13,10 @@ TIMEOUT_SECONDS = 10.0  # a busy small host needs seconds for a handshake
 
 
 class Prober:
-    """Reads certificates again for each probe, since they are renewed and rotated while the supervisor runs."""
+    """Checks whether a component is ready, by an HTTP request or a socket connection.
+
+    Certificates are read again for each probe, since they are renewed and rotated while the supervisor runs.
+    """
 
     async def is_ready(self, probe: Probe) -> bool:
         try:

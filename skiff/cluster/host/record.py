@@ -31,12 +31,18 @@ def exists(layout: Layout) -> bool:
 
 
 def names(layout: Layout, kind: str) -> list[str]:
-    """Returns the recorded resources of one kind. Raises SettingsError if the record is damaged."""
+    """Returns the names of the host resources of one `kind`, such as mounts or network links, that are recorded for
+    this node.
+
+    Raises SettingsError if the record file is damaged.
+    """
     return _read(_path(layout)).get(kind, [])
 
 
 def of_other_nodes(layout: Layout, kind: str) -> list[str]:
-    """Returns the entries of one kind in the records of this host's other state directories."""
+    """Returns the names of the host resources of one `kind`, such as network links, that are recorded for other skiff
+    nodes on this host.
+    """
     others = (path for path in layout.host_record.parent.glob("*.json") if path != layout.host_record)
     return [name for path in others for name in _read(path).get(kind, [])]
 
@@ -54,7 +60,10 @@ def replace(layout: Layout, kind: str, *desired: str) -> None:
 
 
 def remove(layout: Layout) -> None:
-    """Deletes the record, as the last step of deleting a node."""
+    """Deletes the file that lists the host resources created for this node.
+
+    This is the last step of deleting a node.
+    """
     if exists(layout):
         _path(layout).unlink()
 

@@ -23,7 +23,10 @@ _VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:[-~]rc\.?(\d+))?")
 
 
 def known_escapes(version: str, changelog: str = "") -> list[str]:
-    """Returns the escapes in a version, except those that its package's changelog names. Raises ValueError."""
+    """Returns the identifiers of the known container escape vulnerabilities in a runc version.
+
+    Those named in the distribution package's `changelog` count as fixed. Raises ValueError for an invalid version.
+    """
     installed = _parse(version)
     cves = []
     for identifier, releases in FIXED_IN.items():

@@ -30,7 +30,7 @@ async def maintain(node: ClusterSettings, clock: Clock) -> None:
 
 
 def ensure(node: ClusterSettings) -> set[str]:
-    """Adds the missing routes, and returns the errors."""
+    """Adds a host route to each Service CIDR that has none, and returns the error messages of failed attempts."""
     errors = set()
     for cidr, address in zip(parse_cidrs(node.service_cidr), node.node_ips, strict=False):
         if source_ip_for(str(cidr[1])) or not is_local_ip(address):

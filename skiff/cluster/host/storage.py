@@ -42,7 +42,10 @@ def data_directories(layout: Layout) -> list[Path]:
 
 
 def check(layout: Layout) -> None:
-    """Runs all checks."""
+    """Checks that the node's data disks are mounted and that its settings, keys, datastore and volumes are present.
+
+    Raises SettingsError if not.
+    """
     check_mounts(layout)
     check_state(layout)
     check_volumes(layout)
@@ -127,7 +130,9 @@ def record_mounts(layout: Layout) -> None:
 
 
 def accept(layout: Layout) -> None:
-    """Records the present filesystems and volumes directory as the right ones."""
+    """Records the currently mounted data filesystems and the volumes directory as the ones that later starts must
+    find.
+    """
     record.replace(layout, record.REQUIRED_MOUNT, *_data_mounts(layout))
     stored = settings.load(layout.settings)
     if stored is not None and stored.pods:
@@ -180,7 +185,10 @@ def record_restore(layout: Layout) -> None:
 
 
 def before_start(node: ClusterSettings, layout: Layout, component: str) -> None:
-    """Guards each start and restart of a component by the supervisor."""
+    """Checks that the disks and data that `component` needs are present, each time before the supervisor starts it.
+
+    Raises SettingsError if not.
+    """
     if component in ("etcd", "containerd", "kubelet"):
         check_mounts(layout)
     if component == "etcd":

@@ -16,7 +16,11 @@ from skiff.cluster.pki.shared_keys import SharedKeys
 
 
 async def fetch_shared_keys(client: RestClient, target: JoinTarget, key: str) -> SharedKeys:
-    """The shared keys that were stored with this token. Raises SettingsError."""
+    """Fetches the cluster's shared keys from the Secret that belongs to a join token, and decrypts them with `key`, for
+    a joining control-plane node.
+
+    Raises SettingsError.
+    """
     token_id = target.token.partition(".")[0]
     try:
         return shared_keys.unseal(await client.get(f"{SECRETS}/{shared_keys.PREFIX}{token_id}"), key, token_id)

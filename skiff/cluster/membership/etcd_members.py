@@ -42,7 +42,9 @@ def known_urls(settings: ClusterSettings, layout: Layout) -> tuple[str, ...]:
 
 
 def client(layout: Layout, endpoints: tuple[str, ...]) -> EtcdClient:
-    """A client with the certificate of this host's apiserver."""
+    """Returns an etcd client for `endpoints` that authenticates with the client certificate of this host's
+    apiserver.
+    """
     node = load(layout.settings)
     if node is not None and not node.etcd_on_lan:  # it advertises the node's address, but does not listen there yet
         local = f"https://127.0.0.1:{node.ports.etcd_client}"
@@ -221,7 +223,7 @@ async def update_peer_url(settings: ClusterSettings, layout: Layout) -> None:
 
 
 class MemberAliveError(Exception):
-    """The member cannot be removed as lost, since it responds."""
+    """Raised when an etcd member is to be removed as permanently lost, but still responds."""
 
 
 async def is_unreachable(layout: Layout, client_urls: tuple[str, ...], timeout: float) -> bool:

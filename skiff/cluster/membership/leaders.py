@@ -28,7 +28,10 @@ class Leader:
 
 
 async def find(settings: ClusterSettings, layout: Layout) -> list[Leader]:
-    """Returns the leaders; unknown for those that time out. Works only on a control-plane node."""
+    """Returns the current leaders of etcd, the scheduler and the controller manager.
+
+    A leader whose lookup times out is reported as unknown. Works only on a control-plane node.
+    """
     etcd = [] if settings.etcd_servers else [_etcd_leader(settings, layout)]
     return list(await asyncio.gather(*etcd, *(_lease_holder(layout, component) for component in LEASES)))
 

@@ -55,7 +55,8 @@ def show_warnings(layout: Layout, report: Reporter) -> None:
 
 
 async def publish(client: RestClient, node: ClusterSettings, layout: Layout, report: Reporter) -> None:
-    """Writes this control-plane host's record, and switches the backend if that was requested.
+    """Publishes this control-plane host's pod network details, such as its WireGuard key, in the API. Also switches the
+    cluster's network backend if that was requested.
 
     Raises SettingsError, StatusError or a transport error.
     """

@@ -43,7 +43,9 @@ _HASH = re.compile(r"sha256:[0-9a-f]{64}")
 
 @dataclass(frozen=True, slots=True)
 class JoinTarget:
-    """The values that `skiff token create` has printed."""
+    """The API server URL, bootstrap token and CA hash with which a node joins a cluster, as printed by `skiff token
+    create`.
+    """
 
     server: str
     token: str = field(repr=False)
@@ -84,7 +86,11 @@ def parse_join_target(server: str, token: str, ca_hash: str, ca_data: str = "") 
 
 
 async def discover(target: JoinTarget, clock: Clock, client: RestClient | None = None) -> bytes:
-    """The PEM of the cluster's CA. Raises SettingsError. `client` must have no credentials."""
+    """Performs bootstrap token discovery: fetches and verifies the CA certificate of the cluster to join, and returns
+    it as PEM.
+
+    `client` must have no credentials. Raises SettingsError on failure.
+    """
     if target.ca:
         return target.ca
     client = client or RestClient(KubeConfig(target.server, insecure=True), "skiff", clock)
@@ -129,7 +135,10 @@ async def allows_anonymous_discovery(server: str, ca: bytes) -> bool:
 
 
 def verified_ca(config_map: dict[str, Any], target: JoinTarget) -> bytes:
-    """The CA whose key has the given hash; all others are ignored."""
+    """Returns the CA certificate from the cluster-info ConfigMap whose public key matches `target.ca_hash`.
+
+    Other certificates in it are ignored.
+    """
     try:
         document = yaml.safe_load(config_map["data"][KUBECONFIG_KEY])
         encoded = document["clusters"][0]["cluster"]["certificate-authority-data"]
@@ -250,7 +259,7 @@ async def switch_server(node: ClusterSettings, layout: Layout, server: str, cloc
 
 
 def set_server(kubeconfig: Path, server: str) -> None:
-    """Changes the server's address in the file, and nothing else."""
+    """Sets the server URL of every cluster in a kubeconfig file, and keeps all other fields."""
     content = yaml.safe_load(kubeconfig.read_text())
     for entry in content["clusters"]:
         entry["cluster"]["server"] = server

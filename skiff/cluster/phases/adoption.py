@@ -6,7 +6,11 @@ from skiff.cluster.host import mounts, network, record, storage
 
 
 def adopt(layout: Layout) -> None:
-    """Does nothing for a node that has a recorded state, or has never run."""
+    """Creates the node state file and the list of owned host resources for a node that an earlier skiff version has set
+    up.
+
+    Does nothing if the node already has a state file or has never run.
+    """
     if layout.node_state.exists() or not layout.settings.exists() or not node_state.has_run(layout):
         return
     storage.record_mounts(layout)

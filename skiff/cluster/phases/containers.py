@@ -66,7 +66,7 @@ def shims_of(layout: Layout) -> list[int]:
 
 
 async def kill_remaining(layout: Layout) -> None:
-    """Kills the remaining shims and whatever still runs below them."""
+    """Sends SIGKILL to this node's remaining containerd-shim processes and all their descendants."""
     pids = [pid for shim in shims_of(layout) for pid in (*_descendants(shim), shim)]
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):

@@ -29,7 +29,10 @@ from skiff.cluster.workflow import Phase, Reporter
 
 @dataclass(frozen=True, slots=True)
 class JoinOptions:
-    """The flags. `certificate_key` is empty for workers; the first three may be empty if the host has joined before."""
+    """The flags of `skiff join`.
+
+    `certificate_key` is empty for workers. `server`, `token` and `ca_hash` may be empty if the host has joined before.
+    """
 
     server: str
     token: str = field(repr=False)
@@ -49,7 +52,9 @@ class JoinOptions:
 
 @dataclass
 class JoinContext:
-    """The context of the phases. Discovery fills in the fields after `existing`."""
+    """The state shared by the phases of `skiff join`: the node's paths, the flags, and what bootstrap token discovery
+    learns about the cluster.
+    """
 
     layout: Layout
     options: JoinOptions

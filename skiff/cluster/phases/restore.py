@@ -35,7 +35,7 @@ COMMAND = "skiff restore"
 
 
 class Confirmations(Protocol):
-    """The user's decisions. Each may end the command."""
+    """Asks the user to confirm the destructive steps of `skiff restore`. Each method may exit the command."""
 
     def replace_datastore(self, description: str) -> None: ...
 
@@ -58,7 +58,9 @@ class Options:
 
 @dataclass
 class RestoreContext:
-    """The context of the phases, which fill in the remaining fields."""
+    """The state shared by the phases of `skiff restore`: the node's paths, the flags, and the results of earlier
+    phases.
+    """
 
     layout: Layout
     options: Options

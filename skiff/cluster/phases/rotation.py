@@ -42,7 +42,7 @@ _STEPS = {
 
 
 async def pending_rotation(client: RestClient, layout: Layout) -> Rotation | None:
-    """Returns the rotation that has begun and is not complete."""
+    """Returns the CA or encryption key rotation that is in progress in the cluster, or None."""
     return _current(await config_maps.read(client, ROTATION), layout)
 
 
@@ -73,7 +73,11 @@ class Coordinator:
     _deadline: float = 0.0
 
     async def run(self) -> Rotation:
-        """Begins or resumes the rotation, and returns it when it is complete. Raises SettingsError."""
+        """Starts or resumes a cluster-wide rotation of the CAs or the encryption key, and returns its final state once
+        it is complete.
+
+        Raises SettingsError on failure.
+        """
         self._deadline = self.clock.monotonic() + self.timeout
         while True:
             problem = ""

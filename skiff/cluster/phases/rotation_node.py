@@ -42,7 +42,10 @@ POLL_SECONDS = 0.2
 
 
 def connect(settings: ClusterSettings, layout: Layout) -> RestClient:
-    """Returns a client with the node's current credentials, which each phase may replace."""
+    """Returns an API client with the node's current kubeconfig.
+
+    Each phase of a key rotation may replace these credentials.
+    """
     return RestClient(KubeConfig.load(layout.own_kubeconfig(settings.role)), "skiff")
 
 

@@ -29,7 +29,7 @@ MAX_CRASHES = 5
 
 @dataclass
 class StartContext:
-    """The context of the phases."""
+    """The state shared by the phases that start a node: its settings, its file paths and the progress reporter."""
 
     node: ClusterSettings
     layout: Layout
@@ -48,7 +48,11 @@ def start_node(node: ClusterSettings, layout: Layout, report: Reporter, wait: bo
 
 
 def accept_storage_changes(layout: Layout) -> None:
-    """Accepts the present disks, volumes and datastore. A missing local datastore remains an error."""
+    """Implements --accept-storage-changes: records the node's current disks, volumes and datastore as the expected
+    ones.
+
+    A missing local datastore remains an error.
+    """
     adoption.adopt(layout)
     storage.accept(layout)
     if layout.settings.exists():
@@ -63,7 +67,10 @@ def _check_storage(context: StartContext) -> None:
 
 
 def record_node(layout: Layout) -> None:
-    """Records the node's stage, and what its components will create, before anything else is written."""
+    """Records the node's lifecycle stage and the host resources that its components will create.
+
+    It runs before startup writes anything else.
+    """
     adoption.adopt(layout)
     removal.record_preexisting(layout)
     node_state.update(layout)
@@ -146,7 +153,11 @@ async def _await_components(context: StartContext) -> None:
 
 
 async def await_address(layout: Layout, flag: str, at_boot: bool, clock: Clock, report: Reporter) -> None:
-    """Waits a bounded time for the addresses of --node-ip, given now or earlier; `at_boot`, for detected ones, too."""
+    """Waits a limited time until the host has the addresses given by --node-ip, either now (`flag`) or at an earlier
+    start.
+
+    With `at_boot`, it also waits for node IPs that were detected automatically.
+    """
     addresses: Sequence[str] = node_ip.parse(flag)
     if not flag and (stored := settings.load(layout.settings)):
         addresses = stored.node_ips if at_boot else stored.explicit_node_ips

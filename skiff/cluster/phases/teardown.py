@@ -28,7 +28,9 @@ STOP_LAST = (("apiserver", "cri_shim"), ("etcd", "containerd"))
 
 @dataclass
 class TeardownContext:
-    """The context of the phases."""
+    """The state shared by the phases of `skiff down` and `skiff delete`: the node's paths, the progress reporter and
+    the limit on pod grace periods.
+    """
 
     layout: Layout
     report: Reporter
@@ -44,7 +46,9 @@ class TeardownContext:
 
 
 def readable_settings(layout: Layout) -> ClusterSettings | None:
-    """Returns None if the settings are missing or damaged: such a node can still be stopped and deleted."""
+    """Returns the node's stored settings, or None if they are missing or damaged, so that such a node can still be
+    stopped and deleted.
+    """
     try:
         return settings.load(layout.settings)
     except SettingsError:

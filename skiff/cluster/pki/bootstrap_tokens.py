@@ -32,7 +32,10 @@ def generate(rng: Rng) -> str:
 
 
 def parse_ttl(text: str) -> float:
-    """Seconds for `24h`, `1h30m`, `90s`; 0 means that the token never expires. Raises ValueError."""
+    """Parses a token lifetime such as `24h`, `1h30m` or `90s` into seconds; 0 means that the token never expires.
+
+    Raises ValueError if it is invalid.
+    """
     with suppress(ValueError):
         if (seconds := parse_duration(text)) >= 0:
             return seconds

@@ -51,7 +51,11 @@ def generate(settings: ClusterSettings, layout: Layout, clock: Clock) -> dict[st
 
 
 def bundle(current: bytes, new: bytes, phase: Phase) -> bytes:
-    """Returns a bundle as it must be in `phase`."""
+    """Returns the PEM trust bundle for a phase of a CA rotation, given the `current` bundle and the `new` certificate
+    or public key.
+
+    In TRUST, the new entry follows the old ones. After that it comes first, and in RETIRE it is the only one.
+    """
     old = b"".join(block for block in pem_blocks(current) if block != new)
     if phase is Phase.TRUST:
         return old + new
@@ -71,7 +75,10 @@ def control_plane_files(layout: Layout, keys: Mapping[str, bytes], phase: Phase)
 
 
 def retired(layout: Layout) -> set[str]:
-    """Returns the contents of RETIRED. Raises SettingsError if the file is corrupt."""
+    """Returns the identifiers of the keys that earlier CA rotations have retired.
+
+    Raises SettingsError if the file that lists them is corrupt.
+    """
     try:
         return msgspec.json.decode((layout.pki / RETIRED).read_bytes(), type=set[str])
     except FileNotFoundError:
@@ -104,6 +111,8 @@ def extend_expired(layout: Layout, clock: Clock) -> list[str]:
 
 
 def had_expired(layout: Layout) -> bool:
-    """Returns whether the current cluster CA is only valid because of `extend_expired`."""
+    """Returns whether the current cluster CA certificate had expired and was re-signed with its own key to extend its
+    validity.
+    """
     marker = layout.pki / EXTENDED
     return marker.exists() and marker.read_text() == spki_hash((layout.pki / "ca.crt").read_bytes())

@@ -124,9 +124,11 @@ def agent_kubeconfigs(node_name: str) -> list[PlannedCertificate]:
 
 
 def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool = False) -> list[str]:
-    """Creates missing and outdated files; returns the names of those written. `renew` issues all certificates again.
+    """Creates the cluster's missing or outdated keys, certificates and kubeconfigs, and returns the names of those
+    written.
 
-    Raises SettingsError, also if a CA has expired or the clock has not been set.
+    `renew` reissues all certificates. Raises SettingsError on failure, including an expired CA or an unset system
+    clock.
     """
     if clock.now() < MIN_PLAUSIBLE_TIME:
         today = timestamps.format(clock.now())[:10]
@@ -218,7 +220,7 @@ def pem_blocks(bundle: bytes) -> list[bytes]:
 
 
 def cross_certificates(directory: Path, clock: Clock) -> list[bytes]:
-    """Returns the unexpired certificates of CROSS_CERTIFICATES, the newest first."""
+    """Returns the unexpired cross-signed CA certificates stored in the PKI `directory`, as PEM, newest first."""
     path = directory / CROSS_CERTIFICATES
     return (
         [pem for pem in pem_blocks(path.read_bytes()) if days_until_expiry(pem, clock.now()) > 0]

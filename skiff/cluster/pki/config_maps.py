@@ -14,14 +14,15 @@ _ATTEMPTS = 20
 
 
 async def read(client: RestClient, name: str) -> dict[str, str]:
-    """Returns the data; empty if the ConfigMap does not exist."""
+    """Returns the `data` of the ConfigMap `name` in kube-system, or an empty dict if it does not exist."""
     return dict((await client.find(f"{COLLECTION}/{name}") or {}).get("data") or {})
 
 
 async def update(client: RestClient, name: str, change: Callable[[dict[str, str]], dict[str, str]]) -> dict[str, str]:
-    """Replaces the data by `change(data)`, retrying after conflicts, and returns the result.
+    """Replaces the `data` of the ConfigMap `name` in kube-system by `change(data)`, retrying on conflicts, and returns
+    the new data.
 
-    Writes nothing if the data are unchanged. Raises StatusError, a transport error or SettingsError.
+    Writes nothing if it is unchanged. Raises StatusError, a transport error or SettingsError.
     """
     for _ in range(_ATTEMPTS):
         current = await client.find(f"{COLLECTION}/{name}")

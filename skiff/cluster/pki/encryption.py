@@ -31,7 +31,11 @@ _HEADER = """\
 
 
 def ensure(pki: Path) -> bool:
-    """Creates the file if it is missing, and returns whether it did. Raises SettingsError if its keys are lost."""
+    """Creates the EncryptionConfiguration file for Secrets in the directory `pki` if it is missing, and returns whether
+    it did.
+
+    Raises SettingsError if the cluster's encryption keys have been lost.
+    """
     if (pki / FILE).exists():
         return False
     if not (pki / "ca.crt").exists():
@@ -58,7 +62,9 @@ def ensure(pki: Path) -> bool:
 
 
 def check_rotatable(settings: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError unless this node encrypts Secrets with a key in FILE."""
+    """Raises SettingsError unless this node encrypts Secrets with skiff's own EncryptionConfiguration, the only one
+    whose key skiff can rotate.
+    """
     if FLAG in settings.extra_config:
         raise SettingsError(
             f"the apiserver reads its keys from {settings.extra_config[FLAG]}; rotate them there, or run `skiff up` "
@@ -68,7 +74,10 @@ def check_rotatable(settings: ClusterSettings, layout: Layout) -> None:
 
 
 def with_key(layout: Layout, name: str, secret: bytes, primary: bool) -> dict[Path, bytes]:
-    """Returns the files that add a key: for encryption if `primary`, otherwise for decryption only."""
+    """Returns the new file contents, by path, that add a key to the apiserver's EncryptionConfiguration.
+
+    A `primary` key encrypts new writes; any other is only used for decryption.
+    """
     configuration, keys = _read(layout)
     keys[:] = [key for key in keys if key["name"] != name]
     keys.insert(0 if primary else len(keys), {"name": name, "secret": base64.b64encode(secret).decode()})
@@ -94,9 +103,10 @@ def _read(layout: Layout) -> tuple[dict[str, Any], list[dict[str, str]]]:
 
 
 def adopt_custom_config(layout: Layout, desired: ClusterSettings) -> None:
-    """Copies the user's own configuration to FILE when FLAG is dropped, since its keys have encrypted Secrets.
+    """Copies a user-supplied EncryptionConfiguration over skiff's own when its flag is removed from --extra-config,
+    since existing Secrets are encrypted with its keys.
 
-    Earlier contents of FILE are kept next to it: they may hold the keys of other Secrets. Raises SettingsError.
+    The replaced file is kept as a copy, as it may hold the keys of other Secrets. Raises SettingsError.
     """
     previous = load(layout.settings)
     custom_path = previous.extra_config.get(FLAG) if previous is not None else None

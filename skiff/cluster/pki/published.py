@@ -27,7 +27,11 @@ _PAGE = 100
 
 
 async def after_start(client: RestClient, settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
-    """Runs in `skiff up`, after the binding for admin.conf has been created."""
+    """Synchronizes the revocation list and the published CA bundles with this node's files, and moves a legacy
+    admin.conf out of system:masters.
+
+    `skiff up` calls it after creating the role binding for admin.conf.
+    """
     await revocation.synchronize(client, layout)
     certificates.demote_admin(settings, layout, clock)
     if ca_rotation.retired(layout):

@@ -31,12 +31,19 @@ RESPONSE_SECONDS, APPLY_SECONDS = 5.0, 15.0
 
 
 def read_local(layout: Layout) -> RevocationList:
-    """Returns this node's copy. Raises SettingsError if it is corrupt."""
+    """Returns this node's on-disk copy of the cluster's credential revocation list.
+
+    Raises SettingsError if it is corrupt.
+    """
     return _read(layout.pki / FILE)
 
 
 def merge_into(directory: Path, layout: Layout) -> None:
-    """Adds this node's entries to the copy in a directory that will replace `pki`. Raises SettingsError, OSError."""
+    """Adds this node's revoked credentials to the revocation list in `directory`, which is about to replace the node's
+    PKI directory.
+
+    Raises SettingsError or OSError.
+    """
     if local_entries := read_local(layout).entries:
         merged = RevocationList((*_read(directory / FILE).entries, *local_entries))
         write_private(directory / FILE, msgspec.json.encode(merged.entries))
@@ -52,7 +59,10 @@ def _read(path: Path) -> RevocationList:
 
 
 async def synchronize(client: RestClient, layout: Layout, added: Sequence[Revocation] = ()) -> RevocationList:
-    """Makes the cluster's list and the local copy the union of both and `added`, and returns it."""
+    """Merges the credential revocation list in the API, this node's on-disk copy and the `added` entries.
+
+    Stores the merged list in both places and returns it.
+    """
     local_entries = (*read_local(layout).entries, *added)
     data = await config_maps.update(
         client, NAME, lambda data: RevocationList((*RevocationList.parse(data).entries, *local_entries)).data()

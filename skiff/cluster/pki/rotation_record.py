@@ -38,7 +38,10 @@ _NONCE = bytes(12)
 
 
 class Phase(IntEnum):
-    """A phase begins when all nodes have finished the previous one."""
+    """The phases of a cluster-wide CA or encryption key rotation.
+
+    Each begins when all nodes have finished the previous one.
+    """
 
     NONE = 0
     #: Nodes show that they take part. Nothing changes yet.
@@ -74,7 +77,7 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's report on the rotation `id`."""
+    """A node's progress report for the key rotation `id`. `finished` is the last phase that the node has completed."""
 
     id: str
     finished: Phase
@@ -95,7 +98,9 @@ class LocalState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def unfinished(self) -> Kind | None:
-        """The kind of the rotation, if it has changed this node and is not complete here."""
+        """The kind of key rotation ("ca" or "encryption-key") that has changed this node's files but is not complete
+        here, or None.
+        """
         return self.kind if self.written > Phase.PREPARE and self.private_key else None
 
 
@@ -156,7 +161,10 @@ def seal(keys: Mapping[str, bytes], recipient: bytes) -> bytes:
 
 
 def unseal(sealed: bytes, private_key: bytes) -> dict[str, bytes]:
-    """Reverses `seal`. Raises SettingsError."""
+    """Decrypts key files that `seal` has encrypted to this X25519 key, and returns their contents by name.
+
+    Raises SettingsError if decryption fails.
+    """
     try:
         plain = _cipher(private_key, sealed[:_KEY_BYTES]).decrypt(_NONCE, sealed[_KEY_BYTES:], None)
     except (InvalidTag, ValueError):

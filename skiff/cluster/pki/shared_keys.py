@@ -56,7 +56,10 @@ _KEY = re.compile(r"[0-9a-f]{64}")
 
 
 class SharedKeys(msgspec.Struct, frozen=True, kw_only=True):
-    """`files` maps names in FILES and OPTIONAL_FILES to their text."""
+    """The keys and settings that a joining control-plane node needs from the cluster.
+
+    `files` maps the names of the CA, token signing and encryption key files to their contents.
+    """
 
     files: Mapping[str, str]
     apiserver_port: int
@@ -68,7 +71,10 @@ class SharedKeys(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_files(layout: Layout) -> dict[str, str]:
-    """Reads the shared files. Raises SettingsError if a required one is missing."""
+    """Returns the contents, by name, of the key and certificate files that all control-plane nodes share.
+
+    Raises SettingsError if a required one is missing.
+    """
     optional = [name for name in OPTIONAL_FILES if (layout.pki / name).exists()]
     try:
         return {name: (layout.pki / name).read_text() for name in (*FILES, *optional)}
@@ -77,7 +83,9 @@ def read_files(layout: Layout) -> dict[str, str]:
 
 
 def write_files(layout: Layout, keys: SharedKeys) -> None:
-    """Writes the shared files, replacing what a rotation has left from an earlier membership."""
+    """Writes the cluster's shared keys to a joining control-plane node's PKI directory, and discards any key rotation
+    state from an earlier membership.
+    """
     files = {layout.pki / name: keys.files[name].encode() for name in (*FILES, *OPTIONAL_FILES) if name in keys.files}
     with transaction.locked(layout):
         transaction.commit(layout, files)

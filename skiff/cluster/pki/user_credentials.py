@@ -108,7 +108,9 @@ async def records(client: RestClient) -> list[IssuedKubeconfig]:
 
 
 async def unbind(client: RestClient, issued: IssuedKubeconfig) -> None:
-    """Deletes the binding of a kubeconfig that is no longer valid."""
+    """Deletes the RBAC binding that grants permissions to an issued user kubeconfig, once that kubeconfig is no longer
+    valid.
+    """
     with tolerate(404):
         await client.delete(f"{_bindings(issued.namespace)}/{_group(issued.id)}")
 

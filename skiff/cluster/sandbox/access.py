@@ -79,9 +79,11 @@ def lock_files(argv: Sequence[str]) -> list[Path]:
 
 
 def writable_directories(argv: Sequence[str]) -> list[Path]:
-    """Returns the datastore's directories, without one that lies in the other, where it could be a planted link.
+    """Returns the etcd member and WAL directories that a sandboxed component must be able to write, given its command
+    line.
 
-    --data-dir itself stays as it is: it may be a disk with other data, and root works in it during a restore.
+    A directory nested in the other is left out, since the component could have replaced it with a symlink. --data-dir
+    itself is left out too: it may hold other data, and root works in it during a restore.
     """
     flags = dict(flags_of(argv))
     paths = {

@@ -15,7 +15,11 @@ from skiff.cluster.sandbox.rootfs import TEMPORARY, RootFilesystem
 
 
 class Spec(TypedDict):
-    """The content of the JSON file SPEC. All paths are the host's."""
+    """The JSON description of a component's sandbox that the launcher reads: its UID, root filesystem and accessible
+    paths.
+
+    All paths are host paths.
+    """
 
     uid: int
     root: str
@@ -31,7 +35,11 @@ class Spec(TypedDict):
 
 
 def enter(spec: Spec, package: str) -> None:
-    """Confines this process. Raises OSError."""
+    """Moves the current process into the sandbox that `spec` describes, with its own root filesystem and an
+    unprivileged user.
+
+    Raises OSError on failure.
+    """
     uid = spec["uid"]
     os.umask(0o077)
     writable = [path for top in spec["writable"] for path in ownership.transfer_ownership(Path(top), uid)]

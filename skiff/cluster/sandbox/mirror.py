@@ -29,14 +29,17 @@ class Mirror:
 
     @property
     def sources(self) -> set[Path]:
-        """The host paths whose changes matter."""
+        """The host paths to watch for changes, because the component's sandbox mirrors them."""
         return {*self.inputs.files, *self.inputs.directories, *self._etcd_sockets}
 
     def is_stale(self) -> bool:
         return not self._versions or any(_version(path) != known for path, known in self._versions.items())
 
     def refresh(self) -> None:
-        """Brings all copies up to date. Raises the first OSError after it has tried every file."""
+        """Updates the copies of a component's input files in its sandbox from the originals on the host.
+
+        Tries every file, then raises the first OSError.
+        """
         # Versions are taken before contents are read, so a concurrent change causes another refresh.
         versions = {path: _version(path) for path in self.sources}
         self._versions = {}

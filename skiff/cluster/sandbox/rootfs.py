@@ -46,7 +46,10 @@ def is_public(mode: int) -> bool:
 
 
 class RootFilesystem:
-    """All methods raise OSError."""
+    """Builds a sandboxed component's root filesystem from bind mounts, in a new mount namespace.
+
+    All methods raise OSError on failure.
+    """
 
     def __init__(self, root: Path) -> None:
         self._root = root

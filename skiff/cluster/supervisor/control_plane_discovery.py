@@ -105,7 +105,10 @@ class ControlPlaneDiscovery:
         self._trusted_until: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Runs until cancelled. Retries if it cannot listen, since the host may get its address late after boot."""
+        """Rediscovers control-plane nodes whose addresses have changed, by UDP broadcast or multicast, until cancelled.
+
+        Retries if it cannot listen, since the host may get its address late after boot.
+        """
         last_error = ""
         while True:
             try:

@@ -21,7 +21,10 @@ MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 1.0, 15.0
 
 
 async def run(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
-    """Runs forever. A command that fails is retried."""
+    """Watches the key rotation and revocation ConfigMaps, and runs `skiff certs sync` when this node must act.
+
+    Retries failures, and runs until cancelled.
+    """
     due = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         for name in (ROTATION,) if settings.role == "worker" else (ROTATION, revocations.NAME):

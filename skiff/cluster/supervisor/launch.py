@@ -190,9 +190,10 @@ async def watch_startup(layout: Layout, clock: Clock, timeout: float) -> AsyncIt
 
 
 async def begin_shutdown(layout: Layout, clock: Clock) -> None:
-    """Makes the supervisor give up the kubelet and its periodic tasks, and ends the commands that those have started.
+    """Signals the supervisor to stop restarting the kubelet and to stop its periodic tasks, and terminates the commands
+    that those tasks have started.
 
-    A supervisor of an earlier version exits on this signal, which leaves its components running, too.
+    A supervisor of an earlier version exits on this signal instead. Either way, the components keep running.
     """
     for pid in _find_supervisors(layout):
         commands = _commands_of(pid)

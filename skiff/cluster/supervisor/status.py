@@ -15,7 +15,10 @@ State = Literal["waiting", "starting", "ready", "backoff", "stopped"]
 
 
 class ProcessStatus(msgspec.Struct, kw_only=True):
-    """`since` is in wall-clock seconds; `last_exit` is a sentence, "" if the process never ended."""
+    """The status of one component process, as the supervisor reports it.
+
+    `since` is a Unix timestamp. `last_exit` describes the process's last exit, or is "" if it has never exited.
+    """
 
     name: str
     state: State = "waiting"

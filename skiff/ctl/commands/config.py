@@ -37,8 +37,10 @@ _EXCLUSIVE_FIELDS = (
 
 @contextlib.contextmanager
 def edit_kubeconfig(flags: Flags, key: str, name: str = "") -> Iterator[dict[str, Any]]:
-    """Yields a kubeconfig for editing and saves it afterwards: the file that has `key` (with an entry `name`), or else
-    the first file.
+    """Yields a parsed kubeconfig file for editing, and saves it afterwards.
+
+    Among the user's kubeconfig files, it picks the one that has the top-level field `key` (with an entry called `name`,
+    if given), or else the first.
     """
     paths = kubeconfig_paths(flags)
     documents = {path: user_kubeconfig.read(path) or {} for path in paths if path.exists()}

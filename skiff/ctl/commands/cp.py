@@ -72,7 +72,10 @@ async def cp_command(session: Session, source: str, destination: str, container:
 
 
 def parse_remote_path(spec: str) -> tuple[str, str, str] | None:
-    """Namespace, pod and path of `[NAMESPACE/]POD:PATH`; None for a local path."""
+    """Parses a `cp` argument of the form `[NAMESPACE/]POD:PATH` into (namespace, pod, path).
+
+    Returns None for a local path.
+    """
     pod_spec, colon, path = spec.partition(":")
     if not colon or pod_spec.startswith((".", "/")):
         return None

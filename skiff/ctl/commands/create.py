@@ -53,7 +53,9 @@ async def create_command(session: Session, **options: Any) -> None:
 
 
 async def send_raw(session: Session, method: str, options: dict[str, Any]) -> None:
-    """Sends a file as it is to the path of --raw."""
+    """Implements --raw: sends the unmodified contents of the -f file as the body of an HTTP request to the given API
+    path.
+    """
     if len(options["filename"]) != 1:
         raise CommandError("--raw can only use a single local file or stdin")
     with click.open_file(options["filename"][0], "rb") as file:
@@ -334,7 +336,9 @@ def subject_options(function: Any) -> Any:
 
 
 def subjects_of(session: Session, options: dict[str, Any]) -> list[Obj]:
-    """Returns a binding's subjects, removing the flags of `subject_options` from `options`."""
+    """Returns the RBAC subjects for the users, groups and ServiceAccounts given on the command line, and removes those
+    flags from `options`.
+    """
     subjects = [{"kind": "User", "apiGroup": _RBAC, "name": entry} for entry in options.pop("users")]
     subjects += [{"kind": "Group", "apiGroup": _RBAC, "name": entry} for entry in options.pop("groups")]
     for entry in options.pop("serviceaccounts"):

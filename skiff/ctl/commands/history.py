@@ -68,7 +68,8 @@ async def history_command(session: Session, words: tuple[str, ...], status: bool
 
 
 def last_manager(new: dict[str, Any], old: dict[str, Any] | None) -> tuple[str, str]:
-    """Returns the field manager that wrote this version, and the time.
+    """Returns the field manager that changed an object from `old` to `new`, and the time of that write, according to
+    managedFields.
 
     Both are empty if the write left no managedFields entry, as for a Binding. The `scale` subresource leaves no time.
     """

@@ -18,8 +18,10 @@ _FIELDS = {"label": "labels", "annotate": "annotations"}
 
 
 def parse_changes(args: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
-    """Splits arguments into object names and key changes; None removes a key. Raises `CommandError` if a key is both
-    set and removed.
+    """Splits the arguments of `label` or `annotate` into a list of object names and a map of changes.
+
+    `key=value` sets a key, and `key-` maps it to None for removal. Raises `CommandError` if a key is both set and
+    removed.
     """
     objects: list[str] = []
     changes: dict[str, str | None] = {}

@@ -53,7 +53,9 @@ def exam_directory() -> Path:
 
 
 def learn_argv(session: Session, *args: str) -> list[str]:
-    """The command line of another `skiffctl learn` with the same cluster."""
+    """Returns the command line that runs `skiffctl learn` with `args` in a subprocess, against the same cluster as
+    `session`.
+    """
     name = Learner(session).kubeconfig["current-context"]
     config = [f"--kubeconfig={session.flags.kubeconfig}"] if session.flags.kubeconfig else []
     return [sys.executable, "-P", "-m", "skiff.ctl", "learn", *args, f"--context={name}", *config]

@@ -57,7 +57,9 @@ def create_app(session: Session) -> FastAPI:
 
 @contextlib.asynccontextmanager
 async def serve_app(session: Session) -> AsyncIterator[str]:
-    """Serves the application, and yields the path of its socket, which only this user can reach."""
+    """Serves the web application of `skiffctl learn page` on a Unix socket that only the current user can reach, and
+    yields the socket's path.
+    """
     config = Config(create_app(session), log_config=None, access_log=False, proxy_headers=False)
     state = ServerState()  # uvicorn's `Server` would take over Ctrl-C
     with tempfile.TemporaryDirectory() as directory:

@@ -119,7 +119,9 @@ def probe_requests(ingress: Obj) -> Iterator[tuple[str, str, str]]:
 async def fetch_response_summary(
     client: httpx.AsyncClient, address: str, scheme: str, host: str, path: str
 ) -> dict[str, str]:
-    """Sends a GET and returns the status, body hash and headers to compare."""
+    """Sends a GET request to an Ingress or Gateway at `address`, and returns the response's status, body hash and
+    headers, so that the two can be compared.
+    """
     url = f"{scheme}://{f'[{address}]' if address.count(':') > 1 else address}{path}"
     kwargs: Any = {"headers": {"Host": host, "Origin": "https://any.invalid"}, "extensions": {"sni_hostname": host}}
     try:

@@ -115,7 +115,10 @@ async def _drain(session: Session, name: str, options: dict[str, Any], dry_run: 
 def filter_pods_for_drain(
     pods: list[dict[str, Any]], options: dict[str, Any]
 ) -> tuple[list[dict[str, Any]], list[str], list[str]]:
-    """The pods to evict, the names of those that stay, and reasons not to continue."""
+    """Classifies a node's pods for `drain`.
+
+    Returns the pods to evict, the names of the pods that are skipped, and the errors that prevent the drain.
+    """
     to_evict: list[dict[str, Any]] = []
     ignored: list[str] = []
     reasons: dict[str, list[str]] = {}
@@ -201,7 +204,10 @@ async def taint_command(session: Session, words: tuple[str, ...], overwrite: boo
 
 
 def apply_taint_changes(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[list[dict[str, Any]], str]:
-    """The new taints, and the message to print. Raises CommandError."""
+    """Applies `taint` arguments, such as `key=value:Effect` or `key-`, to a Node's taints.
+
+    Returns the new list of taints and the message to print. Raises CommandError for an invalid change.
+    """
     taints: list[dict[str, Any]] = list((node.get("spec") or {}).get("taints") or ())
     for change in changes:
         rest, _, effect = change.removesuffix("-").partition(":")

@@ -28,9 +28,10 @@ _CONTAINERS = click.option("-c", "--containers", default="*", help="Containers t
 
 
 def containers_of(obj: Obj, pattern: str = "*") -> list[tuple[str, Obj]]:
-    """Returns (list field, container) for each container whose name matches.
+    """Returns the containers of a pod or workload whose names match `pattern`, each as (pod spec field such as
+    "initContainers", container).
 
-    Raises CommandError without a pod template.
+    Raises CommandError if the object has no pod spec.
     """
     spec: Any = obj
     for key in _POD_SPEC_PATHS.get(obj["kind"], _TEMPLATE_SPEC_PATH):

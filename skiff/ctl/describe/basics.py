@@ -116,7 +116,9 @@ _HIDDEN = frozenset({"managedFields", "name", "namespace", "labels", "annotation
 
 
 def describe_generic(obj: Obj, related: RelatedObjects) -> list[str]:
-    """All fields as an outline, as kubectl does for unknown types."""
+    """Returns `describe` output that lists all fields of an object as an indented outline, as kubectl does for unknown
+    kinds.
+    """
     shown = {**obj, "metadata": {key: value for key, value in obj["metadata"].items() if key not in _HIDDEN}}
     return header_lines(obj) + _outline(shown, "") + event_lines(related.events, related.now)
 

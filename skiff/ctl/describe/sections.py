@@ -18,7 +18,10 @@ _MAX_ANNOTATION_LENGTH = 140
 
 @dataclass
 class RelatedObjects:
-    """The related objects, at the time `now`; lists are None if they were not requested or may not be read."""
+    """The other objects that `describe` shows along with an object, such as its events and pods, as of the time `now`.
+
+    A list is None if it was not requested or the user may not read it.
+    """
 
     now: float = 0.0
     events: list[Obj] | None = None
@@ -71,13 +74,19 @@ def join_or_none(items: Iterable[Any] | None) -> str:
 
 
 def field_lines(obj: Mapping[str, Any], titles: Mapping[str, str], indent: str = "") -> list[str]:
-    """A line for each of these fields that is set."""
+    """Returns a `Title: value` line of `describe` output for each field of `obj` that is set.
+
+    `titles` maps the fields to show to their titles.
+    """
     items = ((title, obj.get(key)) for key, title in titles.items())
     return [f"{indent}{title}:\t{','.join(v) if isinstance(v, list) else v}" for title, v in items if v]
 
 
 def title_of(key: str) -> str:
-    """`storageClassName` -> `Storage Class Name`; names with dots or dashes stay unchanged."""
+    """Converts a field name to a title, such as `storageClassName` to `Storage Class Name`.
+
+    Names with dots or dashes stay unchanged.
+    """
     if not key.isalnum():
         return key
     spaced = "".join(f" {c}" if c.isupper() and i and not key[i - 1].isupper() else c for i, c in enumerate(key))
@@ -99,7 +108,9 @@ def quantity_lines(title: str, quantities: Mapping[str, Any] | None, indent: str
 
 
 def event_lines(items: Sequence[dict[str, Any]] | None, now: float) -> list[str]:
-    """A table of the events; empty if they could not be read."""
+    """Returns the lines of the Events table in `describe` output, or no lines if the events could not be read (`items`
+    is None).
+    """
     if items is None:
         return []
     if not items:
@@ -115,7 +126,9 @@ def event_lines(items: Sequence[dict[str, Any]] | None, now: float) -> list[str]
 
 
 def last_seen(event: Mapping[str, Any]) -> float:
-    """When an event occurred last, from whichever field contains it."""
+    """Returns the Unix time at which an Event last occurred, from `series.lastObservedTime`, `lastTimestamp` or
+    `eventTime`.
+    """
     series = event.get("series") or {}
     for text in (series.get("lastObservedTime"), event.get("lastTimestamp"), event.get("eventTime")):
         if text:
@@ -135,7 +148,9 @@ def event_age(event: Mapping[str, Any], now: float) -> str:
 def condition_lines(
     items: Sequence[Mapping[str, Any]] | None, fields: Sequence[str] = ("Status", "Reason")
 ) -> list[str]:
-    """A small table, one line for each condition."""
+    """Returns the lines of the Conditions table in `describe` output, with a column for the type and for each of
+    `fields`.
+    """
     if not items:
         return []
     headers = ["Type", *fields]

@@ -15,7 +15,7 @@ from skiff.ctl.describe.sections import (
 
 
 def template_lines(template: Obj) -> list[str]:
-    """A pod template within a workload's description."""
+    """Returns the lines of the "Pod Template" section in a workload's `describe` output."""
     metadata = template.get("metadata") or {}
     spec = template.get("spec") or {}
     lines = ["Pod Template:", *map_lines("Labels:", metadata.get("labels"), indent="  ")]
@@ -98,7 +98,9 @@ def _state(title: str, state: Obj, indent: str) -> list[str]:
 
 
 def probe_text(probe: Obj) -> str:
-    """`http-get http://:8080/healthz delay=0s timeout=1s period=10s #success=1 #failure=3`."""
+    """Formats a container probe as `kubectl describe` does, for example `http-get http://:8080/healthz delay=0s
+    timeout=1s period=10s #success=1 #failure=3`.
+    """
     timing = (
         f"delay={probe.get('initialDelaySeconds', 0)}s timeout={probe.get('timeoutSeconds', 1)}s "
         f"period={probe.get('periodSeconds', 10)}s #success={probe.get('successThreshold', 1)} "

@@ -23,7 +23,10 @@ def align_tabs(lines: Sequence[str]) -> list[str]:
 
 
 class Columns:
-    """A table that grows while it is printed: columns never become narrower."""
+    """Aligns table rows that are printed in several batches.
+
+    Column widths are remembered between batches and never shrink.
+    """
 
     def __init__(self) -> None:
         self._widths: list[int] = []

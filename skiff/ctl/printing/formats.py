@@ -61,7 +61,7 @@ def get_printer(output: str) -> Printer | None:
 
 
 def name_of(obj: dict[str, Any]) -> str:
-    """`deployment.apps/hello`, as in `-o name` and in reports of changes."""
+    """Returns an object's kind, API group and name in the form `deployment.apps/hello`, as `-o name` prints it."""
     group, slash, _ = str(obj.get("apiVersion") or "").partition("/")
     kind = str(obj.get("kind") or "").lower()
     return f"{kind}{'.' + group if slash else ''}/{(obj.get('metadata') or {}).get('name', '')}"

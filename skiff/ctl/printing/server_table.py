@@ -76,7 +76,10 @@ class TablePrinter:
 
 
 def cell_text(value: Any) -> str:
-    """A cell; text after a line break is cut off and marked."""
+    """Formats a value as the text of a table cell.
+
+    Multi-line text is cut at the first line break and marked as truncated.
+    """
     if value is None:
         return "<none>"
     if isinstance(value, bool):
@@ -86,7 +89,10 @@ def cell_text(value: Any) -> str:
 
 
 def sorter(path: str) -> Callable[[Any], tuple[int, Any, str]]:
-    """The sort key for `--sort-by`. Raises ValueError for an invalid path."""
+    """Returns a key function that sorts objects by the value at the JSONPath `path`, for `--sort-by`.
+
+    Raises ValueError for an invalid path.
+    """
     # Imported late: most calls do not sort.
     from apimachinery.jsonpath import find
     from skiff.ctl.printing.template import normalize_path
@@ -96,7 +102,10 @@ def sorter(path: str) -> Callable[[Any], tuple[int, Any, str]]:
 
 
 def sort_key(values: list[Any]) -> tuple[int, Any, str]:
-    """Missing values first, then numbers and quantities by size, then other texts."""
+    """Returns the `--sort-by` key for the JSONPath matches `values`.
+
+    Missing values sort first, then numbers and quantities by size, then other strings.
+    """
     if not values or values[0] is None:
         return (0, 0, "")
     value = values[0]

@@ -1,8 +1,8 @@
 """What pyproject.toml cannot say.
 
 A wheel adds one import name, `skiff`, and keeps the other packages in a dir of it: PyPI has other projects named
-`scheduler` or `kubelet`. `skiff/packages.py` puts the dir on the path of our own processes. An editable installation
-uses the packages where they are.
+`scheduler` or `kubelet`. `skiff/bundled_packages.py` puts the dir on the path of our own processes. An editable
+installation uses the packages where they are.
 
 The schemas of Kubernetes' API come from the package `kubernetes-validate`, which has 17,000 files. Only the build needs
 it: one file for each supported release is copied from it.

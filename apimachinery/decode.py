@@ -39,7 +39,7 @@ class HasGroupVersionKind(Protocol):
     def kind(self) -> str: ...
 
 
-class Decoded(Struct):
+class DecodedObject(Struct):
     """A decoded object, and messages about the fields that were dropped."""
 
     obj: dict[str, Any]
@@ -67,7 +67,7 @@ def parse(data: bytes, content_type: str) -> tuple[Any, list[str]]:
     return value, json_body.find_duplicate_fields(data, value)
 
 
-def decode(info: HasGroupVersionKind, data: bytes, content_type: str = JSON) -> Decoded:
+def decode(info: HasGroupVersionKind, data: bytes, content_type: str = JSON) -> DecodedObject:
     """Decodes the body of a request for `info`'s kind. Raises StatusError 400, with upstream's message."""
     if PROTOBUF in content_type:
         return _decode_protobuf(info, data)
@@ -80,7 +80,7 @@ def decode(info: HasGroupVersionKind, data: bytes, content_type: str = JSON) -> 
 
 def decode_value(
     info: HasGroupVersionKind, value: Any, duplicates: list[str] | None = None, source: bytes = b""
-) -> Decoded:
+) -> DecodedObject:
     """Decodes a parsed body, which it does not change. Quantities keep their digits from the JSON `source`."""
     node = type_of(info.group, info.version, info.kind)
     expected = join_api_version(info.group, info.version)
@@ -98,12 +98,12 @@ def decode_value(
         obj = _decode_or_bad_request(info, node, value, api_version, kind, report)
     obj["apiVersion"] = expected
     obj["kind"] = info.kind
-    return Decoded(obj, report.unknown, duplicates or [], emptied=report.emptied)
+    return DecodedObject(obj, report.unknown, duplicates or [], emptied=report.emptied)
 
 
 def decode_typed(
     info: HasGroupVersionKind, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}, source: bytes = b""
-) -> Decoded:
+) -> DecodedObject:
     """Decodes the result of a patch against the kind's schema.
 
     Raises DecodeError, since the caller builds the response. With `partial`, the value has only some fields of an
@@ -116,7 +116,7 @@ def decode_typed(
     node = type_of(info.group, info.version, info.kind)
     try:
         if node is None:
-            return Decoded(_decode_custom_resource(info, value, report), report.unknown)
+            return DecodedObject(_decode_custom_resource(info, value, report), report.unknown)
         new = {name: item for name, item in value.items() if item is None or item is not known.get(name)}
         obj = node.decode(new, None, report)
         if report.float_quantities and source:
@@ -128,10 +128,10 @@ def decode_typed(
         ordered = {name: obj.get(name) if name in new else item for name, item in value.items()}
         ordered = {name: item for name, item in ordered.items() if item is not None}
         obj = ordered | {name: item for name, item in obj.items() if name not in ordered}
-    return Decoded(obj, report.unknown, emptied=report.emptied)
+    return DecodedObject(obj, report.unknown, emptied=report.emptied)
 
 
-def decode_options(kind: str, data: bytes, content_type: str = JSON) -> Decoded:
+def decode_options(kind: str, data: bytes, content_type: str = JSON) -> DecodedObject:
     """Decodes `DeleteOptions` and similar kinds, which may name any group version."""
     info = _MetaKind("", "v1", kind)
     if PROTOBUF in content_type:
@@ -147,15 +147,15 @@ def decode_options(kind: str, data: bytes, content_type: str = JSON) -> Decoded:
         raise bad_request(f"no kind {quote(declared)} is registered for version {quote(api_version)}")
     report = DecodeReport()
     obj = _decode_or_bad_request(info, type_of("", "v1", kind), value, "v1", kind, report)
-    return Decoded(obj | {"apiVersion": "v1", "kind": kind}, report.unknown, duplicates)
+    return DecodedObject(obj | {"apiVersion": "v1", "kind": kind}, report.unknown, duplicates)
 
 
-def _decode_protobuf(info: HasGroupVersionKind, data: bytes, any_version: bool = False) -> Decoded:
+def _decode_protobuf(info: HasGroupVersionKind, data: bytes, any_version: bool = False) -> DecodedObject:
     """Decodes a protobuf body. The message is canonical already, so it needs no second pass."""
     from apimachinery import protobuf
 
     try:
-        api_version, kind, message = protobuf.open_envelope(data)
+        api_version, kind, message = protobuf.unwrap_envelope(data)
         api_version = api_version or join_api_version(info.group, info.version)
         kind = kind or info.kind
         if not any_version:
@@ -165,7 +165,7 @@ def _decode_protobuf(info: HasGroupVersionKind, data: bytes, any_version: bool =
         obj = protobuf.decode_message(join_api_version(info.group, info.version), kind, message)
     except ValueError as error:
         raise _unrecognized(info, str(error)) from None
-    return Decoded(obj)
+    return DecodedObject(obj)
 
 
 class _MetaKind(GroupVersionKind):

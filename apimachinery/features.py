@@ -99,7 +99,7 @@ def newer_kinds() -> frozenset[str]:
     return frozenset(() if _selection.version == RELEASE else _load("releases.json")[_selection.version]["newerKinds"])
 
 
-def holds(condition: str) -> bool:
+def is_condition_met(condition: str) -> bool:
     """Returns whether the `when(...)` condition of a line in a rule file is true for this process.
 
     `Gate` requires an enabled feature gate, `!Gate` a disabled one, and `<1.36` an emulated release before 1.36.

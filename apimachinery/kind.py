@@ -6,7 +6,7 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, Warnings
-from apimachinery.selectable import Selectable
+from apimachinery.selectable import SelectableFields
 
 CreateRule = Callable[[Obj], Errors]
 UpdateRule = Callable[[Obj, Obj], Errors]
@@ -22,7 +22,7 @@ ALL_METADATA = (
     *RESET_BY_STATUS,
     *("name", "generateName", "namespace", "uid", "resourceVersion", "creationTimestamp", "deletionGracePeriodSeconds"),
 )
-DEFAULT_SELECTABLE = Selectable()
+DEFAULT_SELECTABLE = SelectableFields()
 #: For `Kind.generation_fields`: every field counts, even an empty one.
 EVERY_FIELD = ("*",)
 
@@ -32,7 +32,7 @@ def no_errors(obj: Obj) -> Errors:
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
+class ValidationRules:
     """How objects of a kind are validated, apart from the rules for all metadata.
 
     `update` has the additional rules for updates. With `create_on_update`, the rules for new objects also apply to the
@@ -102,7 +102,7 @@ class Kind:
 
     # -- Validation, and what follows it
 
-    rules: Rules = field(default_factory=Rules)
+    rules: ValidationRules = field(default_factory=ValidationRules)
     #: (object, stored object or None) -> warnings for the client whose object is accepted.
     warnings: Callable[[Obj, Obj | None], Warnings] | None = None
     #: (object, whether it is new): changes that are applied after validation.
@@ -136,7 +136,7 @@ class Kind:
 
     # -- What clients read
 
-    selectable: Selectable = DEFAULT_SELECTABLE
+    selectable: SelectableFields = DEFAULT_SELECTABLE
     #: The part of an object that readers with `NO_HEARTBEATS` get, without its resourceVersion; None: all of it.
     without_heartbeats: Callable[[Obj], Obj] | None = None
     #: (text, change): an object whose JSON contains the text is read as `change` returns it.

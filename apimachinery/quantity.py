@@ -157,7 +157,7 @@ def _parse_suffix(suffix: str) -> tuple[int, int, str]:
     raise ValueError(_WRONG_SUFFIX)
 
 
-def scale_of(text: str) -> float:
+def decimal_scale(text: str) -> float:
     """Returns the decimal scale of upstream's int64 representation of a quantity; -inf if it has none."""
     _, whole, fraction, suffix = _split(text)
     base, exponent, _ = _parse_suffix(suffix)
@@ -196,7 +196,7 @@ def _parse(text: str) -> Quantity:
         if nano < _NANO:
             notation = DECIMAL_SI
     is_short = digits & 7 != 0 if base == 2 else whole != "0" and digits % 1000 != 0
-    original_text = text if is_short and scale_of(text) % 3 == 0 else ""  # others are stored in canonical form
+    original_text = text if is_short and decimal_scale(text) % 3 == 0 else ""  # others are stored in canonical form
     return Quantity(-nano if sign == "-" else nano, notation, original_text)
 
 

@@ -138,7 +138,7 @@ class ResourceInfo:
 
 
 class CustomKind(Protocol):
-    """The interface to one version of a CRD; `kinds/custom/version.py` implements it."""
+    """The interface to one version of a CRD; `kinds/custom/crd_version.py` implements it."""
 
     @property
     def api_version(self) -> str: ...

@@ -45,7 +45,7 @@ def no_fields(view: Any) -> dict[str, str]:
 
 
 @dataclass(frozen=True, slots=True)
-class Selectable:
+class SelectableFields:
     """The fields that field selectors support for a kind, and how to extract them."""
 
     #: The part of an object that has to be decoded for `read`.
@@ -73,19 +73,19 @@ def field_value_text(value: Any) -> str:
     return str(value)
 
 
-def selectable_spec_fields(**fields: Any) -> Selectable:
+def selectable_spec_fields(**fields: Any) -> SelectableFields:
     """Declares fields of `spec` as selectable; each keyword gives a field's name and its value if absent."""
 
     def read(view: SpecView) -> dict[str, str]:
         spec = view.spec or {}
         return {f"spec.{name}": field_value_text(spec.get(name, default)) for name, default in fields.items()}
 
-    return Selectable(SpecView, read)
+    return SelectableFields(SpecView, read)
 
 
-def selectable_status_fields(**fields: Any) -> Selectable:
+def selectable_status_fields(**fields: Any) -> SelectableFields:
     def read(view: StatusView) -> dict[str, str]:
         status = view.status or {}
         return {f"status.{name}": field_value_text(status.get(name, default)) for name, default in fields.items()}
 
-    return Selectable(StatusView, read)
+    return SelectableFields(StatusView, read)

@@ -17,15 +17,15 @@ from socket import socket
 from msgspec.structs import replace
 
 from apiserver import options, workers
-from apiserver.assembly import ServerComponents
 from apiserver.authn.options import client_ca_files
+from apiserver.server_components import ServerComponents
 from apiserver.workers import Worker
 from component_base import event_loop_metrics, logs
 from component_base.clock import SystemClock
 from component_base.flags import fail
 from component_base.hosts import join_host_port
 from component_base.linux import create_memfd
-from component_base.tasks import first_of, run_service, run_until, spawn
+from component_base.tasks import run_service, run_until, spawn, wait_for_first
 from serving import component_flags
 from serving.http_server import HttpsServer
 
@@ -76,7 +76,7 @@ async def serve(server_options: options.Options, worker: Worker, max_workers: in
             fail(options.PROGRAM, str(error))
         metrics_task = None if worker.is_alone else spawn(workers.serve_worker_metrics(worker), "metrics for workers")
         spawn(components.bootstrap(server.port), "bootstrap")
-        await first_of(stop.wait(), components.ready.wait())
+        await wait_for_first(stop.wait(), components.ready.wait())
         if not stop.is_set():
             gc.freeze()
             worker_suffix = "" if worker.is_alone else f" (worker {worker.index})"
@@ -85,7 +85,9 @@ async def serve(server_options: options.Options, worker: Worker, max_workers: in
             )
             sys.stdout.flush()
             if not worker.is_alone:
-                background.append(spawn(run_until(stop, workers.balance(worker, server.state)), "balance workers"))
+                background.append(
+                    spawn(run_until(stop, workers.balance_connections(worker, server.state)), "balance workers")
+                )
             if worker.is_first and not worker.is_alone:
                 pool = workers.WorkerPool(replace(worker, listener=listener.fileno()), max_workers, clock)
                 background.append(worker_pool_task := spawn(run_until(stop, pool.run()), "keep workers"))
@@ -114,7 +116,7 @@ def main() -> int:
     )
     if (worker := workers.worker_from_environment()) is not None or max_workers == 1:
         return run_service(lambda stop: serve(server_options, worker or Worker(), max_workers, stop))
-    first = Worker(0, server_options.values["workers"], workers.open_mailboxes(max_workers), create_memfd())
+    first = Worker(0, server_options.values["workers"], workers.open_metrics_socket_pairs(max_workers), create_memfd())
     return run_service(lambda stop: serve(server_options, first, max_workers, stop))
 
 

@@ -11,12 +11,12 @@ import orjson
 from apimachinery import Obj, errors, protobuf
 from apimachinery.errors import StatusError
 from apiserver.audit import backends
-from apiserver.audit.options import Auditing
-from apiserver.audit.policy import COMPLETE, LEVEL_NAMES, PANIC, RECEIVED, STARTED, Level
+from apiserver.audit.options import AuditPipeline
+from apiserver.audit.policy import COMPLETE, LEVEL_NAMES, PANIC, RECEIVED, STARTED, AuditLevel
 from apiserver.audit.record import NO_STATUS, AuditRecord, base_event_fields
 from apiserver.interfaces import ANONYMOUS, AccessDecision, Receive, Scope, Send, User
 from apiserver.request.exchange import Header, HttpExchange
-from apiserver.request.request_info import JSON, PROTOBUF, uri_of
+from apiserver.request.request_info import JSON, PROTOBUF, raw_request_uri
 from apiserver.server import ApiServer
 from apiserver.verbs.handler_context import authorization_attributes
 from component_base.rng import uuid4
@@ -121,7 +121,7 @@ class _Upgrade:
 
 
 class AuditedServer(ApiServer):
-    def __init__(self, auditing: Auditing, *rest: Any) -> None:
+    def __init__(self, auditing: AuditPipeline, *rest: Any) -> None:
         """`rest` are the arguments of ApiServer."""
         super().__init__(*rest)
         self._auditing = auditing
@@ -150,13 +150,13 @@ class AuditedServer(ApiServer):
         attributes = authorization_attributes(user or ANONYMOUS, exchange)
         decision = self._auditing.policy.decide(user, attributes)
         backends.LEVELS.add(LEVEL_NAMES[decision.level])
-        if decision.level is Level.NONE:
+        if decision.level is AuditLevel.NONE:
             return
         exchange.audit_id = exchange.audit_id or exchange.headers.get("audit-id", "") or uuid4()
         client = exchange.scope.get("client")
         peer = str(client[0]) if client else None
         base_fields = base_event_fields(
-            exchange.audit_id, uri_of(exchange.scope), attributes.verb, exchange.headers, peer
+            exchange.audit_id, raw_request_uri(exchange.scope), attributes.verb, exchange.headers, peer
         )
         exchange.record = AuditRecord(decision, user, base_fields, attributes, self.context.clock.now, self._emit)
 

@@ -17,10 +17,10 @@ from apiserver.authz.rbac import rbac_resource
 from apiserver.authz.roles.cluster import CLUSTER_ROLES
 from apiserver.flowcontrol.configuration import flowcontrol_resource as flow_control
 from apiserver.flowcontrol.controller import bootstrap_objects
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from component_base.clock import Clock
-from component_base.flags import Values
-from component_base.tasks import all_of, for_each
+from component_base.flags import FlagValues
+from component_base.tasks import for_each_concurrently, wait_for_all
 from kinds.rbac.reconciliation import binds_another_role, compute_reconciled
 from kinds.resources import require
 
@@ -43,7 +43,7 @@ RESYNC_SECONDS = 20.0
 CONCURRENCY = 32  # roles in flight: enough to share fdatasyncs, few enough to leave room for early clients
 
 
-async def run(values: Values, objects: Objects, already_exist: bool = False) -> None:
+async def run(values: FlagValues, objects: InternalObjectClient, already_exist: bool = False) -> None:
     """Creates the system namespaces, RBAC policy, flow control objects, PriorityClasses and authentication ConfigMap.
 
     `values` holds the authentication flags. May be called before the caches are filled. With `already_exist`, etcd was
@@ -53,15 +53,15 @@ async def run(values: Values, objects: Objects, already_exist: bool = False) -> 
         await objects.wait_for_sync(rbac_resource(plural))
     if not already_exist:
         await asyncio.gather(*(objects.ensure(require("v1", "namespaces"), namespace(name)) for name in NAMESPACES))
-        await all_of(
-            for_each(_rbac_objects(), partial(reconcile, objects), CONCURRENCY),
+        await wait_for_all(
+            for_each_concurrently(_rbac_objects(), partial(reconcile_rbac_object, objects), CONCURRENCY),
             *(objects.ensure(flow_control(plural), obj) for plural, obj in bootstrap_objects()),
             *(ensure_priority_class(objects, *entry) for entry in PRIORITY_CLASSES),
         )
     await _publish_authentication_info(values, objects)
 
 
-async def _publish_authentication_info(values: Values, objects: Objects) -> None:
+async def _publish_authentication_info(values: FlagValues, objects: InternalObjectClient) -> None:
     """Publishes the trusted client CAs and front-proxy settings in a ConfigMap for extension API servers."""
     trust = await asyncio.to_thread(authentication_info, values)
     if not trust:
@@ -82,7 +82,7 @@ def _rbac_objects() -> list[Obj]:
     return [role.as_object() for role in roles] + [binding.as_object() for binding in namespaces.BINDINGS]
 
 
-async def resync_forever(values: Values, objects: Objects, clock: Clock) -> None:
+async def resync_forever(values: FlagValues, objects: InternalObjectClient, clock: Clock) -> None:
     """Periodically recreates deleted system namespaces and publishes new client CAs. Runs forever."""
     while True:
         await clock.sleep(RESYNC_SECONDS)
@@ -94,7 +94,7 @@ async def resync_forever(values: Values, objects: Objects, clock: Clock) -> None
             log.warning("failed to sync system namespaces and client CAs: %s; retrying", error)
 
 
-async def ensure_priority_class(objects: Objects, name: str, value: int, description: str) -> None:
+async def ensure_priority_class(objects: InternalObjectClient, name: str, value: int, description: str) -> None:
     """Creates a system PriorityClass, or replaces it if its value, which is fixed, differs."""
     info = require("scheduling.k8s.io/v1", "priorityclasses")
     desired = {"metadata": {"name": name}, "value": value, "description": description}
@@ -120,7 +120,7 @@ def _merge_authentication_info(current: Obj, data: dict[str, str]) -> Obj | None
     return None if after == before else {**current, "data": after}
 
 
-def authentication_info(values: Values) -> dict[str, str]:
+def authentication_info(values: FlagValues) -> dict[str, str]:
     data = {}
     if values["client-ca-file"]:
         data["client-ca-file"] = Path(values["client-ca-file"]).read_text()
@@ -136,7 +136,7 @@ def namespace(name: str) -> Obj:
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
 
 
-async def reconcile(objects: Objects, desired: Obj) -> None:
+async def reconcile_rbac_object(objects: InternalObjectClient, desired: Obj) -> None:
     """Creates a bootstrap role or binding, or merges what is missing into the stored object."""
     info = rbac_resource(f"{desired['kind'].lower()}s")
     metadata = desired["metadata"]

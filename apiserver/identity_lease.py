@@ -7,7 +7,7 @@ from base64 import b32encode
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from apimachinery.patch import merge_patch
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from component_base.clock import Clock
 from component_base.rng import uuid4
 from kinds.resources import require
@@ -30,7 +30,7 @@ def lease_name(hostname: str) -> str:
 
 
 class IdentityLeaseController:
-    def __init__(self, objects: Objects, clock: Clock, hostname: str) -> None:
+    def __init__(self, objects: InternalObjectClient, clock: Clock, hostname: str) -> None:
         self._objects = objects
         self._clock = clock
         self._hostname = hostname

@@ -5,7 +5,7 @@ Most configure features that are always on or not needed here. The rest produce 
 
 from collections.abc import Iterator
 
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from serving import component_flags
 
 _BOOLEAN_FLAGS = """\
@@ -39,7 +39,7 @@ def add_flags(flags: FlagSet) -> None:
         flags.string(name, "", f"accepted, without effect: {hint}")
 
 
-def unsupported_flag_warnings(values: Values) -> Iterator[str]:
+def unsupported_flag_warnings(values: FlagValues) -> Iterator[str]:
     """Yields a warning for each flag that is set although its feature is unsupported."""
     for name, hint in _UNSUPPORTED.items():
         if values[name]:

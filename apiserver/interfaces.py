@@ -53,11 +53,11 @@ class Authenticator(Protocol):
 # -- Authorisation
 
 
-#: What `Attributes` and the `resourceAttributes` of a review both have, under the same names.
+#: What `AuthorizationAttributes` and the `resourceAttributes` of a review both have, under the same names.
 RESOURCE_FIELDS = ("namespace", "verb", "group", "version", "resource", "subresource", "name")
 
 
-class Attributes(Struct, frozen=True):
+class AuthorizationAttributes(Struct, frozen=True):
     """Authorization attributes: which user wants to perform which verb on which resource or non-resource path."""
 
     user: User
@@ -97,11 +97,11 @@ class AuthorizerError(StatusError):
 
 
 class Authorizer(Protocol):
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         """Returns the authorization decision and a human-readable reason. Raises `AuthorizerError`."""
 
 
-async def authorize_or_deny(authorizer: Authorizer, attributes: Attributes) -> tuple[AccessDecision, str]:
+async def authorize_or_deny(authorizer: Authorizer, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
     """Checks an additional permission that a request needs, treating an authorizer error as "not allowed"."""
     try:
         return await authorizer.authorize(attributes)
@@ -172,7 +172,7 @@ class Admission:
 # -- Objects
 
 
-class Objects(Protocol):
+class InternalObjectClient(Protocol):
     """Access to all stored objects for parts of the apiserver, without authentication, authorisation or admission.
 
     Reads return shared objects from the watch cache: never change them. Every failure is a StatusError, also when etcd

@@ -15,7 +15,7 @@ from functools import partial
 from apimachinery import Obj
 from apimachinery.conditions import find_condition
 from apimachinery.errors import StatusError
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.options import Options
 from apiserver.registry.cluster_ips import DEFAULT_SERVICE_CIDR
 from apiserver.registry.metadata import with_changed_condition
@@ -35,7 +35,7 @@ RENEW_SECONDS = 5.0
 WITHDRAW_SECONDS = 2.0
 
 
-class KubernetesService:
+class KubernetesServiceReconciler:
     def __init__(self, objects: StoredObjects, etcd: EtcdClient, options: Options, clock: Clock) -> None:
         self._objects = objects
         self._etcd = etcd
@@ -178,7 +178,7 @@ _SERVICE_CIDRS = require("networking.k8s.io/v1", "servicecidrs")
 class DefaultServiceCIDRController:
     """Maintains the default ServiceCIDR from `--service-cluster-ip-range`, which has at most one CIDR per IP family."""
 
-    def __init__(self, objects: Objects, cidrs: Sequence[str], clock: Clock) -> None:
+    def __init__(self, objects: InternalObjectClient, cidrs: Sequence[str], clock: Clock) -> None:
         self._objects = objects
         self._cidrs = list(cidrs)
         self._clock = clock
@@ -193,7 +193,7 @@ class DefaultServiceCIDRController:
         await self._objects.update(
             _SERVICE_CIDRS, "", DEFAULT_SERVICE_CIDR, partial(with_secondary_cidr, cidrs=self._cidrs)
         )
-        ready = partial(with_ready, cidrs=self._cidrs, now=self._clock.now())
+        ready = partial(with_ready_condition, cidrs=self._cidrs, now=self._clock.now())
         stored = await self._objects.update_raw(_SERVICE_CIDRS, "", DEFAULT_SERVICE_CIDR, ready)
         problem = service_cidr_problem(stored, self._cidrs)
         if problem and problem != self._last_warning:
@@ -238,7 +238,7 @@ def with_secondary_cidr(service_cidr: Obj, cidrs: list[str]) -> Obj | None:
     return {**service_cidr, "spec": {**service_cidr["spec"], "cidrs": cidrs}}
 
 
-def with_ready(service_cidr: Obj, cidrs: Sequence[str], now: float) -> Obj | None:
+def with_ready_condition(service_cidr: Obj, cidrs: Sequence[str], now: float) -> Obj | None:
     """Returns the default ServiceCIDR with a Ready condition added.
 
     Returns None if it already has one, is being deleted, or differs from `cidrs` (`--service-cluster-ip-range`).

@@ -14,7 +14,7 @@ from apimachinery import errors
 from apiserver import workers
 from apiserver.discovery.serve import Discovery, Groups
 from apiserver.health import HEALTH_ENDPOINTS, ApiserverHealth
-from apiserver.openapi.serve import OpenApi
+from apiserver.openapi.serve import OpenApiHandler
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import JSON
 from apiserver.tokens.options import StaticResponse
@@ -35,7 +35,7 @@ class NonResourceHandler:
     """Routes non-resource requests. `documents` (static responses) and `handlers` are keyed by path."""
 
     discovery: Discovery
-    openapi: OpenApi
+    openapi: OpenApiHandler
     health: ApiserverHealth
     documents: Mapping[str, StaticResponse]
     log_directory: Path
@@ -94,11 +94,11 @@ class NonResourceHandler:
         await self._logs_app(exchange.scope, exchange.receive, send)
 
     def _build_logs_app(self) -> Application:
-        from serving.log_files import add_log_files
-        from serving.plain_app import plain_app
+        from serving.fastapi_factory import create_fastapi_app
+        from serving.log_files import add_log_file_routes
 
-        app = plain_app("Kubernetes")
-        add_log_files(app, self.log_directory)
+        app = create_fastapi_app("Kubernetes")
+        add_log_file_routes(app, self.log_directory)
         return app
 
 

@@ -16,7 +16,7 @@ from apiserver.authz import modes
 from apiserver.encryption import key_manager as encryption
 from apiserver.proxy import options as proxy
 from apiserver.tokens import options as tokens
-from component_base.flags import Flag, FlagSet, Values, fail
+from component_base.flags import Flag, FlagSet, FlagValues, fail
 from component_base.hosts import default_route_ip
 from component_base.rpc import ClientTls
 from kinds import runtime_config
@@ -86,7 +86,7 @@ def _add_serving_flags(flags: FlagSet) -> None:
 class Options:
     """The flags after all checks, and settings derived from them."""
 
-    values: Values
+    values: FlagValues
     #: The address at which other hosts reach this apiserver.
     address: str
     port: int
@@ -100,7 +100,7 @@ class Options:
 def parse(arguments: list[str] | None = None) -> Options:
     """Parses and validates the command line. Exits with a one-line message if a flag is invalid."""
     values = build_flag_set().parse(arguments)
-    component_flags.apply_emulation(values)
+    component_flags.apply_emulated_version(values)
     for warning in ignored_flags.unsupported_flag_warnings(values):
         print(f"{PROGRAM}: {warning}", file=sys.stderr)
     if values["etcd-prefix"].strip("/") != "registry":
@@ -172,11 +172,15 @@ def _self_signed_cert_flags(directory: Path, address: str) -> dict[str, str]:
     certificate = directory / "apiserver.crt"
     key = directory / "apiserver.key"
     if not certificate.exists() or not key.exists():
-        from component_base.pki import CertificateAuthority, KeyPair, Usage  # lazy import, for a faster startup
+        from component_base.pki import (  # lazy import, for a faster startup
+            CertificateAuthority,
+            CertificateUsage,
+            KeyPair,
+        )
 
         names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"]
         ca = CertificateAuthority.create(f"{address}-ca")
-        pair = ca.issue(address, dns=names, ips=[address, "127.0.0.1"], usages=Usage.SERVER)
+        pair = ca.issue(address, dns=names, ips=[address, "127.0.0.1"], usages=CertificateUsage.SERVER)
         try:
             directory.mkdir(parents=True, exist_ok=True)
             KeyPair(pair.certificate + ca.certificate_pem, pair.key).write(certificate, key)
@@ -185,7 +189,7 @@ def _self_signed_cert_flags(directory: Path, address: str) -> dict[str, str]:
     return {"tls-cert-file": str(certificate), "tls-private-key-file": str(key)}
 
 
-def _parse_service_cidrs(values: Values) -> tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]:
+def _parse_service_cidrs(values: FlagValues) -> tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]:
     cidrs = []
     for text in values["service-cluster-ip-range"].split(","):
         try:
@@ -197,7 +201,7 @@ def _parse_service_cidrs(values: Values) -> tuple[ipaddress.IPv4Network | ipaddr
     return tuple(cidrs)
 
 
-def _node_ports(values: Values) -> range:
+def _node_ports(values: FlagValues) -> range:
     text = values["service-node-port-range"]
     low, dash, high = text.partition("-")
     try:
@@ -209,7 +213,7 @@ def _node_ports(values: Values) -> range:
     return range(first, last + 1)
 
 
-def _etcd_tls(values: Values) -> ClientTls | None:
+def _etcd_tls(values: FlagValues) -> ClientTls | None:
     schemes = {url.partition(":")[0] for url in values["etcd-servers"]}
     follows_members = (
         schemes == {"unix"} and values["etcd-cafile"]

@@ -32,11 +32,11 @@ from apiserver.interfaces import (
 from apiserver.request import body, query_parameters
 from apiserver.request import metrics as request_metrics
 from apiserver.request.exchange import TEXT, HttpExchange
-from apiserver.request.request_info import uri_of
+from apiserver.request.request_info import raw_request_uri
 from apiserver.verbs import dispatch
 from apiserver.verbs.handler_context import HandlerContext, authorization_attributes
-from component_base.deadlines import Deadlines
-from serving.protocol import mark_authenticated
+from component_base.deadlines import TimeoutTracker
+from serving.http1_protocol import mark_authenticated
 
 log = logging.getLogger(__name__)
 
@@ -75,7 +75,7 @@ class ApiServer:
 
     def __post_init__(self) -> None:
         self.in_flight = InFlightRequests(self.limits.reads, self.limits.writes)
-        self._deadlines = Deadlines(self.limits.timeout, self._cancel_on_timeout)
+        self._deadlines = TimeoutTracker(self.limits.timeout, self._cancel_on_timeout)
         self._timed_out: set[asyncio.Task[Any]] = set()
         self._next_slow_log_at = 0.0
 
@@ -116,7 +116,9 @@ class ApiServer:
             headers = [(b"retry-after", b"%d" % rejection.retry_after), (b"x-content-type-options", b"nosniff")]
             await exchange.respond(429, BUSY_TEXT, TEXT, headers)
         except AuthorizerError as authorizer_error:
-            text = f"Internal Server Error: {fields.quote(uri_of(exchange.scope))}: {authorizer_error.message}\n"
+            text = (
+                f"Internal Server Error: {fields.quote(raw_request_uri(exchange.scope))}: {authorizer_error.message}\n"
+            )
             await exchange.respond(500, text.encode(), TEXT, [(b"x-content-type-options", b"nosniff")])
         except Exception as error:  # noqa: BLE001 - last resort: any error becomes a response and a log line
             await self._fail(exchange, error)

@@ -27,7 +27,7 @@ from msgspec.structs import replace
 from component_base import metrics, processes
 from component_base.clock import Clock
 from component_base.tasks import restart_on_failure, spawn
-from serving.protocol import HttpServerState
+from serving.http1_protocol import HttpServerState
 
 log = logging.getLogger(__name__)
 #: Tells a process that it is a worker, and which one: a `Worker` as JSON.
@@ -56,7 +56,7 @@ class Worker(msgspec.Struct, frozen=True):
 
     index: int = 0
     count: int = 1
-    #: The result of `open_mailboxes`; empty for a process that never has other workers.
+    #: The result of `open_metrics_socket_pairs`; empty for a process that never has other workers.
     mailboxes: tuple[tuple[int, int], ...] = ()
     #: Descriptors: of a file in memory with a row for each worker, and of the listening socket.
     loads: int = -1
@@ -85,7 +85,7 @@ class Worker(msgspec.Struct, frozen=True):
         return loads / max(count, 1), connections / max(count, 1), count
 
 
-async def balance(worker: Worker, state: HttpServerState) -> None:
+async def balance_connections(worker: Worker, state: HttpServerState) -> None:
     """Sheds clients and delays accepts while this worker has more pending requests than the others. Runs forever.
 
     Connections are long-lived: otherwise the first worker would keep every node that connected before the others
@@ -220,7 +220,7 @@ METRICS_TIMEOUT_SECONDS = 2.0
 _SAMPLE = re.compile(r"([\w:]+)(\{?)(.*)")
 
 
-def open_mailboxes(count: int) -> tuple[tuple[int, int], ...]:
+def open_metrics_socket_pairs(count: int) -> tuple[tuple[int, int], ...]:
     """Creates the socket pairs over which apiserver worker processes request each other's metrics.
 
     Returns (receiving descriptor, sending descriptor) for each of `count` workers. A requester sends a socket to which

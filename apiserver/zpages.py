@@ -9,13 +9,13 @@ from apimachinery import RELEASE, Obj, errors, features, timestamps
 from apiserver.request.exchange import TEXT, HttpExchange, as_yaml
 from apiserver.request.request_info import JSON, YAML, parse_accept
 from component_base.clock import Clock
-from component_base.flags import Values, format_value
+from component_base.flags import FlagValues, format_value
 
 #: The diagnostic endpoints that `/statusz` lists.
 PATHS = ("/flagz", "/healthz", "/livez", "/logs", "/metrics", "/readyz", "/statusz", "/version")
 
 
-def handlers(flags: Values, clock: Clock) -> dict[str, Callable[[HttpExchange], Awaitable[None]]]:
+def handlers(flags: FlagValues, clock: Clock) -> dict[str, Callable[[HttpExchange], Awaitable[None]]]:
     """Returns the handlers of `/flagz` and `/statusz`, keyed by path."""
     started = clock.now()
     texts = {"flags": {name: format_value(value, flags.kinds.get(name, "")) for name, value in sorted(flags.items())}}

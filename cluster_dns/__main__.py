@@ -15,9 +15,9 @@ from cluster_dns.server import DnsServer, metrics_app
 from cluster_dns.upstream import ResolvConf, Upstream
 from cluster_dns.zone import Zone
 from component_base.clock import SystemClock
-from component_base.flags import FlagSet, Values, fail
+from component_base.flags import FlagSet, FlagValues, fail
 from component_base.rng import system_rng
-from component_base.tasks import first_of, run_until
+from component_base.tasks import run_until, wait_for_first
 from kubeclient.events import EventRecorder
 from kubeclient.informer import InformerFactory
 from serving import component_flags
@@ -43,7 +43,7 @@ def flags() -> FlagSet:
     return flag_set
 
 
-async def serve(values: Values, stop: asyncio.Event) -> int:
+async def serve(values: FlagValues, stop: asyncio.Event) -> int:
     clock = SystemClock()
     address, port = values["bind-address"], values["port"]
     try:
@@ -74,7 +74,7 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
                 fail(PROGRAM, f"--port: cannot listen on {address}:{port}: {error.strerror}")
             await informers.synced()
             zone.mark_synced()
-            await first_of(config_informers.synced(), clock.sleep(CONFIG_SYNC_SECONDS))
+            await wait_for_first(config_informers.synced(), clock.sleep(CONFIG_SYNC_SECONDS))
             ready.set()
             print(f"{PROGRAM}: ready on {address}:{port}", file=sys.stderr, flush=True)
             await asyncio.Event().wait()

@@ -15,7 +15,7 @@ DEFAULT_TTL_SECONDS = 30
 GROUP_REFERENCE = re.compile(r"\{(\d{1,3})\}")
 
 
-class Forward(Struct, frozen=True):
+class ForwardRule(Struct, frozen=True):
     """Where queries for a zone are sent. In `upstreams`, None stands for the host's resolvers."""
 
     zone: str = ""
@@ -29,7 +29,7 @@ class Forward(Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Hosts:
+class StaticHostRecords:
     """Static A, AAAA and PTR records by name."""
 
     records: dict[str, list[Record]]
@@ -48,7 +48,7 @@ class Hosts:
 
 
 @dataclass(frozen=True, slots=True)
-class Substitution:
+class NameSubstitution:
     """Replaces a name or a part of it. As in CoreDNS, `old` and `new` apply to names with the final dot."""
 
     #: exact, prefix, suffix, substring or regex.
@@ -81,25 +81,25 @@ class Substitution:
 
 
 @dataclass(frozen=True, slots=True)
-class Rewrite:
+class RewriteRule:
     """A `rewrite name` rule, with its `answer auto`, `answer name` and `answer value` options."""
 
-    question: Substitution
+    question: NameSubstitution
     stop: bool = True
     auto: bool = False
-    owners: tuple[Substitution, ...] = ()
-    targets: tuple[Substitution, ...] = ()
+    owners: tuple[NameSubstitution, ...] = ()
+    targets: tuple[NameSubstitution, ...] = ()
 
     def restore(self, original: str, rewritten: str, answer: Answer) -> Answer:
         """Turns the answer for the rewritten name into one for the original name.
 
         Records of the rewritten name itself are always renamed, since glibc would ignore them otherwise.
         """
-        inverse: tuple[Substitution, ...] = ()
+        inverse: tuple[NameSubstitution, ...] = ()
         if self.auto and self.question.match_type == "suffix":
-            inverse = (Substitution("suffix", self.question.new, self.question.old),)
+            inverse = (NameSubstitution("suffix", self.question.new, self.question.old),)
         elif self.auto:
-            inverse = (Substitution("exact", f"{rewritten}.", f"{original}."),)
+            inverse = (NameSubstitution("exact", f"{rewritten}.", f"{original}."),)
 
         def restored(record: Record) -> Record:
             name = original if record.name == rewritten else _apply_all(inverse + self.owners, record.name)
@@ -114,14 +114,14 @@ class ServerBlock:
     """The rewrite, hosts and forward directives for one DNS zone, as in a server block of a CoreDNS Corefile."""
 
     zone: str = ""
-    rewrites: list[Rewrite] = field(default_factory=list)
-    hosts: list[Hosts] = field(default_factory=list)
-    forwards: list[Forward] = field(default_factory=list)
+    rewrites: list[RewriteRule] = field(default_factory=list)
+    hosts: list[StaticHostRecords] = field(default_factory=list)
+    forwards: list[ForwardRule] = field(default_factory=list)
     max_ttl: int = DEFAULT_TTL_SECONDS
 
 
 @dataclass(slots=True)
-class Config:
+class CustomDnsConfig:
     """The custom DNS configuration parsed from the `coredns-custom` ConfigMap.
 
     `default` comes from its `*.override` keys, and `servers`, keyed by zone, from its `*.server` keys.
@@ -138,7 +138,7 @@ class Config:
                     return self.servers[zone]
         return self.default
 
-    def forward_for(self, name: str, block: ServerBlock) -> Forward:
+    def forward_for(self, name: str, block: ServerBlock) -> ForwardRule:
         """Returns the Corefile `forward` rule with the longest zone that matches a DNS name.
 
         Searches the server block `block`, then the block of `name` itself (which differs after a rewrite), then the
@@ -148,14 +148,14 @@ class Config:
             if matching := [forward for forward in source.forwards if forward.matches(name)]:
                 forward = max(matching, key=lambda forward: len(forward.zone))
                 return replace(forward, zone=forward.zone or source.zone, max_ttl=block.max_ttl)
-        return Forward(max_ttl=block.max_ttl)
+        return ForwardRule(max_ttl=block.max_ttl)
 
 
 def _is_in_any(name: str, zones: tuple[str, ...]) -> bool:
     return any(is_subdomain(name, zone) for zone in zones)
 
 
-def _apply_all(substitutions: tuple[Substitution, ...], name: str) -> str:
+def _apply_all(substitutions: tuple[NameSubstitution, ...], name: str) -> str:
     for substitution in substitutions:
         name = substitution.apply(name) or name
     return name

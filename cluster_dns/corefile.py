@@ -12,12 +12,12 @@ from ipaddress import ip_address, ip_network
 from cluster_dns.config import (
     DEFAULT_TTL_SECONDS,
     GROUP_REFERENCE,
-    Config,
-    Forward,
-    Hosts,
-    Rewrite,
+    CustomDnsConfig,
+    ForwardRule,
+    NameSubstitution,
+    RewriteRule,
     ServerBlock,
-    Substitution,
+    StaticHostRecords,
 )
 from cluster_dns.records import PTR, Record, address_record, is_valid_name
 from cluster_dns.upstream import Upstream
@@ -46,12 +46,12 @@ class _Directive:
     body: list["_Directive"] = field(default_factory=list)
 
 
-def parse_config(data: Mapping[str, str]) -> Config:
+def parse_config(data: Mapping[str, str]) -> CustomDnsConfig:
     """Parses the Corefile fragments in the data of the `coredns-custom` ConfigMap.
 
     Raises ConfigError if any is invalid.
     """
-    config = Config()
+    config = CustomDnsConfig()
     for key in sorted(data):
         if key.endswith(KEY_SUFFIXES):
             _add_key(config, key, data)
@@ -60,18 +60,18 @@ def parse_config(data: Mapping[str, str]) -> Config:
     return config
 
 
-def parse_valid_keys(data: Mapping[str, str]) -> Config:
+def parse_valid_keys(data: Mapping[str, str]) -> CustomDnsConfig:
     """Parses the Corefile fragments in the data of the `coredns-custom` ConfigMap, skipping keys that have errors."""
-    config = Config()
+    config = CustomDnsConfig()
     for key in sorted(data):
         if key.endswith(KEY_SUFFIXES):
             with suppress(ConfigError):
-                _add_key(Config(), key, data)  # a dry run, so that an invalid key is not applied in part
+                _add_key(CustomDnsConfig(), key, data)  # a dry run, so that an invalid key is not applied in part
                 _add_key(config, key, data)
     return config
 
 
-def _add_key(config: Config, key: str, files: Mapping[str, str]) -> None:
+def _add_key(config: CustomDnsConfig, key: str, files: Mapping[str, str]) -> None:
     directives = _tokenize(key, files[key])
     if key.endswith(".override"):
         _add_directives(config.default, directives, files)
@@ -144,7 +144,7 @@ def _add_directives(block: ServerBlock, directives: list[_Directive], files: Map
                 raise ValueError(f"more than {MAX_RULES} directives for one zone")
 
 
-def _hosts(arguments: list[str], lines: list[_Directive], zone: str, files: Mapping[str, str]) -> Hosts:
+def _hosts(arguments: list[str], lines: list[_Directive], zone: str, files: Mapping[str, str]) -> StaticHostRecords:
     """Parses `hosts [FILE [ZONE...]] { ... }`."""
     file = arguments[0].rpartition("/")[2] if arguments else ""
     if file in files:
@@ -175,10 +175,10 @@ def _hosts(arguments: list[str], lines: list[_Directive], zone: str, files: Mapp
         records.setdefault(name, []).append(address_record(name, str(address), ttl))
         if has_reverse:
             records.setdefault(address.reverse_pointer, []).append(Record(address.reverse_pointer, PTR, ttl, b"", name))
-    return Hosts(records, tuple(map(_zone, arguments[1:])) or (zone,), fallthrough)
+    return StaticHostRecords(records, tuple(map(_zone, arguments[1:])) or (zone,), fallthrough)
 
 
-def _rewrite(words: list[str]) -> Rewrite:
+def _rewrite(words: list[str]) -> RewriteRule:
     """Parses `rewrite [stop|continue] name [TYPE] FROM TO [answer auto|name FROM TO|value FROM TO]...`."""
     mode = words.pop(0) if words[:1] in (["stop"], ["continue"]) else "stop"
     match words:
@@ -189,7 +189,7 @@ def _rewrite(words: list[str]) -> Rewrite:
         case _:
             raise ValueError(f"expected `rewrite [stop|continue] name [{'|'.join(_MATCH_TYPES)}] FROM TO`")
     auto = question.match_type == "exact"
-    answer_rules: dict[str, list[Substitution]] = {"name": [], "value": []}
+    answer_rules: dict[str, list[NameSubstitution]] = {"name": [], "value": []}
     while options:
         match options[1:] if options[0] == "answer" else options:
             case ["auto", *options]:
@@ -198,14 +198,14 @@ def _rewrite(words: list[str]) -> Rewrite:
                 answer_rules[part].append(_substitution("regex", old, new))
             case _:
                 raise ValueError("expected `answer auto`, `answer name FROM TO` or `answer value FROM TO`")
-    return Rewrite(question, mode == "stop", auto, tuple(answer_rules["name"]), tuple(answer_rules["value"]))
+    return RewriteRule(question, mode == "stop", auto, tuple(answer_rules["name"]), tuple(answer_rules["value"]))
 
 
-def _substitution(match_type: str, old: str, new: str) -> Substitution:
+def _substitution(match_type: str, old: str, new: str) -> NameSubstitution:
     if match_type != "regex":
         for name in (old, new):
             _name(name if match_type == "exact" else name.removeprefix("."))
-        return Substitution(match_type, old.lower().removesuffix(".") + ".", new.lower().removesuffix(".") + ".")
+        return NameSubstitution(match_type, old.lower().removesuffix(".") + ".", new.lower().removesuffix(".") + ".")
     import re2  # most clusters never need its memory
 
     options = re2.Options()
@@ -218,10 +218,10 @@ def _substitution(match_type: str, old: str, new: str) -> Substitution:
     if any(int(number) > regex.groups for number in GROUP_REFERENCE.findall(new)):
         raise ValueError(f"`{new}` refers to a group that `{old}` does not have")
     _name(GROUP_REFERENCE.sub(r"\1", new))
-    return Substitution(match_type, old, new.lower(), regex)
+    return NameSubstitution(match_type, old, new.lower(), regex)
 
 
-def _forward(arguments: list[str], options: list[_Directive]) -> Forward:
+def _forward(arguments: list[str], options: list[_Directive]) -> ForwardRule:
     """Parses `forward ZONE ADDRESS... { ... }`."""
     if not 1 <= len(arguments) - 1 <= MAX_UPSTREAMS:
         raise ValueError(f"expected `forward ZONE ADDRESS...` with 1 to {MAX_UPSTREAMS} addresses")
@@ -241,7 +241,7 @@ def _forward(arguments: list[str], options: list[_Directive]) -> Forward:
                     pass  # tuning that changes no answer
                 case words:
                     raise ValueError(f"the forward option `{' '.join(words)}` is not supported")
-    return Forward(_zone(arguments[0]), upstreams, tuple(excluded), force_tcp)
+    return ForwardRule(_zone(arguments[0]), upstreams, tuple(excluded), force_tcp)
 
 
 def _upstream(text: str) -> Upstream:

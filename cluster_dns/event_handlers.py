@@ -6,12 +6,12 @@ from collections.abc import Callable
 from apimachinery import Obj
 from apimachinery.selectable import NO_HEARTBEATS
 from cluster_dns.client_acl import ClientACL
-from cluster_dns.config import Config
+from cluster_dns.config import CustomDnsConfig
 from cluster_dns.corefile import ConfigError, parse_config, parse_valid_keys
 from cluster_dns.resolver import Resolver
 from cluster_dns.views import ConfigMap, EndpointSlice, Node, Service
 from cluster_dns.zone import Zone
-from kubeclient.events import reference_to
+from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
 from kubeclient.views import Namespace
 
@@ -55,12 +55,12 @@ class ConfigReloader:
 
     def on_config_map(self, old: ConfigMap | None, new: ConfigMap | None) -> None:
         if new is None:
-            self._resolver.configure(Config())
+            self._resolver.configure(CustomDnsConfig())
             self._has_valid_config = False
             return
         if old is not None and old.data == new.data:
             return
-        reference = reference_to("v1", "ConfigMap", new.metadata)
+        reference = build_object_reference("v1", "ConfigMap", new.metadata)
         try:
             self._resolver.configure(parse_config(new.data or {}))
         except ConfigError as error:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 
-class ShareExceededError(Exception):
+class ClientConcurrencyLimitError(Exception):
     """A DNS client already uses its fair share of the server's concurrent forwarded queries or TCP connections."""
 
 
@@ -22,9 +22,12 @@ class FairShareLimiter:
 
     @contextmanager
     def slot(self, client: str) -> Iterator[None]:
-        """Holds a slot for a client IP during the `with` block. Raises `ShareExceededError` instead of waiting."""
+        """Holds a slot for a client IP during the `with` block.
+
+        Raises `ClientConcurrencyLimitError` instead of waiting.
+        """
         if self._held[client] >= self._free:
-            raise ShareExceededError(f"{client} already holds {self._held[client]} slots")
+            raise ClientConcurrencyLimitError(f"{client} already holds {self._held[client]} slots")
         self._free -= 1
         self._held[client] += 1
         try:

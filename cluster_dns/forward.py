@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster_dns.cache import AnswerCache, cache_ttl, limit_ttls
-from cluster_dns.config import Forward
+from cluster_dns.config import ForwardRule
 from cluster_dns.records import HINFO, SERVFAIL, Answer, Question
-from cluster_dns.upstream import EXCHANGE_ERRORS, Upstream, exchange
+from cluster_dns.upstream import EXCHANGE_ERRORS, Upstream, query_upstream
 from component_base.clock import Clock
 from component_base.metric_types import Counter
 from component_base.rng import Rng
@@ -40,14 +40,14 @@ REQUESTS = Counter("coredns_forward_requests_total", "Queries to upstream resolv
 log = logging.getLogger(__name__)
 
 
-class Request(NamedTuple):
+class ForwardedQuery(NamedTuple):
     """A DNS question with the forwarding rule and upstream resolvers that apply to it.
 
     It is also the answer cache's key, so cached answers stop matching when the configuration changes.
     """
 
     question: Question
-    forward: Forward
+    forward: ForwardRule
     upstreams: tuple[Upstream, ...]
 
 
@@ -82,23 +82,23 @@ class Forwarder:
         self._own_addresses = own_addresses
         self._on_loop = on_loop
         self._cache = AnswerCache()
-        self._in_flight: dict[Request, asyncio.Task[Answer]] = {}
+        self._in_flight: dict[ForwardedQuery, asyncio.Task[Answer]] = {}
         self._health: dict[tuple[Upstream, str], _Health] = {}
         #: The names of running probes that have not come back.
         self._probes: dict[str, tuple[Upstream, _Health]] = {}
 
-    def request_for(self, question: Question, forward: Forward) -> Request:
+    def request_for(self, question: Question, forward: ForwardRule) -> ForwardedQuery:
         upstreams: list[Upstream] = []
         for upstream in forward.upstreams:
             upstreams += self._host_upstreams() if upstream is None else (upstream,)
-        return Request(question, forward, tuple(upstreams))
+        return ForwardedQuery(question, forward, tuple(upstreams))
 
-    def cached(self, request: Request) -> Answer | None:
+    def cached(self, request: ForwardedQuery) -> Answer | None:
         answer = self._cache.get(request, self._clock.monotonic())
         (CACHE_MISSES if answer is None else CACHE_HITS).add()
         return answer
 
-    async def fetch(self, request: Request) -> Answer:
+    async def fetch(self, request: ForwardedQuery) -> Answer:
         """Queries the resolvers and caches the answer. Returns SERVFAIL if none responds.
 
         Equal requests share one query. So a loop cannot multiply queries, and a client cannot improve the odds of a
@@ -110,7 +110,7 @@ class Forwarder:
             self._in_flight[request] = spawn(self._fetch(request), "forward a DNS query")
         return await asyncio.shield(self._in_flight[request])
 
-    async def _fetch(self, request: Request) -> Answer:
+    async def _fetch(self, request: ForwardedQuery) -> Answer:
         try:
             answer = await self._query_in_order(request)
         finally:
@@ -120,7 +120,7 @@ class Forwarder:
         self._cache.put(request, answer, cache_ttl(answer, request.question.type), self._clock.monotonic())
         return answer
 
-    async def _query_in_order(self, request: Request) -> Answer | None:
+    async def _query_in_order(self, request: ForwardedQuery) -> Answer | None:
         """Returns the first NOERROR or NXDOMAIN answer, otherwise the last error response, if there was any."""
         forward, loop = request.forward, asyncio.get_running_loop()
         waiting = [upstream for upstream in request.upstreams if not self._is_looping(upstream, forward)]
@@ -150,10 +150,10 @@ class Forwarder:
                 task.cancel()
         return answer
 
-    async def _query(self, upstream: Upstream, request: Request, max_ttl: int) -> Answer | None:
+    async def _query(self, upstream: Upstream, request: ForwardedQuery, max_ttl: int) -> Answer | None:
         REQUESTS.add(str(upstream))
         try:
-            answer = await exchange(upstream, request.question, self._rng, request.forward.force_tcp)
+            answer = await query_upstream(upstream, request.question, self._rng, request.forward.force_tcp)
         except EXCHANGE_ERRORS:
             self._start_probe(upstream, request.forward)  # which logs the reason
             return None
@@ -163,15 +163,15 @@ class Forwarder:
             self._start_probe(upstream, request.forward)
         return limit_ttls(answer, max_ttl)
 
-    def _health_of(self, upstream: Upstream, forward: Forward) -> _Health:
+    def _health_of(self, upstream: Upstream, forward: ForwardRule) -> _Health:
         if len(self._health) > MAX_HEALTH_ENTRIES:
             del self._health[next(iter(self._health))]
         return self._health.setdefault((upstream, forward.zone), _Health())
 
-    def _is_down(self, upstream: Upstream, forward: Forward) -> bool:
+    def _is_down(self, upstream: Upstream, forward: ForwardRule) -> bool:
         return self._clock.monotonic() < self._health_of(upstream, forward).down_until
 
-    def _is_looping(self, upstream: Upstream, forward: Forward) -> bool:
+    def _is_looping(self, upstream: Upstream, forward: ForwardRule) -> bool:
         """Returns whether a resolver leads back to this server; if so, it is checked again in the background."""
         health = self._health_of(upstream, forward)
         if upstream in self._own_addresses:
@@ -180,20 +180,20 @@ class Forwarder:
             self._start_probe(upstream, forward)
         return health.is_looping
 
-    def _start_probe(self, upstream: Upstream, forward: Forward) -> None:
+    def _start_probe(self, upstream: Upstream, forward: ForwardRule) -> None:
         health, now = self._health_of(upstream, forward), self._clock.monotonic()
         if now >= health.next_probe:
             health.next_probe = now + PROBE_INTERVAL_SECONDS
             spawn(self._probe(upstream, forward, health), f"probe resolver {upstream}")
 
-    async def _probe(self, upstream: Upstream, forward: Forward, health: _Health) -> None:
+    async def _probe(self, upstream: Upstream, forward: ForwardRule, health: _Health) -> None:
         # A client that could guess the name could have a resolver skipped.
         name = f"{self._rng.getrandbits(64):x}.{self._rng.getrandbits(64):x}.{forward.zone}".rstrip(".")
         self._probes[name] = upstream, health
         started = self._clock.monotonic()
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
-                await exchange(upstream, Question(name, HINFO), self._rng, forward.force_tcp)
+                await query_upstream(upstream, Question(name, HINFO), self._rng, forward.force_tcp)
             health.down_until = -math.inf
         except EXCHANGE_ERRORS as error:
             if health.last_response > started:

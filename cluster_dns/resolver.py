@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from cluster_dns import wire
 from cluster_dns.cache import PacketCache
-from cluster_dns.config import Config, Forward, ServerBlock
+from cluster_dns.config import CustomDnsConfig, ForwardRule, ServerBlock
 from cluster_dns.records import AA, CNAME, NOERROR, NXDOMAIN, SERVFAIL, TC, Answer, Record, address_record, is_subdomain
 from cluster_dns.zone import NO_SUCH_NAME, NOT_AUTHORITATIVE, TTL_SECONDS, Zone, ZoneRecord
 
@@ -23,14 +23,14 @@ _TYPE_NAMES = {record_type.value: record_type.name for record_type in RdataType}
 Transform = Callable[[Answer], Answer]
 
 
-class Referral(Struct, frozen=True):
+class ForwardingDecision(Struct, frozen=True):
     """The decision to forward a DNS name to an upstream resolver.
 
     `transforms` turn its answer into the client's answer.
     """
 
     name: str
-    forward: Forward
+    forward: ForwardRule
     transforms: tuple[Transform, ...] = ()
 
     def complete(self, answer: Answer) -> Answer:
@@ -44,7 +44,7 @@ class Resolver:
 
     def __init__(self, zone: Zone) -> None:
         self._zone = zone
-        self._config = Config()
+        self._config = CustomDnsConfig()
         #: For responses that need no forwarding. It is emptied whenever the zone or the configuration changes.
         self.packet_cache = PacketCache()
         zone.on_change = self.packet_cache.clear
@@ -52,11 +52,11 @@ class Resolver:
         self._nxdomain = Answer(NXDOMAIN, AA, authority=soa)
         self._nodata = Answer(NOERROR, AA, authority=soa)
 
-    def configure(self, config: Config) -> None:
+    def configure(self, config: CustomDnsConfig) -> None:
         self._config = config
         self.packet_cache.clear()
 
-    def resolve(self, name: str, record_type: int, aliases: tuple[str, ...] = ()) -> Answer | Referral:
+    def resolve(self, name: str, record_type: int, aliases: tuple[str, ...] = ()) -> Answer | ForwardingDecision:
         """Resolves a lower-case name. `aliases` are the names whose CNAME records have led to it.
 
         Raises ValueError, OSError or DNSException if an API object or a rewrite results in an invalid record.
@@ -74,7 +74,9 @@ class Resolver:
             result = _then(result, restore)
         return result
 
-    def _lookup(self, name: str, record_type: int, block: ServerBlock, aliases: tuple[str, ...]) -> Answer | Referral:
+    def _lookup(
+        self, name: str, record_type: int, block: ServerBlock, aliases: tuple[str, ...]
+    ) -> Answer | ForwardingDecision:
         for hosts in block.hosts:
             if (answer := hosts.lookup(name, record_type)) is not None:
                 return answer
@@ -82,7 +84,7 @@ class Resolver:
         if found is NOT_AUTHORITATIVE:
             if any(hosts.prevents_forwarding(name, record_type) for hosts in block.hosts):
                 return Answer(SERVFAIL)
-            return Referral(name, self._config.forward_for(name, block))
+            return ForwardingDecision(name, self._config.forward_for(name, block))
         if found.records:
             answer = Answer(
                 NOERROR, AA, tuple(map(_convert, found.records)), (), tuple(map(_convert, found.additional))
@@ -94,10 +96,10 @@ class Resolver:
             return self._nodata if is_subdomain(name, self._zone.domain) else Answer(NOERROR, AA)
         for forward in block.forwards:  # only a stub domain below the cluster domain gets any of its names
             if (forward.zone or block.zone).endswith("." + self._zone.domain) and forward.matches(name):
-                return Referral(name, self._config.forward_for(name, block))
+                return ForwardingDecision(name, self._config.forward_for(name, block))
         return self._nxdomain
 
-    def _follow_cname(self, answer: Answer, record_type: int, aliases: tuple[str, ...]) -> Answer | Referral:
+    def _follow_cname(self, answer: Answer, record_type: int, aliases: tuple[str, ...]) -> Answer | ForwardingDecision:
         """Adds the records of an ExternalName's target, since stub resolvers do not follow CNAMEs themselves."""
         first = answer.records[0]
         target = (first.target or "").lower()
@@ -106,7 +108,7 @@ class Resolver:
         return _then(self.resolve(target, record_type, aliases), partial(_prepend_cname, first))
 
 
-def _then(result: Answer | Referral, transform: Transform) -> Answer | Referral:
+def _then(result: Answer | ForwardingDecision, transform: Transform) -> Answer | ForwardingDecision:
     """Transforms an answer now, or when the upstream resolver has responded."""
     if isinstance(result, Answer):
         return transform(result)

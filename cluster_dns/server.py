@@ -16,20 +16,20 @@ from msgspec.structs import replace
 
 from cluster_dns import wire
 from cluster_dns.client_acl import ClientACL
-from cluster_dns.fair_share import FairShareLimiter, ShareExceededError
-from cluster_dns.forward import Forwarder, Request
+from cluster_dns.fair_share import ClientConcurrencyLimitError, FairShareLimiter
+from cluster_dns.forward import ForwardedQuery, Forwarder
 from cluster_dns.overload import LoadShedder, QueueMonitor
 from cluster_dns.records import AAAA, BADVERS, CD, HINFO, NXDOMAIN, SERVFAIL, SRV, A, Answer, Question
-from cluster_dns.resolver import Referral, Resolver
+from cluster_dns.resolver import ForwardingDecision, Resolver
 from component_base import metrics
 from component_base.clock import Clock
 from component_base.listening.budget import MAX_CONNECTIONS
-from component_base.listening.guard import Guard
+from component_base.listening.connection_guard import ConnectionGuard
 from component_base.listening.listener import start_stream_server
 from component_base.metric_types import Counter
 from component_base.rng import system_rng
 from component_base.tasks import spawn
-from serving.http_server import App, simple_app
+from serving.http_server import App, asgi_app_from_handler
 
 #: Room for several thousand queries, unless net.core.rmem_max is lower. Clients retry lost ones only after seconds.
 RECEIVE_BUFFER_BYTES = 1 << 22
@@ -46,8 +46,8 @@ log = logging.getLogger(__name__)
 
 
 class _CacheMiss(NamedTuple):
-    referral: Referral
-    request: Request
+    referral: ForwardingDecision
+    request: ForwardedQuery
 
 
 class DnsServer(asyncio.DatagramProtocol):
@@ -133,7 +133,7 @@ class DnsServer(asyncio.DatagramProtocol):
         try:
             with self._forwarded.slot(client):
                 return miss.referral.complete(await self._forwarder.fetch(miss.request))
-        except (ShareExceededError, ValueError) as error:
+        except (ClientConcurrencyLimitError, ValueError) as error:
             log.debug("cannot forward %r: %s", miss.referral.name, error)
             return Answer(SERVFAIL)
 
@@ -149,7 +149,9 @@ class DnsServer(asyncio.DatagramProtocol):
             answer = _rotate(answer, query.type, self._rng.getrandbits(16))
         return wire.encode_response(query, answer, max_size)
 
-    async def _serve_tcp(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard) -> None:
+    async def _serve_tcp(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: ConnectionGuard
+    ) -> None:
         client = guard.address
         guard.track(lambda: 0)  # the reader's limit keeps its buffer small
         try:
@@ -171,7 +173,7 @@ class DnsServer(asyncio.DatagramProtocol):
                     writer.write(len(response).to_bytes(2) + response)
         except TimeoutError:
             writer.transport.abort()  # it may still buffer responses that nobody reads
-        except (ShareExceededError, OSError, asyncio.IncompleteReadError, wire.MalformedMessageError):
+        except (ClientConcurrencyLimitError, OSError, asyncio.IncompleteReadError, wire.MalformedMessageError):
             pass
         finally:
             writer.close()
@@ -200,4 +202,4 @@ def metrics_app(is_ready: Callable[[], bool], acl: ClientACL) -> App:
             return 200, metrics.exposition(), metrics.CONTENT_TYPE
         return 404, b"404 page not found\n", "text/plain"
 
-    return simple_app(handle)
+    return asgi_app_from_handler(handle)

@@ -18,7 +18,7 @@ RETRANSMIT_SECONDS = (0.4, 1.2, 2.8)
 TCP_RETRY_SECONDS = 1.5
 #: As MAXNS in resolv.conf(5).
 MAX_NAMESERVERS = 3
-#: What `exchange` raises.
+#: What `query_upstream` raises.
 EXCHANGE_ERRORS = (OSError, asyncio.IncompleteReadError, wire.MalformedMessageError)
 
 log = logging.getLogger(__name__)
@@ -73,7 +73,7 @@ def parse_resolv_conf(text: str) -> tuple[Upstream, ...]:
     return tuple(dict.fromkeys(upstreams))[:MAX_NAMESERVERS]
 
 
-async def exchange(upstream: Upstream, question: Question, rng: Rng, force_tcp: bool = False) -> Answer:
+async def query_upstream(upstream: Upstream, question: Question, rng: Rng, force_tcp: bool = False) -> Answer:
     """Sends a DNS question to one upstream resolver and returns its answer.
 
     The caller must apply a timeout. Raises one of `EXCHANGE_ERRORS` on failure.

@@ -65,7 +65,7 @@ NO_SUCH_NAME = ZoneAnswer(ZoneOutcome.NXDOMAIN)
 NOT_AUTHORITATIVE = ZoneAnswer(ZoneOutcome.NOT_AUTHORITATIVE)
 
 
-class Target(Struct, frozen=True):
+class ServiceDnsTarget(Struct, frozen=True):
     """An IP and its ports, to which a Service's name resolves. `hostname` is "" for a cluster IP."""
 
     address: str
@@ -204,7 +204,7 @@ class Zone:
             endpoints = _endpoint_targets(service, self._slices.get(key, {}).values())
             targets = [target for target in endpoints if hostname in ("", target.hostname)]
         else:
-            targets = [Target(address, "", tuple(service.spec.ports)) for address in _cluster_ips(service)]
+            targets = [ServiceDnsTarget(address, "", tuple(service.spec.ports)) for address in _cluster_ips(service)]
         ports = [
             (target, port.port)
             for target in targets
@@ -219,7 +219,7 @@ class Zone:
             return self._srv_answer(name, key, ports)
         return _select(record_type, _address_records(name, [target.address for target in targets]))
 
-    def _srv_answer(self, name: str, key: str, ports: list[tuple[Target, int]]) -> ZoneAnswer:
+    def _srv_answer(self, name: str, key: str, ports: list[tuple[ServiceDnsTarget, int]]) -> ZoneAnswer:
         weight = max(1, 100 // len(ports))
         records: list[ZoneRecord] = []
         additional: list[ZoneRecord] = []
@@ -259,7 +259,7 @@ class Zone:
         return f"{hostname}.{name}.{namespace}.svc.{self.domain}".removeprefix(".")
 
 
-def _endpoint_targets(service: views.Service, slices: Iterable[views.EndpointSlice]) -> Iterator[Target]:
+def _endpoint_targets(service: views.Service, slices: Iterable[views.EndpointSlice]) -> Iterator[ServiceDnsTarget]:
     for endpoint_slice in slices:
         ports = tuple(
             ServicePort(port.port, port.name or "", port.protocol or "TCP")
@@ -270,7 +270,7 @@ def _endpoint_targets(service: views.Service, slices: Iterable[views.EndpointSli
             if endpoint.conditions.ready is False and not service.spec.publishNotReadyAddresses:
                 continue
             for address in endpoint.addresses:
-                yield Target(address, (endpoint.hostname or _dashed(address)).lower(), ports)
+                yield ServiceDnsTarget(address, (endpoint.hostname or _dashed(address)).lower(), ports)
 
 
 def _dashed(address: str) -> str:

@@ -37,7 +37,7 @@ class _Finder:
         return None if file is None else spec_from_file_location(fullname, os.path.join(DIRECTORY, file))
 
 
-def checksum(source: str) -> int:
+def source_checksum(source: str) -> int:
     """Returns the CRC-32 of a source file, given relative to the project root, or 0 if the file does not exist."""
     try:
         with open(os.path.join(ROOT, source), "rb") as file:
@@ -57,7 +57,7 @@ def install_finder() -> str:
         return "there are none; `make compiled` makes them"
     if manifest["suffix"] != EXTENSION_SUFFIXES[0]:
         return f"not used: they are for another Python; `make compiled` makes them for {sys.implementation.cache_tag}"
-    changed = [source for source, expected in manifest["sources"].items() if checksum(source) != expected]
+    changed = [source for source, expected in manifest["sources"].items() if source_checksum(source) != expected]
     if changed:
         return f"not used: {changed[0]} has changed; `make compiled` makes them anew"
     sys.meta_path.insert(0, _Finder(manifest["modules"]))

@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 T = TypeVar("T", bound=Hashable)
 
 
-class Deadlines(Generic[T]):
+class TimeoutTracker(Generic[T]):
     """Tracks the timeouts of many concurrent operations with a single timer.
 
     Calls `on_expired` with each item for which `end` is not called within `timeout` seconds of `begin`.

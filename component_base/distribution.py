@@ -7,7 +7,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 
 
-class Distribution:
+class HistogramBuckets:
     """Histogram buckets. `counts` has one count for each upper bound, and one for values above all bounds."""
 
     __slots__ = ("bounds", "counts", "sum")
@@ -21,7 +21,7 @@ class Distribution:
         self.counts[0 if value <= self.bounds[0] else bisect_left(self.bounds, value)] += 1  # most are in the first
         self.sum += value
 
-    def add(self, other: "Distribution") -> None:
+    def add(self, other: "HistogramBuckets") -> None:
         """Adds the values of another histogram with the same bounds."""
         self.counts = [count + other_count for count, other_count in zip(self.counts, other.counts, strict=True)]
         self.sum += other.sum

@@ -66,7 +66,7 @@ class Flag:
     required: bool = False
 
 
-class Values(dict[str, Any]):
+class FlagValues(dict[str, Any]):
     """Parsed flag values by name. `is_set(name)` returns whether the user set a flag; `kinds` has each flag's type."""
 
     def __init__(
@@ -79,8 +79,8 @@ class Values(dict[str, Any]):
     def is_set(self, name: str) -> bool:
         return name in self._explicit
 
-    def with_overrides(self, overrides: Mapping[str, Any]) -> "Values":
-        return Values({**self, **overrides}, self._explicit, self.kinds)
+    def with_overrides(self, overrides: Mapping[str, Any]) -> "FlagValues":
+        return FlagValues({**self, **overrides}, self._explicit, self.kinds)
 
 
 class ConfigFileValues(dict[str, Any]):
@@ -101,7 +101,7 @@ class FlagSet:
         self.summary = summary
         self._flags: dict[str, Flag] = {}
         #: Checks of flags that depend on each other. They raise FlagError.
-        self.validators: list[Callable[[Values], None]] = []
+        self.validators: list[Callable[[FlagValues], None]] = []
 
     def string(self, name: str, default: str, help: str, required: bool = False) -> None:
         self.add(Flag(name, default, help, "string", str, required=required))
@@ -185,8 +185,8 @@ class FlagSet:
         self._flags[flag.name] = flag
 
     def parse(
-        self, arguments: Sequence[str] | None = None, check: Callable[[Values], object] = lambda values: None
-    ) -> Values:
+        self, arguments: Sequence[str] | None = None, check: Callable[[FlagValues], object] = lambda values: None
+    ) -> FlagValues:
         """Parses `arguments` (sys.argv by default). Exits with code 0 on --help and 2 on an error.
 
         `check` raises ValueError for conflicting values. Flags before --help must be valid, as upstream.
@@ -210,7 +210,7 @@ class FlagSet:
             print(f"{self.program}: {error}", file=sys.stderr)
             raise SystemExit(2) from None
 
-    def parse_or_raise(self, arguments: Sequence[str]) -> Values:
+    def parse_or_raise(self, arguments: Sequence[str]) -> FlagValues:
         values = self._parse_arguments(arguments)
         for flag in self._flags.values():
             if flag.required and not values[flag.name]:
@@ -219,7 +219,7 @@ class FlagSet:
             validate(values)
         return values
 
-    def _parse_arguments(self, arguments: Sequence[str]) -> Values:
+    def _parse_arguments(self, arguments: Sequence[str]) -> FlagValues:
         values: dict[str, Any] = {name: flag.default for name, flag in self._flags.items()}
         explicit: set[str] = set()
         remaining = list(arguments)
@@ -246,7 +246,7 @@ class FlagSet:
             file["feature-gates"] = file.get("feature-gates", {}) | values["feature-gates"]  # as upstream merges them
             values |= {name: value for name, value in file.items() if name not in explicit - {"feature-gates"}}
             explicit |= file.keys()
-        return Values(values, frozenset(explicit), {flag.name: flag.kind for flag in self._flags.values()})
+        return FlagValues(values, frozenset(explicit), {flag.name: flag.kind for flag in self._flags.values()})
 
     def usage(self) -> str:
         lines = [f"{self.program}: {self.summary}", "", "Flags:"]

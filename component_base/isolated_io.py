@@ -11,7 +11,7 @@ from concurrent.futures import Executor, Future
 from typing import Any, TypeVar
 
 Result = TypeVar("Result")
-#: How long `probe` waits by default.
+#: How long `run_isolated_with_timeout` waits by default.
 PROBE_SECONDS = 10.0
 
 _running: dict[tuple[asyncio.AbstractEventLoop, Hashable], asyncio.Future[Any]] = {}
@@ -51,7 +51,9 @@ async def run_isolated(key: Hashable, work: Callable[..., Result], *arguments: A
     return call.result()
 
 
-async def probe(path: str, work: Callable[..., Result], *arguments: Any, timeout: float | None = None) -> Result:
+async def run_isolated_with_timeout(
+    path: str, work: Callable[..., Result], *arguments: Any, timeout: float | None = None
+) -> Result:
     """Runs a short filesystem call on `path`, which may hang, in a dedicated thread, and returns its result.
 
     Calls for one path run one at a time. Raises TimeoutError, an OSError, after `timeout` seconds.

@@ -6,7 +6,7 @@ prometheus-client, through `component_base.prometheus`.
 
 from collections.abc import Iterator, Sequence
 
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.metrics_text import MetricFamily, format_labels, register_collector
 
 #: Upper bounds in seconds: the defaults of upstream's metrics.
@@ -56,13 +56,15 @@ class DurationHistogram:
         self._help = help_text
         self._labels = tuple(labels)
         self.buckets = tuple(buckets)
-        self.distributions: dict[tuple[str, ...], Distribution] = {} if labels else {(): Distribution(self.buckets)}
+        self.distributions: dict[tuple[str, ...], HistogramBuckets] = (
+            {} if labels else {(): HistogramBuckets(self.buckets)}
+        )
         register_collector(self._collect)
 
     def observe(self, seconds: float, *label_values: str) -> None:
         distribution = self.distributions.get(label_values)
         if distribution is None:
-            distribution = self.distributions[label_values] = Distribution(self.buckets)
+            distribution = self.distributions[label_values] = HistogramBuckets(self.buckets)
         distribution.observe(seconds)
 
     def _collect(self) -> Iterator[MetricFamily]:

@@ -6,7 +6,7 @@ Names and bucket bounds are spelled as upstream spells them, which prometheus-cl
 
 from collections.abc import Callable, Iterable, Sequence
 
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 
 
 class MetricFamily:
@@ -33,7 +33,7 @@ class MetricFamily:
         braced = f"{{{labels}}}" if labels else ""
         self._lines.append(f"{self._name}{suffix}{braced} {value}{self._stamp}\n")
 
-    def add_distribution(self, labels: str, distribution: Distribution) -> None:
+    def add_distribution(self, labels: str, distribution: HistogramBuckets) -> None:
         self.add_histogram(labels, distribution.bounds, distribution.counts, distribution.sum)
 
     def add_histogram(self, labels: str, bounds: Sequence[float], counts: Sequence[int], total: float) -> None:

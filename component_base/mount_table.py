@@ -49,7 +49,7 @@ def mount_points_under(path: str, mountinfo: str, include_self: bool = False) ->
     ]
 
 
-def self_binds(mountinfo: str) -> list[str]:
+def self_bind_mount_points(mountinfo: str) -> list[str]:
     """Returns the mount points whose topmost mount is a bind mount of the directory onto itself."""
     topmost = {point: is_self_bind for point, _, is_self_bind in _classify_mounts(mountinfo)}
     return [point for point, is_self_bind in topmost.items() if is_self_bind]

@@ -16,7 +16,7 @@ _OPEN_TREE_CLONE, _AT_EMPTY_PATH, _MOVE_EMPTY_PATH, _MOUNT_ATTR_IDMAP, _AT_FDCWD
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def check_call(result: int, operation: str) -> None:
+def check_libc_result(result: int, operation: str) -> None:
     """Raises OSError with the C library's last error unless the result of its function is 0."""
     if result != 0:
         error_code = ctypes.get_errno()
@@ -26,19 +26,19 @@ def check_call(result: int, operation: str) -> None:
 def mount(source: str, target: str, fs_type: str, flags: int = 0, data: str = "") -> None:
     """Calls mount(2). Raises an OSError that names both paths."""
     arguments = source.encode(), target.encode(), fs_type.encode(), ctypes.c_ulong(flags), data.encode() or None
-    check_call(_libc.mount(*arguments), f"mount {source} on {target}")
+    check_libc_result(_libc.mount(*arguments), f"mount {source} on {target}")
 
 
 def unmount(target: str) -> None:
     """Detaches a mount. Does nothing if the path is not a mount point or does not exist."""
     result = _libc.umount2(target.encode(), MNT_DETACH)
     if ctypes.get_errno() not in (errno.EINVAL, errno.ENOENT):
-        check_call(result, f"umount {target}")
+        check_libc_result(result, f"umount {target}")
 
 
 def unshare_mounts() -> None:
     """Moves this process to a new mount namespace, whose mounts do not propagate to the host. Raises OSError."""
-    check_call(_libc.unshare(_CLONE_NEWNS), "create a mount namespace")
+    check_libc_result(_libc.unshare(_CLONE_NEWNS), "create a mount namespace")
     mount("", "/", "", MS_REC | _MS_SLAVE)
 
 
@@ -46,7 +46,7 @@ def switch_root(root: str) -> None:
     """Makes a mount point the root of this mount namespace, and detaches the old root. Raises OSError."""
     os.chdir(root)
     if _libc.pivot_root(b".", b".") == 0:
-        check_call(_libc.umount2(b".", MNT_DETACH), "detach the old root")
+        check_libc_result(_libc.umount2(b".", MNT_DETACH), "detach the old root")
     else:  # a host that runs from its initramfs cannot pivot; see pivot_root(2)
         os.chroot(".")
     os.chdir("/")
@@ -59,9 +59,13 @@ def bind_idmapped(source: str, target: str, namespace: str) -> None:
     try:
         mount_attr = struct.pack("4Q", _MOUNT_ATTR_IDMAP, 0, 0, userns_fd)
         operation = f"bind {source} on {target} with ID mapping"
-        check_call(tree_fd < 0, operation)
-        check_call(_libc.syscall(_MOUNT_SETATTR, tree_fd, b"", _AT_EMPTY_PATH, mount_attr, len(mount_attr)), operation)
-        check_call(_libc.syscall(_MOVE_MOUNT, tree_fd, b"", _AT_FDCWD, target.encode(), _MOVE_EMPTY_PATH), operation)
+        check_libc_result(tree_fd < 0, operation)
+        check_libc_result(
+            _libc.syscall(_MOUNT_SETATTR, tree_fd, b"", _AT_EMPTY_PATH, mount_attr, len(mount_attr)), operation
+        )
+        check_libc_result(
+            _libc.syscall(_MOVE_MOUNT, tree_fd, b"", _AT_FDCWD, target.encode(), _MOVE_EMPTY_PATH), operation
+        )
     finally:
         os.close(userns_fd)
         if tree_fd >= 0:

@@ -31,14 +31,17 @@ LEAF_DAYS = 365
 BACKDATE = datetime.timedelta(minutes=5)
 
 
-class Usage(Flag):
+class CertificateUsage(Flag):
     """The extended key usages of a certificate: server and client authentication."""
 
     SERVER = auto()
     CLIENT = auto()
 
 
-_PURPOSES = {Usage.SERVER: ExtendedKeyUsageOID.SERVER_AUTH, Usage.CLIENT: ExtendedKeyUsageOID.CLIENT_AUTH}
+_PURPOSES = {
+    CertificateUsage.SERVER: ExtendedKeyUsageOID.SERVER_AUTH,
+    CertificateUsage.CLIENT: ExtendedKeyUsageOID.CLIENT_AUTH,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +108,7 @@ class CertificateAuthority:
         organizations: Sequence[str] = (),
         dns: Sequence[str] = (),
         ips: Sequence[str] = (),
-        usages: Usage = Usage.CLIENT,
+        usages: CertificateUsage = CertificateUsage.CLIENT,
         days: float = LEAF_DAYS,
     ) -> KeyPair:
         key = ec.generate_private_key(ec.SECP256R1())

@@ -7,7 +7,7 @@ import struct
 from contextlib import suppress
 from pathlib import Path
 
-from component_base.mounting import check_call
+from component_base.mounting import check_libc_result
 
 _PR_SET_KEEPCAPS, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 8, 24, 38
 _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2
@@ -31,7 +31,7 @@ def drop(uid: int, *, keep_net_bind_service: bool = False) -> None:
     os.setresgid(uid, uid, uid)
     os.setresuid(uid, uid, uid)
     header = ctypes.create_string_buffer(struct.pack("Ii", _CAPABILITY_VERSION_3, 0))
-    check_call(
+    check_libc_result(
         _libc.capset(header, struct.pack("6I", capability_mask, capability_mask, capability_mask, 0, 0, 0)), "capset"
     )
     if capability_mask:
@@ -40,7 +40,7 @@ def drop(uid: int, *, keep_net_bind_service: bool = False) -> None:
 
 
 def _prctl(option: int, first: int, second: int = 0) -> None:
-    check_call(_libc.prctl(option, *map(ctypes.c_ulong, (first, second, 0, 0))), f"prctl {option}")
+    check_libc_result(_libc.prctl(option, *map(ctypes.c_ulong, (first, second, 0, 0))), f"prctl {option}")
 
 
 def disable_core_dumps(pid: int, *, reversibly: bool = False) -> None:

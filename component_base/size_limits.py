@@ -19,7 +19,7 @@ _COMPRESSED = ("gzip", "x-gzip", "deflate")
 _ANY_HEADER = zlib.MAX_WBITS | 32
 
 
-class TooLarge(OSError):
+class SizeLimitExceededError(OSError):
     """A peer sent more than its limit. As an OSError, it is handled wherever a failed connection or plugin is."""
 
     def __init__(self, limit: int, subject: str = "the response") -> None:
@@ -31,7 +31,7 @@ async def read_limited(chunks: AsyncIterable[bytes], limit: int) -> bytes:
     data = bytearray()
     async for chunk in chunks:
         if len(data) + len(chunk) > limit:
-            raise TooLarge(limit)
+            raise SizeLimitExceededError(limit)
         data += chunk
     return bytes(data)
 
@@ -47,7 +47,7 @@ def decompress(data: bytes, limit: int) -> bytes:
     decompressor = zlib.decompressobj(_ANY_HEADER)
     plain = decompressor.decompress(data, limit + 1)
     if len(plain) > limit:
-        raise TooLarge(limit, "the decompressed content")
+        raise SizeLimitExceededError(limit, "the decompressed content")
     if not decompressor.eof:
         raise zlib.error("the compressed data is incomplete")
     return plain

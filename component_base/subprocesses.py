@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from component_base.linux import create_memfd
 from component_base.processes import wait_for_pid
-from component_base.size_limits import TooLarge
+from component_base.size_limits import SizeLimitExceededError
 
 #: A process that writes more to its standard output or error is killed.
 MAX_OUTPUT = 16 << 20
@@ -87,6 +87,6 @@ async def run_subprocess(
             limit.timer.cancel()
             code = process.poll()
         if limit.is_exceeded():
-            raise TooLarge(MAX_OUTPUT, f"the output of {command[0]}")
+            raise SizeLimitExceededError(MAX_OUTPUT, f"the output of {command[0]}")
         assert code is not None, "the process has exited"
         return ProcessResult(code, os.pread(stdout.fileno(), MAX_OUTPUT, 0), os.pread(stderr.fileno(), MAX_OUTPUT, 0))

@@ -83,7 +83,7 @@ def new_loop() -> asyncio.AbstractEventLoop:
     return asyncio.new_event_loop()
 
 
-async def first_of(*work: Awaitable[Any]) -> Any:
+async def wait_for_first(*work: Awaitable[Any]) -> Any:
     """Returns the result of the first of `work` that ends, or raises its error; the others are cancelled."""
     tasks = [asyncio.ensure_future(item) for item in work]
     try:
@@ -95,7 +95,7 @@ async def first_of(*work: Awaitable[Any]) -> Any:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def all_of(*work: Awaitable[Any]) -> None:
+async def wait_for_all(*work: Awaitable[Any]) -> None:
     """Waits for all of `work`, even if one fails. Then raises the first error, and logs the others."""
     errors = [
         result for result in await asyncio.gather(*work, return_exceptions=True) if isinstance(result, BaseException)
@@ -106,7 +106,9 @@ async def all_of(*work: Awaitable[Any]) -> None:
         raise errors[0]
 
 
-async def for_each(items: Sequence[Item], work: Callable[[Item], Awaitable[object]], concurrency: int) -> None:
+async def for_each_concurrently(
+    items: Sequence[Item], work: Callable[[Item], Awaitable[object]], concurrency: int
+) -> None:
     """Runs `work` on each item, at most `concurrency` at a time.
 
     After a failure no new item is started. The first error is raised when the running ones have finished.
@@ -128,7 +130,7 @@ async def for_each(items: Sequence[Item], work: Callable[[Item], Awaitable[objec
 
 async def run_until(stop: asyncio.Event, *work: Awaitable[None]) -> None:
     """Runs all of `work` until `stop` is set. If one fails, the others are cancelled and its error is raised."""
-    await first_of(stop.wait(), *work)
+    await wait_for_first(stop.wait(), *work)
 
 
 async def restart_on_failure(work: Callable[[], Awaitable[None]], name: str, clock: Clock) -> None:
@@ -149,7 +151,7 @@ async def restart_on_failure(work: Callable[[], Awaitable[None]], name: str, clo
 
 async def wait_at_most(timeout: float | None, event: asyncio.Event, clock: Clock) -> None:
     """Waits until `event` is set or `timeout` seconds have passed. None disables the timeout."""
-    await (event.wait() if timeout is None else first_of(clock.sleep(timeout), event.wait()))
+    await (event.wait() if timeout is None else wait_for_first(clock.sleep(timeout), event.wait()))
 
 
 async def wait_for_clock_jump(clock: Clock) -> None:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 
 from component_base.clock import Clock, SystemClock
-from component_base.flags import Values
+from component_base.flags import FlagValues
 from controller_manager.catalog import PROGRAM, ControllerManager, read_flag_file, run_controllers
 from controller_manager.options import flags
 from controller_manager.resource_metrics.api import ResourceMetricsApi
@@ -17,7 +17,7 @@ from serving.component import load_client, run_component, run_main
 USER_AGENT = "kube-controller-manager"
 
 
-def create_kubelet_connections(values: Values, client: RestClient, clock: Clock) -> KubeletConnections:
+def create_kubelet_connections(values: FlagValues, client: RestClient, clock: Clock) -> KubeletConnections:
     """Returns a kubelet client that authenticates with this process's credentials for the apiserver."""
     ca_flags = (
         "kubelet-certificate-authority",
@@ -29,7 +29,7 @@ def create_kubelet_connections(values: Values, client: RestClient, clock: Clock)
     return KubeletConnections(replace(client.config, ca=ca_bundle, tls_server_name=None), clock)
 
 
-async def serve(values: Values, stop: asyncio.Event) -> int:
+async def serve(values: FlagValues, stop: asyncio.Event) -> int:
     clock = SystemClock()
     client = load_client(PROGRAM, values, USER_AGENT)
     connections = create_kubelet_connections(values, client, clock)

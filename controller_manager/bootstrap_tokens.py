@@ -9,10 +9,10 @@ from collections.abc import Callable
 from controller_manager.views import ConfigMap, Secret
 from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, parse_token
 from kubeclient.contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature
+from kubeclient.controller_runner import Controller, ImperativeController
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Delete, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Delete, Plan
 from kubeclient.rest import RestClient
-from kubeclient.runner import Controller, ImperativeController
 
 CLUSTER_INFO = "kube-public/cluster-info"
 OFF_BY_DEFAULT = frozenset({"bootstrap-signer-controller", "token-cleaner-controller"})

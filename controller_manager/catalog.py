@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.flags import Values, fail
+from component_base.flags import FlagValues, fail
 from component_base.jwt import load_private_key
 from component_base.pki import CertificateAuthority
 from component_base.rng import system_rng
-from component_base.tasks import first_of, spawn, wait_for_clock_jump
+from component_base.tasks import spawn, wait_for_clock_jump, wait_for_first
 from controller_manager import storage_protection
 from controller_manager.admission_policies.controller import PolicyStatusController
 from controller_manager.bootstrap_tokens import OFF_BY_DEFAULT, BootstrapSigner, TokenCleaner
@@ -28,7 +28,7 @@ from controller_manager.endpointslice.mirroring import EndpointSliceMirroringCon
 from controller_manager.garbage_collector.controller import GarbageCollector
 from controller_manager.gateway.controller import GatewayController
 from controller_manager.horizontalpodautoscaler.controller import AutoscalerSettings, HorizontalPodAutoscalerController
-from controller_manager.horizontalpodautoscaler.replica_calculator import StartupDelays
+from controller_manager.horizontalpodautoscaler.replica_calculator import PodStartupDelays
 from controller_manager.ingress.controller import IngressController
 from controller_manager.job.controller import JobController, TtlAfterFinishedController
 from controller_manager.load_balancer.controller import LoadBalancerController
@@ -47,16 +47,20 @@ from controller_manager.serviceaccount.tokens import ServiceAccountsController, 
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.storage_version_migration import StorageVersionMigrator
 from controller_manager.volumes.attach_detach import AttachDetachController
-from controller_manager.volumes.claims import EphemeralVolumeController, ExpandController, PersistentVolumeBinder
 from controller_manager.volumes.local_path_provisioner import LocalPathProvisioner
+from controller_manager.volumes.pvc_controllers import (
+    EphemeralVolumeController,
+    ExpandController,
+    PersistentVolumeBinder,
+)
 from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 from kubeclient.contracts.local_path_volumes import PROVISIONER
 from kubeclient.contracts.routes import NAMESPACE
+from kubeclient.controller_runner import Controller, ControllerRunner, ImperativeController
 from kubeclient.events import EventRecorder
-from kubeclient.executor import PlanExecutor
 from kubeclient.informer import InformerFactory
+from kubeclient.plan_executor import PlanExecutor
 from kubeclient.rest import RestClient
-from kubeclient.runner import Controller, ControllerRunner, ImperativeController
 
 PROGRAM = "controller_manager"
 #: An event recorder retries a write for two minutes.
@@ -70,7 +74,7 @@ MANY_WORKERS = 32
 class ControllerContext:
     """The flags, API client, informers, clock and event recorder passed to a controller's constructor."""
 
-    values: Values
+    values: FlagValues
     client: RestClient
     informers: InformerFactory
     clock: Clock
@@ -180,7 +184,7 @@ def _new_csr_signing_controller(context: ControllerContext) -> ImperativeControl
 
 def _new_hpa_controller(context: ControllerContext) -> ImperativeController:
     values = context.values
-    startup_delays = StartupDelays(
+    startup_delays = PodStartupDelays(
         values["horizontal-pod-autoscaler-cpu-initialization-period"],
         values["horizontal-pod-autoscaler-initial-readiness-delay"],
     )
@@ -209,7 +213,7 @@ def _new_gateway_controller(context: ControllerContext) -> Controller:
     return GatewayController(context.informers, context.client, context.clock, is_shared=is_shared)
 
 
-def _load_ca(values: Values, prefix: str) -> CertificateAuthority | None:
+def _load_ca(values: FlagValues, prefix: str) -> CertificateAuthority | None:
     cert_file = values[f"{prefix}-cert-file"]
     key_file = values[f"{prefix}-key-file"]
     if not cert_file and not key_file:
@@ -222,7 +226,7 @@ def _load_ca(values: Values, prefix: str) -> CertificateAuthority | None:
         fail(PROGRAM, f"--{prefix}-cert-file: {error}")
 
 
-def read_flag_file(values: Values, flag: str) -> bytes:
+def read_flag_file(values: FlagValues, flag: str) -> bytes:
     """Returns the contents of the file that a flag names. Exits if it cannot be read."""
     try:
         return Path(values[flag]).read_bytes()
@@ -403,7 +407,7 @@ class ControllerManager:
 
     def __init__(
         self,
-        values: Values,
+        values: FlagValues,
         client: RestClient,
         clock: Clock,
         client_for_account: Callable[[str], RestClient] | None = None,
@@ -452,4 +456,4 @@ class ControllerManager:
 async def run_controllers(create_manager: Callable[[], ControllerManager], clock: Clock) -> None:
     """Runs the controllers forever, and restarts them when the system clock jumps, since they keep wall-clock times."""
     while True:
-        await first_of(create_manager().run(), wait_for_clock_jump(clock))
+        await wait_for_first(create_manager().run(), wait_for_clock_jump(clock))

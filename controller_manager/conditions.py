@@ -7,7 +7,7 @@ import msgspec
 
 from apimachinery import timestamps
 from controller_manager.views import Condition, find_condition
-from kubeclient.plan import Action, merge_status
+from kubeclient.reconcile_plan import Action, merge_status
 
 _COMPARED_FIELDS = ("status", "reason", "message", "observedGeneration")
 

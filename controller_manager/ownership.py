@@ -4,19 +4,19 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
-from kubeclient.events import reference_to
+from kubeclient.events import build_object_reference
 from kubeclient.informer import Informer
-from kubeclient.plan import OutcomeEvents, Patch
+from kubeclient.reconcile_plan import OutcomeEvents, Patch
 from kubeclient.rest import STRATEGIC_MERGE_PATCH
 from kubeclient.views import LabelSelector, Meta
 
 
-class Owned(Protocol):
+class OwnedObject(Protocol):
     @property
     def metadata(self) -> Meta: ...
 
 
-T = TypeVar("T", bound=Owned)
+T = TypeVar("T", bound=OwnedObject)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class ControllerOwner:
         return {**identity, "controller": True, "blockOwnerDeletion": True}
 
     def event_reference(self) -> dict[str, Any]:
-        return reference_to(self.api_version, self.kind, self.meta)
+        return build_object_reference(self.api_version, self.kind, self.meta)
 
     @property
     def create_events(self) -> OutcomeEvents:
@@ -105,7 +105,7 @@ def enqueue_owners(
     With `on_create`, also enqueues the owner when an object is created with that owner.
     """
 
-    def on_change(old: Owned | None, new: Owned | None) -> None:
+    def on_change(old: OwnedObject | None, new: OwnedObject | None) -> None:
         for obj in (old, new):
             if obj is None:
                 continue
@@ -122,7 +122,7 @@ def enqueue_owners(
     owned.add_handler(on_change)
 
 
-def by_controller(obj: Owned) -> list[str]:
+def index_by_controller(obj: OwnedObject) -> list[str]:
     """Indexes an object by namespace and controller UID; the namespace matters because anybody can name any UID."""
     controller = obj.metadata.controller
     return [f"{obj.metadata.namespace}/{controller.uid if controller is not None else ''}"]

@@ -29,9 +29,9 @@ from kinds.podspec.resources import ResourceList, add_resources, parse_resource_
 from kubeclient import discovery
 from kubeclient.contracts.devices import DEVICE_CLASSES
 from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
+from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import YIELD_EVERY, Informer, InformerFactory
 from kubeclient.rest import RestClient
-from kubeclient.runner import ImperativeController
 
 RESYNC_SECONDS = 30.0
 PODS_RESYNC_SECONDS = 300.0
@@ -156,7 +156,10 @@ class ResourceQuotaController(ImperativeController):
                 cache_key = hash((info.group_resource, text := bytes(raw), b'"deletionTimestamp"' in text and now))
                 if (entry := last.usages.get(cache_key)) is None:
                     item = msgspec.json.decode(text)
-                    entry = item["metadata"].get("uid", ""), usage_of(live_quota, info, item, now, quota.EMPTY_CONTEXT)
+                    entry = (
+                        item["metadata"].get("uid", ""),
+                        object_quota_usage(live_quota, info, item, now, quota.EMPTY_CONTEXT),
+                    )
                 usages[cache_key] = entry
                 add_resources(used, entry[1])
                 if position % YIELD_EVERY == 0:
@@ -210,13 +213,15 @@ class ResourceQuotaController(ImperativeController):
     ) -> None:
         """Adds the usage of ResourceClaims to `used`. It depends on other objects too, so it is not cached."""
         path = f"/api/v1/namespaces/{live_quota['metadata']['namespace']}/pods"
-        pods = map(msgspec.json.decode, await self._list_raw(path) if any(map(quota.owner_pod, claims)) else ())
+        pods = map(
+            msgspec.json.decode, await self._list_raw(path) if any(map(quota.extended_claim_owner_pod, claims)) else ()
+        )
         classes = [*map(msgspec.json.decode, await self._list_raw(DEVICE_CLASSES))]
         context = quota.ResourceClaimContext(
             classes, {pod["metadata"]["name"]: pod for pod in pods}.get, partial(tuple, claims)
         )
         for claim in claims:
-            add_resources(used, usage_of(live_quota, info, claim, now, context))
+            add_resources(used, object_quota_usage(live_quota, info, claim, now, context))
 
     async def _list_raw(self, path: str) -> Sequence[msgspec.Raw]:
         """Lists undecoded objects. The result is empty if the kind is not served, as with --runtime-config."""
@@ -260,7 +265,7 @@ def custom_count_limits(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> s
     return {name for name in hard if name.startswith("count/") and "." in name} - known
 
 
-def usage_of(
+def object_quota_usage(
     live_quota: Obj, info: ResourceInfo, item: Obj, now: float, context: quota.ResourceClaimContext
 ) -> ResourceList:
     """Returns how much the object `item` counts against a ResourceQuota, for only the resources in the quota's

@@ -13,12 +13,12 @@ from msgspec import Struct
 from apimachinery import timestamps
 from component_base.clock import Clock
 from component_base.tasks import spawn
-from controller_manager.views import AnyObject, Condition, ConditionsOnly
-from kinds.networking.service_ranges import contains, has_address, parse_cidrs
+from controller_manager.views import Condition, ConditionsOnlyStatus, MetadataOnlyObject
+from kinds.networking.service_ranges import cidr_contains, is_allocatable_service_ip, parse_cidrs
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Patch, Plan
 from kubeclient.rest import RestClient
-from kubeclient.runner import Controller
 from kubeclient.views import Meta, ServiceCIDRSpec
 
 SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
@@ -37,7 +37,7 @@ _IN_USE = Condition("Ready", "False", "Terminating", _IN_USE_MESSAGE)
 class ServiceCIDR(Struct, frozen=True):
     metadata: Meta
     spec: ServiceCIDRSpec = ServiceCIDRSpec()
-    status: ConditionsOnly = ConditionsOnly()
+    status: ConditionsOnlyStatus = ConditionsOnlyStatus()
 
     @property
     def is_terminating(self) -> bool:
@@ -56,7 +56,7 @@ class ServiceCidrController(Controller):
         self._client = client
         self._clock = clock
         self._service_cidrs = informers.informer_for(SERVICE_CIDRS, ServiceCIDR)
-        self._addresses: Informer[AnyObject] | None = None
+        self._addresses: Informer[MetadataOnlyObject] | None = None
         self._enqueue: Callable[[str], None] = lambda key: None
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -80,7 +80,7 @@ class ServiceCidrController(Controller):
             return
         if self._addresses is None:
             addresses = Informer(
-                self._client, IP_ADDRESSES, AnyObject, self._clock, _SERVICE_IP_SELECTOR, metadata_only=True
+                self._client, IP_ADDRESSES, MetadataOnlyObject, self._clock, _SERVICE_IP_SELECTOR, metadata_only=True
             )
             self.watch_tasks = {IP_ADDRESSES: spawn(addresses.run(), "watch Service IPAddresses")}
             addresses.add_handler(lambda old, new: self._enqueue_terminating() if new is None else None)
@@ -112,12 +112,14 @@ class ServiceCidrController(Controller):
         remaining = [
             n for cidr in self._service_cidrs.values() if not cidr.is_terminating for n in parse_cidrs(cidr.spec.cidrs)
         ]
-        uncovered = [n for n in parse_cidrs(terminating.spec.cidrs) if not any(contains(cidr, n) for cidr in remaining)]
+        uncovered = [
+            n for n in parse_cidrs(terminating.spec.cidrs) if not any(cidr_contains(cidr, n) for cidr in remaining)
+        ]
         if not uncovered or self._addresses is None:
             return False
         addresses = (ipaddress.ip_address(name) for name, _ in self._addresses.items())
-        orphans = (ip for ip in addresses if not any(has_address(network, ip) for network in remaining))
-        return any(has_address(network, ip) for ip in orphans for network in uncovered)
+        orphans = (ip for ip in addresses if not any(is_allocatable_service_ip(network, ip) for network in remaining))
+        return any(is_allocatable_service_ip(network, ip) for ip in orphans for network in uncovered)
 
 
 def readiness_patches(meta: Meta, conditions: list[Condition], now: float) -> list[Patch]:

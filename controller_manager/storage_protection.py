@@ -20,10 +20,10 @@ from kubeclient.contracts.volumes import (
     PersistentVolume,
     PersistentVolumeClaim,
 )
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Patch, Plan
 from kubeclient.rest import RestClient
-from kubeclient.runner import Controller
 from kubeclient.views import Meta
 
 PVC_FINALIZER = "kubernetes.io/pvc-protection"

@@ -15,11 +15,11 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from controller_manager.conditions import set_condition, to_json
-from controller_manager.views import CRDS, Condition, ConditionsOnly, is_condition_true
+from controller_manager.views import CRDS, Condition, ConditionsOnlyStatus, is_condition_true
 from kubeclient import discovery
+from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import METADATA_LIST, InformerFactory
 from kubeclient.rest import MERGE_PATCH, RestClient
-from kubeclient.runner import ImperativeController
 from kubeclient.views import Meta
 
 MIGRATIONS = "/apis/storagemigration.k8s.io/v1/storageversionmigrations"
@@ -41,11 +41,11 @@ class _MigrationSpec(Struct, frozen=True):
     resource: _Resource = _Resource()
 
 
-class _Status(ConditionsOnly, frozen=True):
+class _Status(ConditionsOnlyStatus, frozen=True):
     resourceVersion: str = ""
 
 
-class Migration(Struct, frozen=True):
+class StorageVersionMigration(Struct, frozen=True):
     metadata: Meta
     spec: _MigrationSpec = _MigrationSpec()
     status: _Status = _Status()
@@ -68,7 +68,7 @@ class StorageVersionMigrator(ImperativeController):
     def __init__(self, informers: InformerFactory, client: RestClient, clock: Clock) -> None:
         self._client = client
         self._clock = clock
-        self._migrations = informers.informer_for(MIGRATIONS, Migration)
+        self._migrations = informers.informer_for(MIGRATIONS, StorageVersionMigration)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         """Enqueues migrations by group resource. Progress updates do not enqueue, since a failing sync
@@ -113,7 +113,7 @@ class StorageVersionMigrator(ImperativeController):
             await self._migrate_objects(migration, resource)
         return None
 
-    async def _migrate_objects(self, migration: Migration, resource: discovery.Resource) -> None:
+    async def _migrate_objects(self, migration: StorageVersionMigration, resource: discovery.Resource) -> None:
         """Rewrites all objects, except those written since the migration began, which are already up to date."""
         migrated = 0
         params = {"limit": str(PAGE_SIZE)}
@@ -153,22 +153,23 @@ class StorageVersionMigrator(ImperativeController):
     async def _list_page(self, resource: discovery.Resource, params: dict[str, str]) -> Obj:
         return json.loads(await self._client.get_bytes(resource.collection, params, METADATA_LIST))
 
-    async def _fail(self, migration: Migration, message: str) -> None:
+    async def _fail(self, migration: StorageVersionMigration, message: str) -> None:
         await self._update_status(migration, Condition("Failed", "True", "StorageVersionMigrationFailed", message))
 
     async def _update_status(
-        self, migration: Migration, condition: Condition | None = None, revision: str = ""
-    ) -> Migration:
+        self, migration: StorageVersionMigration, condition: Condition | None = None, revision: str = ""
+    ) -> StorageVersionMigration:
         """Patches the migration's status. Fails with a conflict if it has changed."""
         status: Obj = {"resourceVersion": revision} if revision else {}
         if condition is not None:
             status["conditions"] = to_json(set_condition(migration.status.conditions, condition, self._clock.now()))
         body = {"metadata": {"resourceVersion": migration.metadata.resourceVersion}, "status": status}
         return convert(
-            await self._client.patch(f"{MIGRATIONS}/{migration.metadata.name}/status", body, MERGE_PATCH), Migration
+            await self._client.patch(f"{MIGRATIONS}/{migration.metadata.name}/status", body, MERGE_PATCH),
+            StorageVersionMigration,
         )
 
-    async def _update_crd_status(self, migration: Migration) -> None:
+    async def _update_crd_status(self, migration: StorageVersionMigration) -> None:
         """Sets a CRD's StorageMigrating condition, and its storedVersions after a successful migration.
 
         Unlike upstream, a failed migration leaves the stored versions: removing one of them would lose objects.
@@ -208,7 +209,7 @@ class StorageVersionMigrator(ImperativeController):
         await self._client.patch(f"{path}/status", body, MERGE_PATCH)
 
 
-def _state_fields(migration: Migration) -> tuple[object, ...]:
+def _state_fields(migration: StorageVersionMigration) -> tuple[object, ...]:
     return (
         migration.metadata.uid,
         migration.has_condition("Running"),

@@ -15,14 +15,14 @@ from kinds.podspec.node_matching import NodeSelector, Toleration
 from kubeclient import views
 from kubeclient.contracts.devices import PodClaim, PodClaimStatus
 from kubeclient.contracts.pod_network import host_ips
-from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelector, Meta
+from kubeclient.views import ClaimSource, EndpointConditions, EndpointHints, LabelSelector, Meta
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 T = TypeVar("T")
 _EMPTY: dict[str, str] = {}
 
 
-class AnyObject(Struct, frozen=True, gc=False):
+class MetadataOnlyObject(Struct, frozen=True, gc=False):
     """A view of any API object that holds only its metadata.
 
     Labels and annotations are dropped, because `kubectl apply` stores a copy of the whole object in an annotation.
@@ -41,14 +41,14 @@ class ObjectList(Struct, Generic[T], frozen=True):
     items: list[T] | None = None
 
 
-class Limits(Struct, frozen=True):
+class QuotaLimits(Struct, frozen=True):
     hard: dict[str, str] = {}
 
 
 class ResourceQuota(Struct, frozen=True):
     metadata: Meta
-    spec: Limits = Limits()
-    status: Limits = Limits()
+    spec: QuotaLimits = QuotaLimits()
+    status: QuotaLimits = QuotaLimits()
 
 
 class Condition(views.Condition, frozen=True):
@@ -120,13 +120,13 @@ class PodIP(Struct, frozen=True, gc=False):
     ip: str = ""
 
 
-class Terminated(Struct, frozen=True, gc=False):
+class ContainerStateTerminated(Struct, frozen=True, gc=False):
     exitCode: int = 0
     finishedAt: str | None = None
 
 
 class ContainerState(Struct, frozen=True, gc=False):
-    terminated: Terminated | None = None
+    terminated: ContainerStateTerminated | None = None
     waiting: dict[str, Any] | None = None
 
 
@@ -175,7 +175,7 @@ class Pod(Struct, frozen=True, gc=False):
         return is_condition_true(self.status.conditions, "Ready")
 
 
-def by_node(pod: Pod) -> list[str]:
+def index_pod_by_node(pod: Pod) -> list[str]:
     """An informer index: the bound pods by the name of their node."""
     return [pod.spec.nodeName] if pod.spec.nodeName else []
 
@@ -229,7 +229,7 @@ class RollingUpdate(Struct, frozen=True):
     maxSurge: int | str = "25%"
 
 
-class Strategy(Struct, Generic[T], frozen=True):
+class WorkloadUpdateStrategy(Struct, Generic[T], frozen=True):
     """A workload's update strategy. The type of `rollingUpdate` depends on the workload's kind."""
 
     type: str = "RollingUpdate"
@@ -237,7 +237,7 @@ class Strategy(Struct, Generic[T], frozen=True):
 
 
 class DeploymentSpec(ReplicaSetSpec, frozen=True):
-    strategy: Strategy[RollingUpdate] = Strategy()
+    strategy: WorkloadUpdateStrategy[RollingUpdate] = WorkloadUpdateStrategy()
     revisionHistoryLimit: int | None = 10
     paused: bool = False
     progressDeadlineSeconds: int | None = 600
@@ -283,7 +283,7 @@ class ServiceSpec(Struct, frozen=True):
     loadBalancerIP: str = ""
 
 
-class ServiceStatus(views.StatusWithBalancer, frozen=True):
+class ServiceStatus(views.StatusWithLoadBalancer, frozen=True):
     conditions: list[Condition] = []
 
 
@@ -307,7 +307,7 @@ class Endpoint(Struct, frozen=True, omit_defaults=True):
     nodeName: str | None = None
     targetRef: ObjectReference | None = None
     zone: str | None = None
-    hints: Hints | None = None
+    hints: EndpointHints | None = None
 
 
 class EndpointPort(Struct, frozen=True):
@@ -400,7 +400,7 @@ class NamespaceSpec(Struct, frozen=True):
     finalizers: list[str] = []
 
 
-class ConditionsOnly(Struct, frozen=True):
+class ConditionsOnlyStatus(Struct, frozen=True):
     """A status of which only the conditions are decoded."""
 
     conditions: list[Condition] = []
@@ -409,7 +409,7 @@ class ConditionsOnly(Struct, frozen=True):
 class Namespace(Struct, frozen=True):
     metadata: Meta
     spec: NamespaceSpec = NamespaceSpec()
-    status: ConditionsOnly = ConditionsOnly()
+    status: ConditionsOnlyStatus = ConditionsOnlyStatus()
 
 
 class Secret(Struct, frozen=True):
@@ -447,7 +447,7 @@ class CertificateSigningRequest(Struct, frozen=True):
     status: CertificateSigningRequestStatus = CertificateSigningRequestStatus()
 
 
-def available_at(pod: Pod, min_ready_seconds: int, now: float) -> float | None:
+def pod_available_at(pod: Pod, min_ready_seconds: int, now: float) -> float | None:
     """Returns the time at which a pod becomes available, having been Ready for minReadySeconds; None if it is not
     Ready.
     """
@@ -458,7 +458,7 @@ def available_at(pod: Pod, min_ready_seconds: int, now: float) -> float | None:
 
 
 def is_available(pod: Pod, min_ready_seconds: int, now: float) -> bool:
-    available_time = available_at(pod, min_ready_seconds, now)
+    available_time = pod_available_at(pod, min_ready_seconds, now)
     return available_time is not None and (min_ready_seconds == 0 or available_time <= now)
 
 
@@ -469,7 +469,7 @@ def seconds_until_next_available(pods: Iterable[Pod], min_ready_seconds: int, no
     """
     if min_ready_seconds == 0:
         return None
-    times = (available_at(pod, min_ready_seconds, now) for pod in pods)
+    times = (pod_available_at(pod, min_ready_seconds, now) for pod in pods)
     return min((t - now for t in times if t is not None and t > now), default=None)
 
 

@@ -7,13 +7,13 @@ import socket
 from urllib.parse import urlsplit
 
 from component_base import logs, tasks
-from component_base.flags import Flag, FlagSet, Values, fail, parse_mapping
+from component_base.flags import Flag, FlagSet, FlagValues, fail, parse_mapping
 from component_base.grpcio.server import serve_unix
 from component_base.rpc import RpcError, RpcService
 from component_base.task_groups import background_tasks
 from cri_shim.image_service import ImageService
 from cri_shim.images.registry_hosts import HOSTS_DIRECTORY
-from cri_shim.orphan_cleanup import remove_leftovers
+from cri_shim.orphan_cleanup import remove_orphaned_runtime_files
 from cri_shim.runtime_service import RuntimeService
 from cri_shim.sandboxes import host_ports
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE, NAMESPACE, ShimSettings
@@ -24,7 +24,7 @@ PROGRAM = "cri_shim"
 logger = logging.getLogger("cri_shim")
 
 
-def parse_flags(arguments: list[str] | None = None) -> Values:
+def parse_flags(arguments: list[str] | None = None) -> FlagValues:
     flags = FlagSet(PROGRAM, "serves the Container Runtime Interface (CRI v1) over containerd or Docker")
     flags.string("listen", "unix:///run/skiff/cri.sock", "unix socket on which to serve CRI")
     flags.string("containerd", "unix:///run/skiff/containerd.sock", "containerd's gRPC socket")
@@ -60,7 +60,7 @@ def parse_runtime_handlers(text: str) -> dict[str, str]:
     return handlers
 
 
-async def serve(values: Values, stop: asyncio.Event) -> None:
+async def serve(values: FlagValues, stop: asyncio.Event) -> None:
     settings = ShimSettings(
         root=values["root"],
         state=values["state"],
@@ -82,13 +82,15 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
         name, endpoint = ("Docker", values["docker"]) if values["docker"] else ("containerd", values["containerd"])
         fail(PROGRAM, f"{name} at {endpoint} is not responding: {error.message}")
     shim, store = backend.shim, backend.shim.store
-    await asyncio.to_thread(remove_leftovers, shim.settings, store.sandboxes.keys(), store.containers.keys())
+    await asyncio.to_thread(
+        remove_orphaned_runtime_files, shim.settings, store.sandboxes.keys(), store.containers.keys()
+    )
     # An error in the event loop exits the shim, which is then restarted. Otherwise container exits would go unnoticed.
     async with background_tasks() as start:
         start(backend.events.watch())
         # Adopt running containers before serving the first call, so that no response is incomplete.
         await backend.events.connected.wait()
-        start(tasks.restart_on_failure(lambda: host_ports.maintain(shim), "host ports", shim.clock))
+        start(tasks.restart_on_failure(lambda: host_ports.maintain_host_port_rules(shim), "host ports", shim.clock))
         runtime = RuntimeService(backend)
         services = cri.DESCRIPTOR.services_by_name
         streaming_url = await runtime.streaming.start(values["streaming-address"], values["streaming-port"])

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from cri_shim.images.image_catalog import ImageInfo
-from cri_shim.images.registry_types import Credentials
+from cri_shim.images.registry_types import RegistryCredentials
 from cri_shim.records import ContainerRecord, SandboxRecord
 from cri_shim.streaming.channels import CommandChannels
 from skiff_pb.cri import runtime_pb2 as cri
@@ -112,7 +112,7 @@ class ImageBackend(Protocol):
     async def find(self, text: str) -> ImageInfo | None:
         """Finds an image by ID, ID prefix, or any form of its name. Raises ValueError."""
 
-    async def pull(self, name: str, credentials: Credentials | None) -> str:
+    async def pull(self, name: str, credentials: RegistryCredentials | None) -> str:
         """Pulls a container image and returns its ID. Raises ValueError, RegistryError or RpcError."""
 
     async def remove(self, image: ImageInfo) -> None:

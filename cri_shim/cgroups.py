@@ -3,7 +3,7 @@
 import os
 from dataclasses import dataclass
 
-from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.oci.oci_resources import HostFeatures
 
 UNLIMITED = 1 << 62  # v1 writes "no limit" as a number just below 2^63
 
@@ -27,7 +27,7 @@ class CgroupUsage:
 class CgroupReader:
     def __init__(
         self,
-        traits: HostTraits,
+        traits: HostFeatures,
         mount: str = "/sys/fs/cgroup",
         *,
         scope_prefix: str = "cri-skiff",
@@ -45,7 +45,7 @@ class CgroupReader:
     def path(self, parent: str, container_id: str = "") -> str:
         """Returns the path of a pod's cgroup, or of a container's cgroup in it, relative to the hierarchy root."""
         if self._traits.systemd_cgroup:
-            slices = expand_slice(parent.rstrip("/").rpartition("/")[2] or "system.slice")
+            slices = expand_systemd_slice(parent.rstrip("/").rpartition("/")[2] or "system.slice")
             return f"{slices}/{self._scope_prefix}-{container_id}.scope" if container_id else slices
         base = parent.rstrip("/") or (self._default_parent if container_id else "/")
         return f"{base}/{container_id}" if container_id else base
@@ -119,7 +119,7 @@ class CgroupReader:
         return {pair[0]: int(pair[1]) for pair in pairs if len(pair) == 2 and pair[1].isdigit()}
 
 
-def expand_slice(name: str) -> str:
+def expand_systemd_slice(name: str) -> str:
     """Returns the cgroup path of a systemd slice, including its implied parents: `a-b.slice` is inside `a.slice`."""
     stem = name.removesuffix(".slice")
     if stem in ("", "-"):

@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from component_base.size_limits import TooLarge
+from component_base.size_limits import SizeLimitExceededError
 from component_base.subprocesses import run_subprocess
 
 SUPPORTED_VERSIONS = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
@@ -26,7 +26,7 @@ class CniError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class NetworkList:
+class CniNetworkConfigList:
     name: str
     cniVersion: str
     plugins: tuple[dict[str, Any], ...]
@@ -36,7 +36,7 @@ class NetworkList:
 
 
 @dataclass(frozen=True, slots=True)
-class Attachment:
+class CniAttachment:
     """The per-sandbox arguments of a CNI call: container ID, network namespace, interface name and other data for
     plugins.
     """
@@ -48,12 +48,12 @@ class Attachment:
     capabilities: Mapping[str, Any]
 
 
-def parse_network_list(text: str, source: str) -> NetworkList:
+def parse_network_list(text: str, source: str) -> CniNetworkConfigList:
     """Parses a CNI network configuration: a .conflist file, or a .conf file as a list with one plugin."""
     try:
         loaded = msgspec.json.decode(text, type=dict[str, Any])
         version = loaded.get("cniVersion") or "0.3.1"
-        network = msgspec.convert({"plugins": [loaded], **loaded, "cniVersion": version}, NetworkList)
+        network = msgspec.convert({"plugins": [loaded], **loaded, "cniVersion": version}, CniNetworkConfigList)
     except msgspec.MsgspecError as error:
         raise CniError(f"{source} is not a valid CNI configuration: {error}") from error
     plugin_types = [plugin.get("type") for plugin in network.plugins]
@@ -64,7 +64,7 @@ def parse_network_list(text: str, source: str) -> NetworkList:
     return network
 
 
-def load_network_list(directory: str) -> NetworkList:
+def load_network_list(directory: str) -> CniNetworkConfigList:
     """Loads the CNI network configuration from the alphabetically first config file in `directory`, as other runtimes
     do.
 
@@ -85,7 +85,10 @@ def load_network_list(directory: str) -> NetworkList:
 
 
 def plugin_input(
-    network: NetworkList, plugin: Mapping[str, Any], attachment: Attachment, previous: Mapping[str, Any] | None
+    network: CniNetworkConfigList,
+    plugin: Mapping[str, Any],
+    attachment: CniAttachment,
+    previous: Mapping[str, Any] | None,
 ) -> dict[str, Any]:
     """Returns the network configuration that a CNI plugin reads as JSON from stdin.
 
@@ -123,7 +126,7 @@ class CniClient:
     def __init__(self, bin_directories: Sequence[str]) -> None:
         self._path = ":".join(bin_directories)
 
-    async def add(self, network: NetworkList, attachment: Attachment) -> dict[str, Any]:
+    async def add(self, network: CniNetworkConfigList, attachment: CniAttachment) -> dict[str, Any]:
         """Runs CNI ADD for each plugin of the network and returns the final CNI result.
 
         If a plugin fails, the earlier plugins' work is undone.
@@ -139,19 +142,21 @@ class CniClient:
                 raise
         return result or {}
 
-    async def delete(self, network: NetworkList, attachment: Attachment, result: Mapping[str, Any] | None) -> None:
+    async def delete(
+        self, network: CniNetworkConfigList, attachment: CniAttachment, result: Mapping[str, Any] | None
+    ) -> None:
         for plugin in reversed(_active_plugins(network, attachment)):
             await self._run("DEL", network, plugin, attachment, result)
 
     async def restore_port_mappings(
-        self, network: NetworkList, attachment: Attachment, result: Mapping[str, Any]
+        self, network: CniNetworkConfigList, attachment: CniAttachment, result: Mapping[str, Any]
     ) -> None:
         """Restores a pod's missing hostPort rules by repeating CNI ADD for the portmap plugin only. Raises CniError."""
         for plugin in network.plugins:
             if plugin["type"] == "portmap":
                 await self._run("ADD", network, plugin, attachment, result)
 
-    def check_plugins(self, network: NetworkList) -> None:
+    def check_plugins(self, network: CniNetworkConfigList) -> None:
         """Raises CniError if a plugin of the list is not installed."""
         for plugin in network.plugins:
             self._find_plugin(plugin["type"])
@@ -159,9 +164,9 @@ class CniClient:
     async def _run(
         self,
         command: str,
-        network: NetworkList,
+        network: CniNetworkConfigList,
         plugin: Mapping[str, Any],
-        attachment: Attachment,
+        attachment: CniAttachment,
         previous: Mapping[str, Any] | None,
     ) -> dict[str, Any] | None:
         plugin_type = plugin["type"]
@@ -180,7 +185,7 @@ class CniClient:
             process = await run_subprocess([executable], document, environment=environment, timeout=PLUGIN_TIMEOUT)
         except TimeoutError:
             raise CniError(f"cni plugin {plugin_type} {command} took longer than {PLUGIN_TIMEOUT:.0f} s") from None
-        except TooLarge as error:
+        except SizeLimitExceededError as error:
             raise CniError(f"cni plugin {plugin_type} {command} failed: {error}") from None
         if process.code != 0:
             raise CniError(
@@ -200,7 +205,7 @@ class CniClient:
         raise CniError(f"cni plugin {plugin_type} is not in {self._path}")
 
 
-def _active_plugins(network: NetworkList, attachment: Attachment) -> list[Mapping[str, Any]]:
+def _active_plugins(network: CniNetworkConfigList, attachment: CniAttachment) -> list[Mapping[str, Any]]:
     """Returns the plugins to run, skipping portmap and bandwidth if the pod has no host ports or bandwidth limits."""
     capability_by_type = {"portmap": "portMappings", "bandwidth": "bandwidth"}
     skipped = {plugin_type for plugin_type, name in capability_by_type.items() if not attachment.capabilities.get(name)}

@@ -29,19 +29,27 @@ GC_ROOT_LABELS = {"containerd.io/gc.root": "container"}
 M = TypeVar("M", bound=Message)
 
 
-def service(name: str) -> ServiceDescriptor:
+def containerd_service_descriptor(name: str) -> ServiceDescriptor:
     return service_in_package(pb.DESCRIPTOR.services_by_name[name], f"containerd.services.{name.lower()}.v1")
 
 
-CONTAINERS, TASKS, SNAPSHOTS = service("Containers"), service("Tasks"), service("Snapshots")
-LEASES, EVENTS, VERSION = service("Leases"), service("Events"), service("Version")
+CONTAINERS, TASKS, SNAPSHOTS = (
+    containerd_service_descriptor("Containers"),
+    containerd_service_descriptor("Tasks"),
+    containerd_service_descriptor("Snapshots"),
+)
+LEASES, EVENTS, VERSION = (
+    containerd_service_descriptor("Leases"),
+    containerd_service_descriptor("Events"),
+    containerd_service_descriptor("Version"),
+)
 
 
-def any_json(type_url: str, value: Mapping[str, Any]) -> AnyMessage:
+def json_to_protobuf_any(type_url: str, value: Mapping[str, Any]) -> AnyMessage:
     return AnyMessage(type_url=type_url, value=json.dumps(value, separators=(",", ":")).encode())
 
 
-class Containerd:
+class ContainerdClient:
     """A client for one containerd namespace.
 
     Leases are created with `lease_prefix`, and only leases with this prefix are removed after a crash.
@@ -109,7 +117,7 @@ class Containerd:
             image=image,
             snapshotter=self.snapshotter,
             snapshot_key=container_id,
-            spec=any_json(SPEC_TYPE, spec),
+            spec=json_to_protobuf_any(SPEC_TYPE, spec),
         )
         container.runtime.name = RUNTIME
         uid_mappings = spec["linux"].get("uidMappings")
@@ -122,7 +130,7 @@ class Containerd:
         await self.call(CONTAINERS, "Create", request, Empty)
 
     async def update_spec(self, container_id: str, spec: Mapping[str, Any]) -> None:
-        container = pb.Container(id=container_id, spec=any_json(SPEC_TYPE, spec))
+        container = pb.Container(id=container_id, spec=json_to_protobuf_any(SPEC_TYPE, spec))
         request = pb.ContainerRequest(container=container, update_mask=FieldMask(paths=["spec"]))
         await self.call(CONTAINERS, "Update", request, Empty)
 
@@ -188,7 +196,7 @@ class Containerd:
             stdout=streams.stdout,
             stderr=streams.stderr,
             terminal=process["terminal"],
-            spec=any_json(PROCESS_TYPE, process),
+            spec=json_to_protobuf_any(PROCESS_TYPE, process),
         )
         await self.call(TASKS, "Exec", request, Empty)
 
@@ -205,7 +213,9 @@ class Containerd:
         await ignore_missing(self.call(TASKS, "ResizePty", request, Empty))
 
     async def update_task(self, container_id: str, resources: Mapping[str, Any]) -> None:
-        request = pb.UpdateTaskRequest(container_id=container_id, resources=any_json(RESOURCES_TYPE, resources))
+        request = pb.UpdateTaskRequest(
+            container_id=container_id, resources=json_to_protobuf_any(RESOURCES_TYPE, resources)
+        )
         await self.call(TASKS, "Update", request, Empty)
 
     # snapshots

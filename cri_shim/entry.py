@@ -5,14 +5,14 @@ host features.
 from cri_shim.containerd_config import containerd_config
 from cri_shim.docker.maintenance import check_docker, load_into_docker, stop_docker_containers
 from cri_shim.oci import apparmor_profile
-from cri_shim.probe_network import ProbeNetwork, attach_probe_network
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE, has_user_namespaces, runc_features
+from cri_shim.temporary_pod_netns import TemporaryPodNetns, attach_temporary_pod_netns
 
 __all__ = [
     "DEFAULT_PAUSE_IMAGE",
-    "ProbeNetwork",
+    "TemporaryPodNetns",
     "apparmor_profile",
-    "attach_probe_network",
+    "attach_temporary_pod_netns",
     "check_docker",
     "containerd_config",
     "has_user_namespaces",

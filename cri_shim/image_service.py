@@ -8,7 +8,7 @@ from cri_shim.containers.users import parse_id
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.images.image_documents import MAX_BLOB_BYTES, MAX_USER_LENGTH
 from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
-from cri_shim.images.registry_types import Credentials, RegistryError
+from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 from cri_shim.runtime_backend import RuntimeBackend
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -73,7 +73,7 @@ class ImageService:
                     raise RpcError(Code.NOT_FOUND, f'failed to pull image "{name}": not found; {hint}')
                 return cri.PullImageResponse(image_ref=image.id)
             auth_fields = auth.username, auth.password, auth.auth, auth.identity_token, auth.registry_token
-            credentials = Credentials.decode(*auth_fields) if request.HasField("auth") else None
+            credentials = RegistryCredentials.decode(*auth_fields) if request.HasField("auth") else None
             # A failing lookup takes seconds, and each container of a pod would wait for it.
             if self._backend.shim.now_ns() < self._unreachable_until.get(domain, 0) and (
                 loaded := await self._find_loaded(name)

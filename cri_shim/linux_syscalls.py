@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from component_base.linux import open_pidfd
-from component_base.mounting import MS_BIND, check_call, mount, unmount
+from component_base.mounting import MS_BIND, check_libc_result, mount, unmount
 
 CLONE_NEWNET = 0x40000000
 #: By their names in /proc/PID/ns.
@@ -43,7 +43,7 @@ async def in_fresh_thread(work: Callable[[], T]) -> T:
 
 def chdir_thread(directory: str) -> None:
     """Changes the working directory of the calling thread only; see `in_fresh_thread`."""
-    check_call(_libc.unshare(CLONE_FS), "unshare the working directory")
+    check_libc_result(_libc.unshare(CLONE_FS), "unshare the working directory")
     os.chdir(directory)
 
 
@@ -77,16 +77,18 @@ async def create_namespaces(
                 mount(f"/proc/{helper.pid}/ns/user", paths["user"], "none", MS_BIND)
                 pidfd = open_pidfd(helper.pid)
                 try:
-                    check_call(_libc.setns(pidfd, clone_flags & ~NAMESPACES["user"]), operation)
+                    check_libc_result(_libc.setns(pidfd, clone_flags & ~NAMESPACES["user"]), operation)
                 finally:
                     os.close(pidfd)
         else:
-            check_call(_libc.unshare(clone_flags), operation)
+            check_libc_result(_libc.unshare(clone_flags), operation)
         if "net" in paths:
             _bring_loopback_up()
         if hostname:
             encoded = hostname.encode()
-            check_call(_libc.sethostname(encoded, ctypes.c_size_t(len(encoded))), f"set the host name {hostname}")
+            check_libc_result(
+                _libc.sethostname(encoded, ctypes.c_size_t(len(encoded))), f"set the host name {hostname}"
+            )
         for name, value in (sysctls or {}).items():
             Path(f"/proc/sys/{name}").write_text(value, "utf-8")
         for kind, path in paths.items():
@@ -105,7 +107,7 @@ async def anonymous_netns() -> int:
     """Creates a network namespace and returns its file descriptor. It disappears when that is closed."""
 
     def work() -> int:
-        check_call(_libc.unshare(CLONE_NEWNET), "create a network namespace")
+        check_libc_result(_libc.unshare(CLONE_NEWNET), "create a network namespace")
         return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
 
     return await in_fresh_thread(work)
@@ -126,7 +128,7 @@ def pin_netns(pid: int, path: str) -> None:
     mount(f"/proc/{pid}/ns/net", path, "none", MS_BIND)
 
 
-def is_pinned(path: str) -> bool:
+def is_namespace_pinned(path: str) -> bool:
     """Returns whether a namespace is mounted at `path`; after an unmount, a plain file is left."""
     try:
         return os.stat(path).st_dev == os.stat("/proc/self/ns/net").st_dev
@@ -135,7 +137,7 @@ def is_pinned(path: str) -> bool:
 
 
 def remove_namespace(path: str) -> None:
-    if is_pinned(path):
+    if is_namespace_pinned(path):
         unmount(path)
     if os.path.exists(path):
         os.unlink(path)
@@ -146,7 +148,7 @@ async def in_netns(path: str, work: Callable[[], T]) -> T:
 
     def enter() -> T:
         with open(path, "rb", buffering=0) as namespace:
-            check_call(_libc.setns(namespace.fileno(), CLONE_NEWNET), f"enter the network namespace {path}")
+            check_libc_result(_libc.setns(namespace.fileno(), CLONE_NEWNET), f"enter the network namespace {path}")
         return work()
 
     return await in_fresh_thread(enter)

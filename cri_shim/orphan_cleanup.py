@@ -13,7 +13,9 @@ from cri_shim.settings import ShimSettings
 logger = logging.getLogger(__name__)
 
 
-def remove_leftovers(settings: ShimSettings, sandboxes: Collection[str], containers: Collection[str]) -> list[str]:
+def remove_orphaned_runtime_files(
+    settings: ShimSettings, sandboxes: Collection[str], containers: Collection[str]
+) -> list[str]:
     """Removes the files of unknown sandboxes and containers, and returns their paths.
 
     Call it once at startup, before anything is created.
@@ -28,7 +30,7 @@ def remove_leftovers(settings: ShimSettings, sandboxes: Collection[str], contain
         (os.path.join(settings.root, "sandboxes"), sandboxes, remove_sandbox),
         (os.path.join(settings.state, "sandboxes"), sandboxes, remove_sandbox),
         (os.path.join(settings.state, "netns"), networks, linux_syscalls.remove_namespace),
-        (os.path.join(settings.state, "image-mounts"), containers, image_mounts.unmount_all),
+        (os.path.join(settings.state, "image-mounts"), containers, image_mounts.unmount_image_volumes),
         (os.path.join(settings.state, "io"), containers, remove_tree),
         (os.path.join(settings.root, "containers"), containers, remove_tree),
     ):

@@ -83,7 +83,7 @@ SANDBOX_SUFFIX, CONTAINER_SUFFIX, TEMP_SUFFIX = ".sandbox", ".container", ".part
 logger = logging.getLogger(__name__)
 
 
-class RecordFiles:
+class ContainerRecordFiles:
     """Stores one file per sandbox and container under `root`, the shim's persistent directory.
 
     A file costs a fraction of a change in containerd's metadata, which is serialized and syncs twice. Files are not

@@ -9,8 +9,8 @@ from component_base.clock import Clock
 from component_base.rpc import Code, RpcError
 from cri_shim.backend import CommandBackend, ContainerBackend, ImageBackend, SandboxBackend
 from cri_shim.cgroups import CgroupReader
-from cri_shim.core import ShimContext
 from cri_shim.images.shared_images import SharedImages
+from cri_shim.shim_context import ShimContext
 
 T = TypeVar("T")
 #: How long the shim's own start, and that of a container, waits for a runtime that is down.

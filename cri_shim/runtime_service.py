@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 from component_base.rpc import CallContext, Code, RpcError, ignore_missing
 from cri_shim import views
 from cri_shim.cni import CniError, load_network_list
-from cri_shim.containers.containers import Containers
-from cri_shim.containers.processes import Processes
+from cri_shim.containers.containers import ContainerLifecycle
+from cri_shim.containers.processes import ContainerCommandRunner
 from cri_shim.runtime_backend import RuntimeBackend
-from cri_shim.sandboxes.sandboxes import Sandboxes
-from cri_shim.stats import Stats
+from cri_shim.sandboxes.sandboxes import SandboxLifecycle
+from cri_shim.stats import CriStatsCollector
 from cri_shim.streaming.channels import RequestedStreams
 from cri_shim.streaming.server import StreamingServer
 from skiff_pb.cri import runtime_pb2 as cri
@@ -26,10 +26,10 @@ class RuntimeService:
         shim = backend.shim
         self._shim = shim
         self._backend = backend
-        self._sandboxes = Sandboxes(shim, backend.sandboxes)
-        self._containers = Containers(shim, backend.containers, backend.images)
-        self._processes = Processes(shim, backend.commands)
-        self._stats = Stats(shim, backend.cgroups, backend.containers, backend.image_root)
+        self._sandboxes = SandboxLifecycle(shim, backend.sandboxes)
+        self._containers = ContainerLifecycle(shim, backend.containers, backend.images)
+        self._processes = ContainerCommandRunner(shim, backend.commands)
+        self._stats = CriStatsCollector(shim, backend.cgroups, backend.containers, backend.image_root)
         self.streaming = StreamingServer(self._processes, shim.clock)
 
     async def version(self, *_: object) -> cri.VersionResponse:

@@ -14,7 +14,7 @@ from typing import Any
 
 from component_base import mount_table
 from cri_shim.oci import apparmor_profile
-from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
 
 DEFAULT_PAUSE_IMAGE = "skiff.local/pause:1"
@@ -75,7 +75,7 @@ def has_user_namespaces(features: Mapping[str, Any]) -> bool:
     return bool(idmap.get("enabled")) and kernel_version() >= IDMAPPED_TMPFS_SINCE
 
 
-def detect_traits(*, systemd_cgroup: bool) -> HostTraits:
+def detect_host_features(*, systemd_cgroup: bool) -> HostFeatures:
     with open("/proc/self/status", encoding="ascii", errors="replace") as file:
         proc_status = dict(line.split(":", 1) for line in file)
     effective = int(proc_status["CapEff"], 16)
@@ -91,7 +91,7 @@ def detect_traits(*, systemd_cgroup: bool) -> HostTraits:
     features = runc_features()
     has_apparmor = apparmor_profile.is_enabled()
     options = mount_table.file_system_options(CGROUPS, mount_table.read())
-    return HostTraits(
+    return HostFeatures(
         cgroup_version=version,
         systemd_cgroup=systemd_cgroup,
         cgroup_options=tuple(option for option in options if option in ("nsdelegate", "memory_recursiveprot")),

@@ -10,16 +10,16 @@ from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls, views
 from cri_shim.backend import ContainerBackend
 from cri_shim.cgroups import CgroupReader, CgroupUsage
-from cri_shim.core import ShimContext
 from cri_shim.records import ContainerRecord, SandboxRecord
 from cri_shim.sandboxes.sandboxes import INTERFACE
+from cri_shim.shim_context import ShimContext
 from skiff_pb.cri import runtime_pb2 as cri
 
 #: Measuring a layer reads its whole tree.
 WRITABLE_LAYER_PERIOD = 10.0
 
 
-def parse_network(text: str) -> list[tuple[str, int, int, int, int]]:
+def parse_proc_net_dev(text: str) -> list[tuple[str, int, int, int, int]]:
     """Parses /proc/<pid>/net/dev: name, received bytes and errors, sent bytes and errors of each interface."""
     interfaces = []
     for line in text.splitlines()[2:]:
@@ -30,7 +30,7 @@ def parse_network(text: str) -> list[tuple[str, int, int, int, int]]:
     return interfaces
 
 
-class Stats:
+class CriStatsCollector:
     def __init__(self, shim: ShimContext, cgroups: CgroupReader, backend: ContainerBackend, image_root: str) -> None:
         self._shim = shim
         self._cgroups = cgroups
@@ -114,7 +114,9 @@ class Stats:
         if record.netns:
             network = stats.linux.network
             network.timestamp = now
-            for name, received, receive_errors, sent, send_errors in parse_network(await self._read_net_dev(record)):
+            for name, received, receive_errors, sent, send_errors in parse_proc_net_dev(
+                await self._read_net_dev(record)
+            ):
                 if name != "lo":
                     target = network.default_interface if name == INTERFACE else network.interfaces.add()
                     target.name = name

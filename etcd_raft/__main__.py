@@ -16,14 +16,14 @@ from component_base.clock import Clock, SystemClock
 from component_base.metrics_text import register_collector
 from component_base.rng import Rng, system_rng
 from component_base.tasks import run_service
-from etcd_raft.etcd_server import EtcdServer, StartError
+from etcd_raft.etcd_server import EtcdServer, MemberStartError
 from etcd_raft.front import settings as command_line
 from etcd_raft.front.server import StoreLimits, create_services
 from etcd_raft.front.server.auth import is_authenticated
 from etcd_raft.front.server.maintenance import ALARM_NAMES, API_VERSION
 from etcd_raft.front.settings import PROGRAM, StoreSettings
 from etcd_raft.interfaces import EtcdError
-from etcd_raft.member.wal_writer import StoppedError
+from etcd_raft.member.wal_writer import MemberStoppedError
 from etcd_raft.metrics import store as store_metrics
 from etcd_raft.store.auth.credentials import SimpleTokens
 from etcd_raft.store.auth.jwt_tokens import SignedTokens, SigningError
@@ -44,7 +44,7 @@ def _create_token_provider(
     try:
         return SignedTokens(settings.signed_tokens, clock)
     except (SigningError, OSError) as error:
-        raise StartError(f"--auth-token: {error}") from None
+        raise MemberStartError(f"--auth-token: {error}") from None
 
 
 async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
@@ -73,7 +73,7 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
             CompactionSchedule(revisions=int(retention)) if by_revision else CompactionSchedule(seconds=retention)
         )
         grpc_services = create_services(server.node, machine, clock, rng, limits, server.peer_queries, tokens)
-        register_collector(partial(store_metrics.collect, server.node, machine, limits))
+        register_collector(partial(store_metrics.collect_store_metrics, server.node, machine, limits))
         corruption = CorruptionChecker(
             server.node, machine, server.peer_queries, clock, settings.corruption_check_seconds
         )
@@ -90,7 +90,7 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
             group.create_task(corruption.run(), name="corruption check")
             group.create_task(run_auto_compaction(server.node, machine, clock, schedule), name="compaction")
             group.create_task(_shut_down_on_signal(server, stop), name="stop")
-    except* (StartError, StoppedError) as errors:
+    except* (MemberStartError, MemberStoppedError) as errors:
         fatal_errors += errors.exceptions
     except* _Stopped:
         log.info("stopped")
@@ -127,7 +127,7 @@ async def _log_when_ready(server: EtcdServer, corruption: CorruptionChecker) -> 
             await server.clock.sleep(settings.heartbeat_seconds)
     if settings.initial_corrupt_check and (mismatched := await corruption.find_mismatched_members()):
         names = ", ".join(f"{member.id:x} ({member.name})" for member in mismatched)
-        raise StoppedError(
+        raise MemberStoppedError(
             f"this member's data differ from those of {names} at the same revision; if most members agree with them, "
             "remove this one with `etcdctl member remove` and add it again with an empty --data-dir"
         )

@@ -16,13 +16,13 @@ from etcd_raft.front.settings import StoreSettings
 from etcd_raft.interfaces import Member
 from etcd_raft.member import roster
 from etcd_raft.member.roster import ConfChangeContext, MemberRoster
-from etcd_raft.member.storage import RecoveredState, Storage
-from etcd_raft.raft.membership import Change, ChangeKind, MembershipError, decode_change
+from etcd_raft.member.storage import RaftStorage, RecoveredState
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind, MembershipError, decode_change
 from etcd_raft.raft.messages import CHANGES
 from etcd_raft.store import requests
 from etcd_raft.transport.outgoing import PEER
 from etcd_raft.transport.peer_queries import call_peer
-from etcd_raft.wal.records import RECOVERY_HINT, Identity
+from etcd_raft.wal.records import RECOVERY_HINT, MemberIdentity
 from skiff_pb.raft import peer_pb2
 
 log = logging.getLogger(__name__)
@@ -55,7 +55,7 @@ def initial_members(settings: StoreSettings) -> list[Member]:
     ]
 
 
-async def bootstrap_member(settings: StoreSettings, storage: Storage) -> BootstrapResult:
+async def bootstrap_member(settings: StoreSettings, storage: RaftStorage) -> BootstrapResult:
     """Opens or initializes the data directory. Raises `BootstrapError`, CorruptionError or OSError."""
     members = initial_members(settings)
     if await asyncio.to_thread(storage.exists):
@@ -89,7 +89,7 @@ async def bootstrap_member(settings: StoreSettings, storage: Storage) -> Bootstr
                 f"{settings.data_dir} is empty; remove it with `etcdctl member remove`, add it again and start it "
                 "with --initial-cluster-state=existing"
             )
-        identity = Identity(
+        identity = MemberIdentity(
             roster.cluster_id([m.id for m in members], settings.values["initial-cluster-token"]), local_member.id
         )
         for url, response in zip(peer_urls, responses, strict=True):
@@ -141,7 +141,7 @@ def _check_data_dir_owner(settings: StoreSettings, recovered: RecoveredState) ->
     )
 
 
-def force_new_cluster(storage: Storage, recovered: RecoveredState) -> RecoveredState:
+def force_new_cluster(storage: RaftStorage, recovered: RecoveredState) -> RecoveredState:
     """Implements etcd's --force-new-cluster: removes all other members, and returns the state from which this one
     continues alone.
 
@@ -156,16 +156,20 @@ def force_new_cluster(storage: Storage, recovered: RecoveredState) -> RecoveredS
     if local_member is None:
         raise BootstrapError(f"member {local_id:x} is not in the stored membership; cannot force a new cluster")
     if local_member.is_learner:
-        changes.append(Change(ChangeKind.ADD_VOTER, local_id, context))
+        changes.append(ConfChange(ConfChangeKind.ADD_VOTER, local_id, context))
     changes += [
-        Change(ChangeKind.REMOVE, member.id, context) for member in membership.members() if member.id != local_id
+        ConfChange(ConfChangeKind.REMOVE, member.id, context)
+        for member in membership.members()
+        if member.id != local_id
     ]
     log.warning("forcing a new cluster: removing %d other members", len(membership.members()) - 1)
     bump = requests.BumpRevision(int(SystemClock().now() * MAX_REVISIONS_PER_SECOND), MIN_REVISION_BUMP)
     return storage.force_commit(recovered, changes, requests.encode_request(bump))
 
 
-async def _join(settings: StoreSettings, storage: Storage, replies: Sequence[peer_pb2.MembersReply]) -> BootstrapResult:
+async def _join(
+    settings: StoreSettings, storage: RaftStorage, replies: Sequence[peer_pb2.MembersReply]
+) -> BootstrapResult:
     if not replies:
         raise BootstrapError("cannot join the cluster: no member in --initial-cluster is reachable")
     peer_urls = set(settings.advertise_peer_urls)
@@ -183,7 +187,7 @@ async def _join(settings: StoreSettings, storage: Storage, replies: Sequence[pee
             for m in response.members
             if m.id != local_member.id
         )
-        identity = Identity(response.cluster_id, local_member.id)
+        identity = MemberIdentity(response.cluster_id, local_member.id)
         return BootstrapResult(await asyncio.to_thread(storage.create, identity), seeds)
     raise BootstrapError(
         f"the cluster has no member with peer address {','.join(sorted(peer_urls))}; run "

@@ -10,7 +10,7 @@ from skiff_pb.etcd import rpc_pb2
 def snapshot_items(path: Path) -> Iterator[tuple[bytes, bytes]]:
     """Yields the latest (key, value) pairs of a snapshot. Raises ValueError if it is damaged, and OSError."""
     try:
-        space = snapshot_file.read(path, 0).keyspace
+        space = snapshot_file.read_snapshot_file(path, 0).keyspace
     except snapshot_file.SnapshotFileError as error:
         raise ValueError(str(error)) from error
     for key, record in space.live.items():

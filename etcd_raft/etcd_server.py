@@ -18,18 +18,18 @@ from component_base.metrics_text import register_collector
 from component_base.rng import Rng
 from component_base.rpc import RpcService, ServerTls
 from etcd_raft.cluster_bootstrap import BootstrapError, BootstrapResult, bootstrap_member
-from etcd_raft.front.monitoring import Monitoring
-from etcd_raft.front.server.gateway import Gateway
+from etcd_raft.front.monitoring import MonitoringEndpoints
+from etcd_raft.front.server.gateway import GrpcJsonGateway
 from etcd_raft.front.settings import StoreSettings
 from etcd_raft.interfaces import StateMachine
 from etcd_raft.member.node import NodeOptions, RaftNode
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.snapshotting import SnapshotPolicy
-from etcd_raft.member.storage import Storage
-from etcd_raft.member.wal_writer import StoppedError
+from etcd_raft.member.storage import RaftStorage
+from etcd_raft.member.wal_writer import MemberStoppedError
 from etcd_raft.metrics import member as member_metrics
 from etcd_raft.raft.core import RaftConfig
-from etcd_raft.transport.addresses import Address, other_hosts
+from etcd_raft.transport.addresses import Address, read_other_peer_hosts
 from etcd_raft.transport.outgoing import PEER, PeerTransport
 from etcd_raft.transport.peer_queries import PEER_STORE, PeerQueries
 from etcd_raft.transport.receiving import PeerHandler
@@ -40,7 +40,7 @@ from etcd_raft.wal.records import CorruptionError
 GRPC_OVERHEAD_BYTES = 512 * 1024
 
 
-class StartError(Exception):
+class MemberStartError(Exception):
     """The member cannot start; the text is one sentence that says why and what to do."""
 
 
@@ -50,14 +50,14 @@ def _check_tls(tls: ServerTls) -> None:
     try:
         context.load_cert_chain(tls.certificate_file, tls.key_file)
     except (ssl.SSLError, OSError) as error:
-        raise StartError(
+        raise MemberStartError(
             f"{tls.certificate_file} and {tls.key_file} are not a valid PEM key pair: {_reason(error)}"
         ) from None
     if tls.client_ca_file is not None:
         try:
             context.load_verify_locations(tls.client_ca_file)
         except (ssl.SSLError, OSError) as error:
-            raise StartError(f"{tls.client_ca_file} contains no PEM certificate: {_reason(error)}") from None
+            raise MemberStartError(f"{tls.client_ca_file} contains no PEM certificate: {_reason(error)}") from None
 
 
 def _bind(server: GrpcServer, addresses: Sequence[Address], tls: ServerTls | None) -> None:
@@ -79,7 +79,7 @@ class EtcdServer:
         self.clock = clock
         self.rng = rng
         self.machine = machine
-        self.storage = Storage(
+        self.storage = RaftStorage(
             DiskFileSystem(settings.fsync), str(settings.data_dir), wal_directory=settings.values["wal-dir"]
         )
         self.node: RaftNode
@@ -109,7 +109,7 @@ class EtcdServer:
             ):
                 await asyncio.to_thread(_bind, server, addresses, credentials)
         except OSError as error:
-            raise StartError(_reason(error)) from None
+            raise MemberStartError(_reason(error)) from None
 
     async def open(self) -> None:
         """Opens the data directory and creates the replica and the Raft node. Raises StartError."""
@@ -119,9 +119,9 @@ class EtcdServer:
             bootstrap = await bootstrap_member(settings, self.storage)
             replica = await asyncio.to_thread(self._create_replica, bootstrap)
         except (CorruptionError, BootstrapError) as error:
-            raise StartError(str(error)) from None
+            raise MemberStartError(str(error)) from None
         except OSError as error:
-            raise StartError(f"cannot use --data-dir {settings.data_dir}: {error}") from None
+            raise MemberStartError(f"cannot use --data-dir {settings.data_dir}: {error}") from None
         self.transport = PeerTransport(
             replica.cluster_id,
             replica.member_id,
@@ -129,7 +129,7 @@ class EtcdServer:
             self.storage,
             self.clock,
             ack_timeout=max(1.0, 3 * settings.election_ticks * settings.heartbeat_seconds),
-            fallback_hosts=partial(other_hosts, settings.peer_hosts_file, settings.advertise_peer_urls),
+            fallback_hosts=partial(read_other_peer_hosts, settings.peer_hosts_file, settings.advertise_peer_urls),
         )
         self._peer_thread = PeerThread(self.transport)
         options = NodeOptions(
@@ -145,7 +145,7 @@ class EtcdServer:
         self.transport.listener = self.node
         self.node.disconnect_clients = self._client_server.abort
         self.peer_queries = PeerQueries(self.node, settings.peer_client_tls)
-        register_collector(partial(member_metrics.collect, self.node))
+        register_collector(partial(member_metrics.collect_raft_metrics, self.node))
 
     def _lock_data_dir(self) -> None:
         """Two processes would destroy the log. The kernel releases the lock when the process ends, in whatever way."""
@@ -154,7 +154,7 @@ class EtcdServer:
         try:
             fcntl.flock(self._lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise StartError(
+            raise MemberStartError(
                 f"another process uses --data-dir {self.settings.data_dir}; stop it first, or use another directory"
             ) from None
 
@@ -189,10 +189,10 @@ class EtcdServer:
         if settings.values["metrics"] == "extensive":
             member_metrics.record_durations(clients)
         register_collector(partial(member_metrics.collect_grpc, clients))
-        monitoring = Monitoring(self.node, metrics.exposition, alarms)
+        monitoring = MonitoringEndpoints(self.node, metrics.exposition, alarms)
         http_handler = monitoring.handle
         if settings.values["enable-grpc-gateway"]:
-            http_handler = Gateway(client_services, clients, has_users, http_handler).handle
+            http_handler = GrpcJsonGateway(client_services, clients, has_users, http_handler).handle
         clients.http_handler = settings.browsers.wrap(http_handler)
         await clients.start()
         self._metrics_server.http_handler = monitoring.handle
@@ -204,7 +204,7 @@ class EtcdServer:
 
     async def watch_thread(self) -> None:
         if await self._peer_thread.wait_for_exit():
-            raise StoppedError("the peer transport thread failed; see the log")
+            raise MemberStoppedError("the peer transport thread failed; see the log")
 
     async def stop_serving(self) -> None:
         """Stops serving clients first, then peers. Running calls may finish, so the node must still run."""

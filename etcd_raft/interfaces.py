@@ -86,7 +86,7 @@ class EtcdError(RpcError):
     """
 
 
-def unavailable(message: str) -> EtcdError:
+def unavailable_error(message: str) -> EtcdError:
     """Returns an UNAVAILABLE error, which a client may retry later or on another member."""
     return EtcdError(Code.UNAVAILABLE, "etcdserver: " + message)
 
@@ -102,7 +102,7 @@ def failed_precondition(message: str) -> EtcdError:
 LeadershipCallback = Callable[[bool, int], None]
 
 
-class Waiter(Protocol):
+class ProposalWaiter(Protocol):
     """Receives the result of a proposal, once, in the event-loop iteration in which it becomes known."""
 
     def cancelled(self) -> bool:
@@ -121,7 +121,7 @@ class ReplicatedLog(Protocol):
         Works on any member. Concurrent proposals share one append and one fdatasync.
         """
 
-    def propose_nowait(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
+    def propose_nowait(self, data: bytes, waiter: ProposalWaiter, deferrable: bool = False) -> None:
         """Like `propose`, without a task: `waiter` gets the result in a later event-loop iteration. Raises EtcdError.
 
         With `deferrable` it may be deferred by up to half a second, to share an fdatasync.

@@ -27,7 +27,7 @@ def disabled_fields(gvk: GroupVersionKind) -> FieldTree:
 
 
 @cache
-def pod_specs(gvk: GroupVersionKind) -> FieldTree:
+def pod_spec_fields(gvk: GroupVersionKind) -> FieldTree:
     """Returns the fields of a built-in kind that hold a PodSpec."""
     return _select(type_of(*gvk), lambda owner, name: owner.fields[name].node.go_type == "v1.PodSpec")
 

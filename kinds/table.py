@@ -88,7 +88,7 @@ def _cell_getter(line: str) -> Callable[[Obj, float], Any] | None:
         if path[0] == "#":
             return len(value or ())
         if path[0] == "~":
-            return ages.since(value, now) if value else absent
+            return ages.format_age(value, now) if value else absent
         if path[0] == "?":
             return table_cells.format_selector(value, empty=text)
         if isinstance(value, list):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, FieldError, Path, invalid
 from apimachinery.gvk import GroupVersionKind
-from apimachinery.kind import Rules
+from apimachinery.kind import ValidationRules
 from apimachinery.schema import type_of
 from kinds.core.namespace import validate_kube_finalizers
 from kinds.parts.field_rules import NEW, TypeValidator
@@ -55,7 +55,7 @@ def _validate_fields(info: ResourceInfo, obj: Obj, old: Any = NEW) -> list[Field
     return validator(obj, Path(), old)
 
 
-def _validate_new_metadata(info: ResourceInfo, rules: Rules, obj: Obj) -> Errors:
+def _validate_new_metadata(info: ResourceInfo, rules: ValidationRules, obj: Obj) -> Errors:
     if not rules.metadata:
         return []
     meta = obj.get("metadata") or {}
@@ -64,7 +64,7 @@ def _validate_new_metadata(info: ResourceInfo, rules: Rules, obj: Obj) -> Errors
     return [*validate_object_meta(meta, info.namespaced, rules.name), *_validate_finalizers(rules, meta)]
 
 
-def _validate_finalizers(rules: Rules, meta: Obj) -> Errors:
+def _validate_finalizers(rules: ValidationRules, meta: Obj) -> Errors:
     return validate_kube_finalizers(meta) if rules.core_finalizers and meta.get("finalizers") else []
 
 
@@ -81,7 +81,7 @@ def validate_update(info: ResourceInfo, obj: Obj, old: Obj) -> list[FieldError]:
     return errors
 
 
-def _validate_metadata_update(rules: Rules, obj: Obj, old: Obj) -> Errors:
+def _validate_metadata_update(rules: ValidationRules, obj: Obj, old: Obj) -> Errors:
     meta = obj.get("metadata") or {}
     yield from validate_object_meta_update(meta, old.get("metadata") or {})
     if rules.metadata:

@@ -1,8 +1,9 @@
 """The generic create and update strategy: preserves server-owned metadata and status, increments the generation, and
 calls the kind's hooks.
 
-The steps of a write are: decode, defaulting, mutating admission, `prepare_*`, validation, `finish`, storage. These
-functions mutate the new object, which may then share parts with the old object, so never mutate the old one.
+The steps of a write are: decode, defaulting, mutating admission, `prepare_*`, validation, `finalize_for_storage`,
+storage. These functions mutate the new object, which may then share parts with the old object, so never mutate the old
+one.
 """
 
 from __future__ import annotations
@@ -143,7 +144,7 @@ def _drop_disabled(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> None
         _drop_fields((obj,), fields, old)
     if not features.is_default() and info.custom is None:
         _drop_fields((obj,), gated_fields.disabled_fields(info.gvk), old)
-        pod_specs = gated_fields.pod_specs(info.gvk)
+        pod_specs = gated_fields.pod_spec_fields(info.gvk)
         old_spec = next((parent["spec"] for parent, _ in _find_set_fields((old or {},), pod_specs)), None)
         for parent, _ in _find_set_fields((obj,), pod_specs):
             gated_fields.drop_from_pod_spec(parent["spec"] or {}, old_spec or {})
@@ -180,7 +181,7 @@ def api_warnings(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> list[s
     return [*info.strategy.warnings(obj, old)] if info.strategy.warnings is not None else []
 
 
-def finish(info: ResourceInfo, obj: Obj, is_new: bool = False) -> None:
+def finalize_for_storage(info: ResourceInfo, obj: Obj, is_new: bool = False) -> None:
     """Finalizes a validated object for storage: drops validation-only fields and applies post-validation defaults."""
     if info.strategy.canonicalize is not None:
         info.strategy.canonicalize(obj, is_new)

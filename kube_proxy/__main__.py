@@ -13,19 +13,19 @@ from ipaddress import ip_network
 from pathlib import Path
 
 from component_base.clock import SystemClock
-from component_base.flags import Flag, FlagSet, Values, fail
+from component_base.flags import Flag, FlagSet, FlagValues, fail
 from component_base.nft_monitor import watch_chain
 from component_base.tasks import restart_on_failure, run_until
 from kube_proxy import anti_spoofing, conntrack
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
-from kube_proxy.apiservers import ApiServersFile
+from kube_proxy.apiserver_endpoints import ApiServersFile
 from kube_proxy.health import ServiceHealthServer, create_healthz_app, create_metrics_app
 from kube_proxy.http.service import create_http_proxy
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
-from kube_proxy.nft import Nft, NftError
+from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import options as pod_network
 from kube_proxy.pod_network import packet_filter
-from kube_proxy.policies import announcements
+from kube_proxy.policies import new_pod_notifications
 from kube_proxy.policies.service import NetworkPolicyController
 from kube_proxy.policies.table import TABLE as POLICY_TABLE
 from kube_proxy.policies.views import PodAddress
@@ -66,7 +66,7 @@ def flags() -> FlagSet:
     flag_set.string("apiservers-file", "", "File to write all apiserver addresses to, for this node's components.")
     flag_set.string("http-proxy-dir", "", "Directory of the Ingress and Gateway proxy, which runs while routes exist.")
     flag_set.boolean("cleanup", False, "Remove kube-proxy's nftables rules and routes, and exit.")
-    pod_network.declare(flag_set)
+    pod_network.add_pod_network_flags(flag_set)
     component_flags.add_flags(flag_set)
     config_file.add_flags(flag_set, Path(__file__).with_name("config.yaml"))
     return flag_set
@@ -80,28 +80,28 @@ def parse_node_port_addresses(text: str) -> tuple[str, ...]:
     return ranges if ranges == ("primary",) else tuple(str(ip_network(cidr, strict=False)) for cidr in ranges)
 
 
-async def clean_up(values: Values) -> int:
+async def clean_up(values: FlagValues) -> int:
     try:
         ipv4_script, ipv6_script = (
             transaction.delete_script(network) + transaction.delete_script(network, POLICY_TABLE)
             for network in (NetworkConfig(""), NetworkConfig("", v6=True))
         )
-        await Nft().apply(ipv4_script)
+        await NftablesClient().apply(ipv4_script)
         # Some kernels have no IPv6, or do not filter bridges.
         for script in (ipv6_script, anti_spoofing.DELETE_TABLE_SCRIPT, packet_filter.DELETE_TABLE_SCRIPT):
             with contextlib.suppress(NftError):
-                await Nft().apply(script)
+                await NftablesClient().apply(script)
     except NftError as error:
         fail(PROGRAM, str(error))
     if values["configure-pod-routes"]:
         for v6 in (False, True):
             await asyncio.to_thread(LoadBalancerIPs(v6).reconcile, ())
-        if errors := await asyncio.to_thread(pod_network.dataplane(values).remove):
+        if errors := await asyncio.to_thread(pod_network.create_dataplane(values).remove):
             fail(PROGRAM, "; ".join(sorted(errors)))
     return 0
 
 
-def network_configs(values: Values) -> list[NetworkConfig]:
+def network_configs(values: FlagValues) -> list[NetworkConfig]:
     """Returns the network configuration of each IP family, the primary family first."""
     return [
         NetworkConfig(
@@ -118,7 +118,7 @@ def network_configs(values: Values) -> list[NetworkConfig]:
     ]
 
 
-def family_tasks(
+def ip_family_tasks(
     family: str, proxier: Proxier, policies: NetworkPolicyController, informers: InformerFactory
 ) -> dict[str, Callable[[], Awaitable[None]]]:
     """Returns the long-lived tasks for one IP family, by name."""
@@ -135,7 +135,7 @@ def family_tasks(
     }
 
 
-async def serve(values: Values, stop: asyncio.Event) -> int:
+async def serve(values: FlagValues, stop: asyncio.Event) -> int:
     if os.geteuid() != 0:
         fail(PROGRAM, "must run as root: it changes nftables and routes")
     if values["cleanup"]:
@@ -153,15 +153,17 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     health = ServiceHealthServer(is_healthy, "::" if any(network.v6 for network in networks) else "0.0.0.0")
     for network in networks:
         lb_ips = LoadBalancerIPs(network.v6) if values["configure-pod-routes"] else None
-        proxiers.append(Proxier(informers, Nft(), network, clock, min_sync_period, lb_ips, health))
+        proxiers.append(Proxier(informers, NftablesClient(), network, clock, min_sync_period, lb_ips, health))
     on_external_ips = [proxier.use_external_ips for proxier in proxiers]
     if values["apiservers-file"]:
         slices = informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
         slices.add_handler(apiservers := ApiServersFile(Path(values["apiservers-file"])))
         on_external_ips.append(apiservers.use_external_ips)
-    policies = [NetworkPolicyController(client, Nft(), network, clock) for network in networks]
+    policies = [NetworkPolicyController(client, NftablesClient(), network, clock) for network in networks]
     socket = values["network-policy-socket"]
-    spoof_filter = AntiSpoofingFilter(Nft(), networks[0].pod_bridge, {network.family for network in networks})
+    spoof_filter = AntiSpoofingFilter(
+        NftablesClient(), networks[0].pod_bridge, {network.family for network in networks}
+    )
 
     async def announce(pod: PodAddress) -> bool:
         await spoof_filter.sync()
@@ -175,11 +177,11 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     )
     tasks: dict[str, Callable[[], Awaitable[None]]] = {"conntrack": partial(conntrack.enforce_sysctls, clock)}
     for network, proxier, policy in zip(networks, proxiers, policies, strict=True):
-        tasks |= family_tasks(network.family, proxier, policy, informers)
+        tasks |= ip_family_tasks(network.family, proxier, policy, informers)
     if values["configure-pod-routes"]:
-        tasks |= pod_network.tasks(values, networks[0].node_name, client, informers, clock, on_external_ips)
+        tasks |= pod_network.pod_network_tasks(values, networks[0].node_name, client, informers, clock, on_external_ips)
     if socket:
-        tasks["pod announcements"] = partial(announcements.serve, Path(socket), announce)
+        tasks["pod announcements"] = partial(new_pod_notifications.serve, Path(socket), announce)
         tasks["anti-spoofing"] = partial(spoof_filter.run, clock)
     if http is not None:
         tasks["Ingresses"] = partial(http.run, informers)

@@ -30,7 +30,7 @@ from kube_proxy.netlink_messages import (
     parse_attributes,
     string_attr,
 )
-from kube_proxy.nft import GET_SET_ELEMENTS, Nft, NftError
+from kube_proxy.nft import GET_SET_ELEMENTS, NftablesClient, NftError
 from kube_proxy.rules import transaction
 from kube_proxy.rules.desired_table import ElementChange, TableChange
 
@@ -88,7 +88,7 @@ _SOL_NETLINK, _STRICT = 270, 12  # NETLINK_GET_STRICT_CHK
 
 
 class AntiSpoofingFilter:
-    def __init__(self, nft: Nft, bridge: str, families: Set[str]) -> None:
+    def __init__(self, nft: NftablesClient, bridge: str, families: Set[str]) -> None:
         """`families` are the pods' IP families as nft names them: `ip`, `ip6`."""
         self._nft = nft
         self._bridge = bridge

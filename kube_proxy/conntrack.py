@@ -19,7 +19,7 @@ from kube_proxy.netlink_messages import (
     connect,
     dump,
     encode_message,
-    nested,
+    nested_attribute,
     parse_attributes,
 )
 from kube_proxy.rules.service_map import ServicePort
@@ -76,20 +76,20 @@ def changed_frontends(old: Iterable[ServicePort], new: Iterable[ServicePort]) ->
     for service in new:
         if service.protocol == "udp":
             serving = frozenset(
-                (packed(endpoint.ip), endpoint.port) for endpoint in service.endpoints if endpoint.serving
+                (pack_ip_address(endpoint.ip), endpoint.port) for endpoint in service.endpoints if endpoint.serving
             )
             frontends |= dict.fromkeys(_service_frontends(service), serving)
     return frontends
 
 
-def packed(address: str) -> bytes:
+def pack_ip_address(address: str) -> bytes:
     """Returns an IP address in network byte order. The ipaddress module takes ten times as long."""
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
 def _service_frontends(service: ServicePort) -> Iterator[AddressPort]:
     for address in (service.cluster_ip, *service.external_ips, *service.load_balancer_ips):
-        yield packed(address), service.port
+        yield pack_ip_address(address), service.port
     if service.node_port:
         yield b"", service.node_port
 
@@ -99,8 +99,8 @@ def clear_stale_entries(frontends: Frontends, v6: bool = False) -> int:
     second per 100,000 flows. Logs errors.
     """
     header = struct.pack("!BBH", socket.AF_INET6 if v6 else socket.AF_INET, 0, 0)
-    only_udp = nested(_ORIGINAL, nested(_PORTS, attribute(_PROTOCOL, bytes([socket.IPPROTO_UDP]))))
-    only_udp += nested(_FILTER, attribute(1, struct.pack("=I", 1 << 3)))  # older kernels ignore it
+    only_udp = nested_attribute(_ORIGINAL, nested_attribute(_PORTS, attribute(_PROTOCOL, bytes([socket.IPPROTO_UDP]))))
+    only_udp += nested_attribute(_FILTER, attribute(1, struct.pack("=I", 1 << 3)))  # older kernels ignore it
     try:
         with connect(NETFILTER) as sock:
             stale = [flow for _, flow in dump(sock, _GET, header, only_udp) if _is_stale(flow, frontends)]

@@ -12,7 +12,7 @@ from functools import cached_property
 from ipaddress import ip_address
 
 from component_base.hosts import is_local_ip
-from component_base.listeners import WILDCARD_ADDRESSES, listening_sockets
+from component_base.port_owners import WILDCARD_ADDRESSES, listening_sockets
 from kube_proxy.intervals import cidr_span
 from kube_proxy.rules.service_map import ServicePort
 

@@ -10,7 +10,7 @@ from apimachinery.timestamps import format_micro
 from component_base import metrics, sli_metrics
 from component_base.clock import Clock
 from kube_proxy.rules.service_map import ServicePort
-from serving.http_server import App, HttpServer, simple_app
+from serving.http_server import App, HttpServer, asgi_app_from_handler
 
 log = logging.getLogger(__name__)
 
@@ -31,7 +31,7 @@ def create_healthz_app(is_healthy: Callable[[], bool], is_node_terminating: Call
         body = json.dumps({**times, "nodeEligible": eligible, "healthy": healthy}).encode()
         return (200 if healthy and (eligible or path == "/livez") else 503), body, "application/json"
 
-    return simple_app(handle)
+    return asgi_app_from_handler(handle)
 
 
 def create_metrics_app() -> App:
@@ -47,7 +47,7 @@ def create_metrics_app() -> App:
             return 200, b"ok", "text/plain"
         return 404, b"404 page not found\n", "text/plain"
 
-    return simple_app(handle)
+    return asgi_app_from_handler(handle)
 
 
 class ServiceHealthServer:
@@ -75,7 +75,7 @@ class ServiceHealthServer:
             for port in self._servers.keys() - desired.keys():
                 await self._servers.pop(port).stop(0)
             for port in desired.keys() - self._servers.keys():
-                server = HttpServer(simple_app(partial(self._handle, port)), self._address, port)
+                server = HttpServer(asgi_app_from_handler(partial(self._handle, port)), self._address, port)
                 try:
                     await server.start()
                 except OSError as error:

@@ -79,5 +79,5 @@ def string_attr(kind: int, value: str) -> bytes:
     return attribute(kind, value.encode() + b"\0")
 
 
-def nested(kind: int, *parts: bytes) -> bytes:
+def nested_attribute(kind: int, *parts: bytes) -> bytes:
     return attribute(_NESTED | kind, b"".join(parts))

@@ -34,7 +34,7 @@ class NftError(Exception):
     """nft or the kernel rejected a transaction, or did not respond. The message is the beginning of the output."""
 
 
-class Nft:
+class NftablesClient:
     async def apply(self, transaction: str) -> None:
         """Applies a transaction with `nft -f`. Raises NftError on failure, in which case nothing has changed."""
         try:
@@ -74,10 +74,10 @@ def affinity_entries(family: str, table: str, sets: Mapping[str, str]) -> Iterat
 PendingChange = tuple[TableChange, bool]
 
 
-class TableWriter:
+class NftablesTableWriter:
     """Writes the desired state of an nftables table to the kernel, incrementally where possible."""
 
-    def __init__(self, nft: Nft, network: NetworkConfig, table: str) -> None:
+    def __init__(self, nft: NftablesClient, network: NetworkConfig, table: str) -> None:
         self._nft = nft
         self._network = network
         self._table = table

@@ -17,11 +17,11 @@ from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.prometheus import DEFAULT_BUCKETS, Counter, Gauge, Histogram
 from component_base.tasks import wait_at_most
-from kube_proxy import apiservers, conntrack, load_balancer_ips, views
+from kube_proxy import apiserver_endpoints, conntrack, load_balancer_ips, views
 from kube_proxy.external_addresses import ReservedAddresses
 from kube_proxy.health import ServiceHealthServer
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
-from kube_proxy.nft import Nft, NftError, PendingChange, TableWriter
+from kube_proxy.nft import NftablesClient, NftablesTableWriter, NftError, PendingChange
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.service_map import service_ports
 from kube_proxy.rules.services import ServiceRules
@@ -64,12 +64,12 @@ class ServiceChangeTracker:
     def __init__(self, informers: InformerFactory, on_change: Callable[[], None]) -> None:
         self._services = informers.informer_for("/api/v1/services", views.Service)
         self._slices = informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", views.EndpointSlice)
-        self._slices.add_index(_SERVICE_INDEX, views.service_of)
+        self._slices.add_index(_SERVICE_INDEX, views.index_slice_by_service)
         self._services.add_index(_EXTERNAL_IPS_INDEX, lambda service: [""] if service.spec.externalIPs else [])
         self._on_change = on_change
         self._changed: set[str] = set()
         self._services.add_key_handler(self.mark_changed)
-        self._slices.add_key_handler(self.mark_changed, views.service_of)
+        self._slices.add_key_handler(self.mark_changed, views.index_slice_by_service)
         self._slices.add_handler(self._on_slice)
         #: When the first change was made that the rules do not have yet, by Service.
         self.changed_at: dict[str, str] = {}
@@ -98,8 +98,11 @@ class ServiceChangeTracker:
 
     def _slices_of(self, name: str) -> list[views.EndpointSlice]:
         slices = self._slices.by_index(_SERVICE_INDEX, name)
-        if name == apiservers.SERVICE:
-            return [apiservers.from_outside(endpoint_slice, self.external_ips) for endpoint_slice in slices]
+        if name == apiserver_endpoints.SERVICE:
+            return [
+                apiserver_endpoints.with_external_apiserver_ips(endpoint_slice, self.external_ips)
+                for endpoint_slice in slices
+            ]
         return slices
 
 
@@ -109,7 +112,7 @@ class Proxier:
     def __init__(
         self,
         informers: InformerFactory,
-        nft: Nft,
+        nft: NftablesClient,
         network: NetworkConfig,
         clock: Clock,
         min_sync_seconds: float = 1.0,
@@ -123,7 +126,7 @@ class Proxier:
         self._nodes = informers.informer_for("/api/v1/nodes", Node, params=NO_HEARTBEATS)
         self._service_cidrs = informers.informer_for("/apis/networking.k8s.io/v1/servicecidrs", ServiceCIDR)
         self._nft = nft
-        self._writer = TableWriter(nft, network, TABLE)
+        self._writer = NftablesTableWriter(nft, network, TABLE)
         self._rules = ServiceRules(network)
         self._network = network
         self._clock = clock
@@ -176,7 +179,7 @@ class Proxier:
         """
         if external_ips != self._tracker.external_ips:
             self._tracker.external_ips = external_ips
-            self._tracker.mark_changed(apiservers.SERVICE)
+            self._tracker.mark_changed(apiserver_endpoints.SERVICE)
 
     def _mark_dirty(self) -> None:
         self._dirty.set()

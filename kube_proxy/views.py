@@ -38,7 +38,7 @@ class ServiceMeta(BriefMeta, frozen=True):
 class Service(Struct, frozen=True):
     metadata: ServiceMeta
     spec: ServiceSpec = ServiceSpec()
-    status: views.StatusWithBalancer = views.StatusWithBalancer()
+    status: views.StatusWithLoadBalancer = views.StatusWithLoadBalancer()
 
 
 class ServiceCIDR(Struct, frozen=True):
@@ -48,7 +48,7 @@ class ServiceCIDR(Struct, frozen=True):
 
 class SliceEndpoint(views.SliceEndpoint, frozen=True):
     nodeName: str | None = None
-    hints: views.Hints | None = None
+    hints: views.EndpointHints | None = None
 
 
 class SliceAnnotations(Struct, frozen=True):
@@ -65,7 +65,7 @@ class EndpointSlice(views.EndpointSlice, frozen=True):
     endpoints: tuple[SliceEndpoint, ...] | None = None
 
 
-def service_of(endpoint_slice: EndpointSlice) -> list[str]:
+def index_slice_by_service(endpoint_slice: EndpointSlice) -> list[str]:
     return [endpoint_slice.service] if endpoint_slice.service else []
 
 

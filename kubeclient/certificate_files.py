@@ -11,7 +11,14 @@ import yaml
 from cryptography import x509
 
 from component_base.clock import Clock
-from component_base.pki import CertificateAuthority, KeyPair, Usage, alternative_names, write_file, write_private
+from component_base.pki import (
+    CertificateAuthority,
+    CertificateUsage,
+    KeyPair,
+    alternative_names,
+    write_file,
+    write_private,
+)
 from component_base.rng import Rng
 from kubeclient.kubeconfig import KubeConfig, build_kubeconfig
 
@@ -74,5 +81,5 @@ def generate_self_signed(node: str, ips: Sequence[str], clock: Clock) -> KeyPair
     """Generates a fallback serving certificate for the kubelet. As upstream, clients cannot verify it."""
     timestamp = int(clock.now())
     ca = CertificateAuthority.create(f"{node}-ca@{timestamp}", days=365, clock=clock)
-    pair = ca.issue(f"{node}@{timestamp}", dns=[node], ips=list(ips), usages=Usage.SERVER, days=365)
+    pair = ca.issue(f"{node}@{timestamp}", dns=[node], ips=list(ips), usages=CertificateUsage.SERVER, days=365)
     return KeyPair(pair.certificate + ca.certificate_pem, pair.key)

@@ -60,7 +60,7 @@ class Resource:
         return f"{self.base}{middle}/{self.plural}{tail}"
 
 
-async def fetch_documents(client: RestClient) -> list[dict[str, Any]]:
+async def fetch_discovery_documents(client: RestClient) -> list[dict[str, Any]]:
     """An APIGroupDiscoveryList of the core group, and one of all others. Raises StatusError."""
     responses = await asyncio.gather(*(client.get_bytes(root, accept=AGGREGATED_ACCEPT) for root in ("/api", "/apis")))
     return [json.loads(response) for response in responses]
@@ -75,7 +75,7 @@ async def discover_resources(
     served, or nothing, and its path (such as /apis/metrics.k8s.io/v1beta1) is added to `stale`.
     """
     discovered: list[Resource] = []
-    for document in await fetch_documents(client):
+    for document in await fetch_discovery_documents(client):
         discovered += [resource for resource in parse_resources(document) if resource.preferred or all_versions]
         for group, version in group_versions(document):
             if stale is not None and version.get("freshness") == "Stale":

@@ -19,7 +19,7 @@ from component_base.http2.channel import SAFE_TO_RETRY_PREFIXES, Http2Channel
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.varints import bytes_field, varint, varint_field
 from kubeclient.etcd3_endpoints import EtcdEndpoints
-from kubeclient.etcd3_watch import KeyValue, Watch, prefix_end, to_key_value
+from kubeclient.etcd3_watch import KeyValue, ResumableEtcdWatch, prefix_end, to_key_value
 from skiff_pb.etcd import rpc_pb2
 
 __all__ = ["EtcdClient", "KeyValue", "RangeResult", "prefix_end"]
@@ -78,7 +78,7 @@ class EtcdClient:
         self._timeout = timeout
         self._clock = clock
         self._endpoints = EtcdEndpoints(endpoints, tls, clock, self._on_failover)
-        self._watches: WeakSet[Watch] = WeakSet()
+        self._watches: WeakSet[ResumableEtcdWatch] = WeakSet()
 
     async def close(self) -> None:
         await self._endpoints.close()
@@ -146,7 +146,7 @@ class EtcdClient:
         so the caller must relist; another code if the server rejects the watch. Close the iterator or cancel its reader
         to stop.
         """
-        watch = Watch(self._endpoints, self._clock, key, range_end, start_revision)
+        watch = ResumableEtcdWatch(self._endpoints, self._clock, key, range_end, start_revision)
         self._watches.add(watch)
         return watch.changes(self.revision)
 

@@ -59,7 +59,7 @@ def _events_after(last: KeyValue, events: list[KeyValue]) -> list[KeyValue]:
     return events[events.index(last) + 1 :]
 
 
-class Watch:
+class ResumableEtcdWatch:
     """A resumable etcd watch of [key, range_end) from `start_revision`; 0 starts when the server creates the watch."""
 
     def __init__(

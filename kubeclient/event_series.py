@@ -26,7 +26,7 @@ class _Series:
     body: Obj | None = None
 
 
-class SeriesRecorder(events.EventRecorder):
+class EventSeriesRecorder(events.EventRecorder):
     def __init__(self, client: RestClient, component: str, clock: Clock) -> None:
         super().__init__(client, component, f"{component}-{os.uname().nodename}"[:128], clock)
         self._series: OrderedDict[bytes, _Series] = OrderedDict()
@@ -37,7 +37,7 @@ class SeriesRecorder(events.EventRecorder):
         """Records an event or extends its series. `action` is what was attempted; `related` is a secondary object."""
         now = self._clock.now()
         action = action or reason
-        key = events.digest((type, action, reason, *map(str, reference.values()), str(related)))
+        key = events.event_key_digest((type, action, reason, *map(str, reference.values()), str(related)))
         series = self._series.get(key)
         if series is None or now - series.last_seen_at > FINISH_SECONDS:
             name = events.event_name(reference["name"], now)

@@ -20,7 +20,7 @@ from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.rng import uuid4
 from component_base.token_buckets import TokenBuckets
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubeclient.rest import STRATEGIC_MERGE_PATCH, RestClient
 
 log = logging.getLogger(__name__)
@@ -90,7 +90,7 @@ class EventCorrelator:
         aggregate_key = (*object_key, event_type, reason)
         message = message[:MAX_MESSAGE]
         combined = self._should_aggregate(aggregate_key, message, now)
-        key = digest(aggregate_key if combined else (*aggregate_key, message))
+        key = event_key_digest(aggregate_key if combined else (*aggregate_key, message))
         self._last_event_at = now
         if self._packed:
             self._observed = OrderedDict(_decode_observed(self._packed))
@@ -248,7 +248,7 @@ def event_body(
     }
 
 
-def digest(parts: tuple[str, ...]) -> bytes:
+def event_key_digest(parts: tuple[str, ...]) -> bytes:
     return hashlib.blake2b(repr(parts).encode("utf-8", "surrogatepass"), digest_size=16).digest()
 
 
@@ -258,7 +258,7 @@ def _involved_object_key(event: Obj) -> tuple[str, str]:
     return involved.get("uid", ""), involved.get("name", "")
 
 
-def reference_to(api_version: str, kind: str, metadata: object) -> Obj:
+def build_object_reference(api_version: str, kind: str, metadata: object) -> Obj:
     """Builds an ObjectReference from an object's decoded metadata. Fields that `metadata` lacks are empty strings."""
     fields = {name: getattr(metadata, name, "") for name in ("namespace", "name", "uid", "resourceVersion")}
     return {"apiVersion": api_version, "kind": kind, **fields}

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from apimachinery import Obj, timestamps
-from component_base.size_limits import TooLarge
+from component_base.size_limits import SizeLimitExceededError
 from kubeclient.connection_pool import StreamedResponse
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
@@ -24,7 +24,7 @@ GROUP = "client.authentication.k8s.io"
 MAX_OUTPUT_BYTES = 1 << 20
 
 
-class Status(msgspec.Struct, frozen=True):
+class ExecCredentialStatus(msgspec.Struct, frozen=True):
     token: str = ""
     clientCertificateData: str = ""
     clientKeyData: str = ""
@@ -33,7 +33,7 @@ class Status(msgspec.Struct, frozen=True):
 
 class ExecCredential(msgspec.Struct, frozen=True):
     apiVersion: str
-    status: Status
+    status: ExecCredentialStatus
 
 
 def run_exec_plugin(plugin: Obj, cluster: Obj) -> Obj:
@@ -70,7 +70,7 @@ def run_exec_plugin(plugin: Obj, cluster: Obj) -> Obj:
         argv = [command, *map(str, plugin.get("args") or ())]
         stdin = None if is_interactive else subprocess.DEVNULL
         credential = msgspec.json.decode(_run_plugin(argv, environment, stdin), type=ExecCredential)
-    except TooLarge as error:
+    except SizeLimitExceededError as error:
         raise KubeConfigError(f"{command} gave no credentials: {error}") from None
     except OSError as error:
         hint = f"\n{plugin['installHint'].strip()}" if plugin.get("installHint") else ""
@@ -123,7 +123,7 @@ def _run_plugin(argv: list[str], environment: dict[str, str], stdin: int | None)
         output = process.stdout.read(MAX_OUTPUT_BYTES + 1)
         if len(output) > MAX_OUTPUT_BYTES:
             process.kill()
-            raise TooLarge(MAX_OUTPUT_BYTES, "its output")
+            raise SizeLimitExceededError(MAX_OUTPUT_BYTES, "its output")
     if process.returncode:
         raise subprocess.CalledProcessError(process.returncode, argv)
     return output

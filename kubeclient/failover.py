@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from component_base.deadlines import Deadlines
+from component_base.deadlines import TimeoutTracker
 from component_base.lazy_httpx import httpx
 from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool, StreamedResponse
 
@@ -93,7 +93,7 @@ class FailoverRoundTripper:
         self._pools: dict[str, ConnectionPool] = {}
         self._active = first
         self._connect_timeout = INITIAL_CONNECT_SECONDS
-        self._probe_deadlines: Deadlines[_Request] = Deadlines(PROBE_AFTER_SECONDS, self._on_overdue)
+        self._probe_deadlines: TimeoutTracker[_Request] = TimeoutTracker(PROBE_AFTER_SECONDS, self._on_overdue)
         self._overdue: set[_Request] = set()
         self._probe_task: asyncio.Task[None] | None = None
         #: The server that last reported ready, and when.

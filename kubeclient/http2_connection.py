@@ -15,8 +15,8 @@ from component_base.http2.connection import (
     REFUSED_STREAM,
     Http2Connection,
 )
-from component_base.http2.headers import HeaderDecoder, Headers, encode_head
-from component_base.http2.pings import Keepalive
+from component_base.http2.headers import HeaderDecoder, Headers, encode_header_block
+from component_base.http2.pings import KeepaliveSettings
 from component_base.http2.stream import Http2Stream
 from component_base.lazy_httpx import httpx
 from kubeclient.connection import HIGH_WATER, KEEPALIVE, MAX_HEAD_BYTES
@@ -101,7 +101,7 @@ class Http2ClientConnection(Http2Connection):
 
     def __init__(self, on_closed: Callable[[Any], None], idle_seconds: float, max_streams: int) -> None:
         """`max_streams` applies until the server's SETTINGS arrive."""
-        super().__init__(0, Keepalive(), HIGH_WATER, HeaderDecoder(MAX_HEAD_BYTES, 0))
+        super().__init__(0, KeepaliveSettings(), HIGH_WATER, HeaderDecoder(MAX_HEAD_BYTES, 0))
         self.settings = {_ENABLE_PUSH: 0}
         self.max_streams = max_streams
         self.now: Callable[[], float] = self._loop.time
@@ -118,7 +118,7 @@ class Http2ClientConnection(Http2Connection):
 
     def send_request(self, fields: list[tuple[str, str]], timeout: float | None) -> Http2Response:
         """Sends a request without a body. `timeout` is the read timeout in seconds."""
-        block = encode_head([(name.encode(), value.encode("latin-1")) for name, value in fields])
+        block = encode_header_block([(name.encode(), value.encode("latin-1")) for name, value in fields])
         response = self.streams[self._next_id] = Http2Response(self, self._next_id, inf if timeout is None else timeout)
         self._next_id += 2
         self.send_headers(response.id, block, True)

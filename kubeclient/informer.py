@@ -24,7 +24,7 @@ from component_base.error_isolation import ErrorIsolator
 from component_base.lazy_httpx import httpx
 from component_base.rng import Rng, system_rng
 from component_base.tasks import spawn, wait_at_most
-from kubeclient.events import EventRecorder, reference_to
+from kubeclient.events import EventRecorder, build_object_reference
 from kubeclient.rest import WATCH_SECONDS, WatchEvent, error_from_response
 from kubeclient.views import BriefMeta
 
@@ -281,7 +281,7 @@ class Informer(Generic[V]):
         group, version, plural = ("", parts[-2], parts[-1]) if parts[0] == "api" else parts[-3:]
         info = resources.find(group, version, plural)
         if self._recorder is not None and value is not None and info is not None:
-            reference = reference_to(info.api_version, info.kind, value.metadata)
+            reference = build_object_reference(info.api_version, info.kind, value.metadata)
             self._recorder.event(reference, "Warning", "UnexpectedError", "processing failed; see the component's log")
 
     # -- The loop

@@ -15,8 +15,8 @@ from apimachinery import timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
 from component_base.rng import Rng, system_rng
-from component_base.tasks import first_of
-from kubeclient.failures import failures
+from component_base.tasks import wait_for_first
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 
 log = logging.getLogger(__name__)
@@ -80,7 +80,7 @@ class LeaderElector:
         while not await self._try_acquire_or_renew():
             await self._clock.sleep(self._timing.retry * (1 + 0.2 * self._rng.random()))
         log.info("%s successfully acquired lease %s/%s", self._identity, self._namespace, self._name)
-        await first_of(lead(), self._renew_loop())
+        await wait_for_first(lead(), self._renew_loop())
 
     async def release(self) -> None:
         """Gives up the lease, so that the next leader need not wait until it expires. Errors are ignored, and an
@@ -106,7 +106,7 @@ class LeaderElector:
             await clock.sleep(timing.retry - clock.monotonic() % timing.retry)
             deadline = clock.monotonic() + timing.renew
             # An attempt that takes longer has failed, since another process may take the lease meanwhile.
-            while not await first_of(self._try_acquire_or_renew(), clock.sleep(deadline - clock.monotonic())):
+            while not await wait_for_first(self._try_acquire_or_renew(), clock.sleep(deadline - clock.monotonic())):
                 # Whether another process has the lease; unknown after a conflict, as somebody may have annotated it.
                 is_overdue = clock.monotonic() + self._timing.retry >= deadline
                 if (bool(self._observed) and not self._is_leader()) or (is_overdue and not self._is_sole_candidate()):

@@ -14,7 +14,7 @@ from msgspec import Struct, json, structs
 from apimachinery import timestamps
 from component_base.free_memory import clear_when_idle
 from component_base.hosts import join_host_port
-from kinds.podspec.node_matching import Requirement, requirement_matches
+from kinds.podspec.node_matching import SelectorRequirement, requirement_matches
 
 #: The label of an EndpointSlice with the name of its Service.
 LABEL_SERVICE_NAME = "kubernetes.io/service-name"
@@ -88,7 +88,7 @@ class Meta(BriefMeta, frozen=True):
 
 class LabelSelector(Struct, frozen=True):
     matchLabels: dict[str, str] = {}
-    matchExpressions: tuple[Requirement, ...] = ()
+    matchExpressions: tuple[SelectorRequirement, ...] = ()
 
     def matches(self, labels: dict[str, str]) -> bool:
         """Returns whether the labels match. An empty selector matches everything."""
@@ -187,7 +187,7 @@ class LoadBalancerStatus(Struct, frozen=True):
     ingress: list[LoadBalancerIngress] = []
 
 
-class StatusWithBalancer(Struct, frozen=True):
+class StatusWithLoadBalancer(Struct, frozen=True):
     loadBalancer: LoadBalancerStatus = LoadBalancerStatus()
 
 
@@ -211,13 +211,13 @@ class SliceEndpoint(Struct, frozen=True):
     conditions: EndpointConditions = EndpointConditions()
 
 
-class ForName(Struct, frozen=True):
+class TopologyHintTarget(Struct, frozen=True):
     name: str
 
 
-class Hints(Struct, frozen=True, omit_defaults=True):
-    forZones: list[ForName] = []
-    forNodes: list[ForName] = []
+class EndpointHints(Struct, frozen=True, omit_defaults=True):
+    forZones: list[TopologyHintTarget] = []
+    forNodes: list[TopologyHintTarget] = []
 
 
 class SlicePort(Struct, frozen=True):

@@ -8,53 +8,53 @@ from component_base.clock import Clock
 from component_base.tasks import wait_at_most
 from kubeclient.informer import Informer
 from kubelet import metrics
-from kubelet.api import Api
+from kubelet.api import ApiServerClient
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.containers.env import Service
-from kubelet.containers.resources import is_critical
+from kubelet.containers.resources import is_critical_pod
 from kubelet.containers.sysctls import allowed_sysctls
 from kubelet.cri.client import CriClient
 from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.dra_manager import DraDriverRegistry, DraManager
-from kubelet.devices.pod_resources import PodResources
-from kubelet.events import WARNING, Events, pod_reference
-from kubelet.images.credential_providers import NodeCredentials
+from kubelet.devices.pod_resources import PodResourcesServer
+from kubelet.events import WARNING, KubeletEventRecorder, pod_reference
+from kubelet.images.credential_providers import NodeRegistryCredentials
 from kubelet.images.pull import ImagePuller
 from kubelet.images.pull_manager import ImagePullManager
 from kubelet.images.pull_records import PullRecords
-from kubelet.machine import MachineInfo
+from kubelet.machine_info import MachineInfo
 from kubelet.pod import Pod
 from kubelet.prober.probes import run_probe
 from kubelet.prober.workers import ProbeManager
 from kubelet.settings import KubeletSettings
 from kubelet.sync.admit import PREEMPTED, NodeAdmissionInfo, PodFailure, admit, preemption_victims
-from kubelet.sync.allocation import NodeResourcePool
 from kubelet.sync.dependencies import NodeState
 from kubelet.sync.network_policy_gate import NetworkPolicyGate
 from kubelet.sync.pleg import Pleg
 from kubelet.sync.pod_workers import PodWorkers
+from kubelet.sync.resize_allocation import NodeResourcePool
 from kubelet.sync.stop import PodStopper
 from kubelet.volumes import mounts
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager, VolumeLimitUpdater
+from kubelet.volumes.local_path_store import DEFAULT_DIRECTORY, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import LocalProvisioner
 from kubelet.volumes.projected_credentials import ProjectedCredentials
-from kubelet.volumes.standard import DEFAULT_DIRECTORY, StandardVolumes
 from kubelet.volumes.usage import VolumeStatsCollector
 from kubelet.volumes.volume_manager import VolumeManager
 
 
-class Agent:
+class KubeletAgent:
     """The kubelet's components and shared state, like upstream's Kubelet struct."""
 
     def __init__(
         self,
         settings: KubeletSettings,
-        api: Api,
+        api: ApiServerClient,
         runtime: CriClient,
-        events: Events,
+        events: KubeletEventRecorder,
         clock: Clock,
         machine: MachineInfo,
     ) -> None:
@@ -79,12 +79,12 @@ class Agent:
         self.device_manager = DeviceManager(
             settings.root, clock, self._devices_changed, settings.topology, settings.cpus
         )
-        self.pod_resources = PodResources(
+        self.pod_resources = PodResourcesServer(
             settings.root, self.pod_workers.active_pods, self.device_manager, self.dra_manager
         )
         self._create_volume_managers(refresh)
         self.image_pull_manager = ImagePullManager(PullRecords(settings.root), settings.image_verification, clock)
-        node_credentials = NodeCredentials(settings.root, settings.credential_providers, api, clock)
+        node_credentials = NodeRegistryCredentials(settings.root, settings.credential_providers, api, clock)
         self.puller = ImagePuller(
             runtime,
             self.image_pull_manager,
@@ -113,7 +113,7 @@ class Agent:
             settings.root, settings.hostname, api, self.plugin_manager, mounts, clock, self.state.status_changed.set
         )
         projected_credentials = ProjectedCredentials(api, clock, settings.hostname, events, refresh)
-        standard_volumes = StandardVolumes(settings.volumes_dir or settings.root / DEFAULT_DIRECTORY)
+        standard_volumes = LocalPathVolumeStore(settings.volumes_dir or settings.root / DEFAULT_DIRECTORY)
         self.volumes = VolumeManager(
             settings.root,
             api,
@@ -192,7 +192,7 @@ class Agent:
         """
         victim_pods = (
             preemption_victims(pod, self.pod_workers.active_pods(pod.uid), self._admission_info())
-            if is_critical(pod)
+            if is_critical_pod(pod)
             else []
         )
         terminations = []

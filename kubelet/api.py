@@ -15,7 +15,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Api(ListerWatcher, Protocol):
+class ApiServerClient(ListerWatcher, Protocol):
     async def get(self, path: str, params: Mapping[str, str] | None = None) -> Obj: ...
     async def create(self, path: str, body: Obj) -> Obj: ...
     async def replace(self, path: str, body: Obj) -> Obj: ...
@@ -37,7 +37,7 @@ class ConcurrencyLimitedApi:
     Without a limit, a hundred new pods spend more time on TLS than on their requests.
     """
 
-    def __init__(self, api: Api, max_concurrent: int) -> None:
+    def __init__(self, api: ApiServerClient, max_concurrent: int) -> None:
         self._semaphore = asyncio.Semaphore(max_concurrent)
         self.reachable = api.reachable
         self.use_watch_list = api.use_watch_list

@@ -14,16 +14,16 @@ from apimachinery.errors import tolerate
 from component_base.clock import Clock
 from component_base.tasks import spawn
 from kubeclient.informer import Informer
-from kubelet.api import Api
+from kubelet.api import ApiServerClient
 from kubelet.containers.config_inputs import ConfigObjects, ObjectKey
-from kubelet.pod import View
+from kubelet.pod import PartialApiStruct
 
 V = TypeVar("V")
 #: Called with the UID of a pod whose referenced objects have changed.
 PodSyncCallback = Callable[[str], None]
 
 
-class _ObjectData(View, frozen=True):
+class _ObjectData(PartialApiStruct, frozen=True):
     """The data of a ConfigMap or Secret; nothing else of them is kept."""
 
     data: dict[str, str | None] | None = None
@@ -56,7 +56,7 @@ class _CacheEntry:
 class ConfigObjectCache:
     """A reference-counted, watch-based cache of ConfigMaps and Secrets."""
 
-    def __init__(self, api: Api, clock: Clock, on_change: PodSyncCallback) -> None:
+    def __init__(self, api: ApiServerClient, clock: Clock, on_change: PodSyncCallback) -> None:
         self._api = api
         self._clock = clock
         self._on_change = on_change
@@ -138,7 +138,7 @@ class FetchedSecret:
     name: str = ""
 
 
-async def fetch_secret(api: Api, namespace: str, name: str) -> FetchedSecret | None:
+async def fetch_secret(api: ApiServerClient, namespace: str, name: str) -> FetchedSecret | None:
     """Gets a Secret without watching it, as for imagePullSecrets. Returns None on 403 or 404."""
     with tolerate(403, 404):
         body = await api.get(f"/api/v1/namespaces/{namespace}/secrets/{name}")

@@ -10,12 +10,12 @@ from pathlib import Path
 
 from component_base.safe_paths import open_no_symlinks
 from kubelet import metrics
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.containers.config import LOG_PATH_DEPTH, VOLUME_IMAGES
 from kubelet.cri.client import CriError
 from kubelet.events import WARNING
 from kubelet.images.pull import LOCAL_IMAGE_PREFIX
-from kubelet.machine import find_separate_filesystem, read_filesystem_stats
+from kubelet.machine_info import find_separate_filesystem, read_filesystem_stats
 from kubelet.runtime_state import ContainerState
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -28,7 +28,7 @@ GZIP_SUFFIX = ".gz"
 class DiskCleaner:
     """Rotates container logs and garbage-collects unused images."""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: KubeletAgent) -> None:
         self._agent = agent
         self._clock = agent.clock
         self._image_records: dict[str, tuple[float, float]] = {}
@@ -51,7 +51,7 @@ class DiskCleaner:
             try:
                 await self._agent.runtime.reopen_log(container_id)
             except CriError:
-                await asyncio.to_thread(undo_rotation, path, rotated)
+                await asyncio.to_thread(undo_log_rotation, path, rotated)
                 raise
             await asyncio.to_thread(prune_rotated_logs, path, settings.container_log_max_files)
         except (OSError, CriError) as error:
@@ -164,7 +164,7 @@ def rotate_if_too_large(path: Path, limit: int, timestamp_ms: int) -> Path | Non
     return None
 
 
-def undo_rotation(path: Path, rotated: Path) -> None:
+def undo_log_rotation(path: Path, rotated: Path) -> None:
     """Moves a rotated container log back to `path`.
 
     This is needed if the container runtime did not reopen the log and still writes to the rotated file.

@@ -25,9 +25,9 @@ async def stop_all_pods(
 
     `endpoint` is the container runtime's address. `max_grace` caps each pod's grace period, in seconds.
     """
-    from kubelet import stop_all  # lazy: most commands need only the names above
+    from kubelet import stop_pods  # lazy: most commands need only the names above
 
-    return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, report_progress)
+    return await stop_pods.run(endpoint, kubeconfig, node, max_grace, clock, report_progress)
 
 
 def docker_logins(image: str, root: Path, environ: Mapping[str, str]) -> list[tuple[str, str, str, str]]:
@@ -36,5 +36,5 @@ def docker_logins(image: str, root: Path, environ: Mapping[str, str]) -> list[tu
     """
     from kubelet.images import docker_login
 
-    logins = docker_login.lookup(image, root, environ)
+    logins = docker_login.find_docker_credentials(image, root, environ)
     return [(login.username, login.password, login.identity_token, login.registry_token) for login in logins]

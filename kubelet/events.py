@@ -2,20 +2,20 @@
 
 from typing import Any, Protocol
 
-from kubeclient.events import reference_to
+from kubeclient.events import build_object_reference
 from kubelet.pod import Container, Pod
 
 NORMAL = "Normal"
 WARNING = "Warning"
 
 
-class Events(Protocol):
+class KubeletEventRecorder(Protocol):
     def event(self, reference: dict[str, Any], event_type: str, reason: str, message: str) -> None:
         """Records an event without waiting; a repeated one increases the count of the first."""
 
 
 def pod_reference(pod: Pod, container: Container | None = None) -> dict[str, Any]:
-    reference = reference_to("v1", "Pod", pod.metadata)
+    reference = build_object_reference("v1", "Pod", pod.metadata)
     if container is not None:
         spec_fields = {c.name: "initContainers" for c in pod.spec.initContainers or ()}
         spec_fields |= {c.name: "ephemeralContainers" for c in pod.spec.ephemeralContainers or ()}

@@ -34,13 +34,13 @@ SIGNALS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Observation:
+class SignalObservation:
     available: int
     capacity: int
 
 
 @dataclass(frozen=True, slots=True)
-class Threshold:
+class EvictionThreshold:
     signal: str
     #: A quantity, or a percentage of the capacity.
     amount: str
@@ -57,7 +57,7 @@ class EvictionSettings:
     #: Amounts by signal; pods cannot use this part of the node.
     hard: Mapping[str, str] = field(default_factory=dict)
     #: All thresholds, including those in `hard`.
-    thresholds: tuple[Threshold, ...] = ()
+    thresholds: tuple[EvictionThreshold, ...] = ()
     #: The maximum termination grace period for soft evictions, in seconds.
     max_grace: int = 0
     #: Seconds for which a pressure condition stays true after the pressure ends, to prevent flapping.
@@ -74,7 +74,7 @@ def resolve_threshold_value(text: str, capacity: int) -> int:
     return int(capacity * c_float(c_float(float(text[:-1])).value / 100).value)
 
 
-def parse_hard(text: str) -> dict[str, str]:
+def parse_hard_thresholds(text: str) -> dict[str, str]:
     """Parses the --eviction-hard flag, such as `memory.available<100Mi`, into amounts by eviction signal.
 
     Raises ValueError if it is invalid.
@@ -87,11 +87,11 @@ def parse_thresholds(
     soft: str = "",
     soft_grace_periods: Mapping[str, str] | None = None,
     minimum_reclaim: str = "",
-) -> tuple[Threshold, ...]:
+) -> tuple[EvictionThreshold, ...]:
     """Returns the thresholds from all --eviction-* flags. Raises ValueError that names the flag."""
     min_reclaims = _parse_signal_values(minimum_reclaim, "eviction-minimum-reclaim", "=")
     grace_periods = dict(soft_grace_periods or {})
-    parsed = [Threshold(signal, amount, 0.0, min_reclaims.get(signal, "")) for signal, amount in hard.items()]
+    parsed = [EvictionThreshold(signal, amount, 0.0, min_reclaims.get(signal, "")) for signal, amount in hard.items()]
     for signal, amount in _parse_signal_values(soft, "eviction-soft").items():
         if signal not in grace_periods:
             raise ValueError(f"--eviction-soft: {signal} requires a grace period in --eviction-soft-grace-period")
@@ -99,10 +99,10 @@ def parse_thresholds(
             grace = parse_duration(grace_periods[signal])
         except ValueError as error:
             raise ValueError(f"--eviction-soft-grace-period: {signal}: {error}") from None
-        parsed.append(Threshold(signal, amount, grace, min_reclaims.get(signal, "")))
+        parsed.append(EvictionThreshold(signal, amount, grace, min_reclaims.get(signal, "")))
     if "memory.available" in hard:
         parsed.append(
-            Threshold(
+            EvictionThreshold(
                 ALLOCATABLE_MEMORY_SIGNAL, hard["memory.available"], 0.0, min_reclaims.get("memory.available", "")
             )
         )

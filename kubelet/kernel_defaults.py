@@ -17,7 +17,7 @@ EXPECTED_SYSCTLS = {
 }
 
 
-def check(sysctls: Path = Path("/proc/sys")) -> None:
+def check_kernel_defaults(sysctls: Path = Path("/proc/sys")) -> None:
     """Checks that the host's sysctls have the values that --protect-kernel-defaults requires.
 
     If any differ, raises ValueError with a message that includes the command to set them.

@@ -16,11 +16,11 @@ from kubeclient.views import OwnerReference
 Amount = str | int | float
 
 
-class View(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+class PartialApiStruct(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """A read-only part of an API type; the decoder skips all other fields."""
 
 
-class Metadata(View, frozen=True):
+class Metadata(PartialApiStruct, frozen=True):
     name: str = ""
     namespace: str = ""
     uid: str = ""
@@ -34,18 +34,18 @@ class Metadata(View, frozen=True):
     ownerReferences: list[OwnerReference] | None = None
 
 
-class FieldRef(View, frozen=True):
+class FieldRef(PartialApiStruct, frozen=True):
     apiVersion: str = "v1"
     fieldPath: str = ""
 
 
-class ResourceFieldRef(View, frozen=True):
+class ResourceFieldRef(PartialApiStruct, frozen=True):
     containerName: str = ""
     resource: str = ""
     divisor: Amount = "0"
 
 
-class ObjectRef(View, frozen=True):
+class ObjectRef(PartialApiStruct, frozen=True):
     name: str = ""
     optional: bool | None = None
 
@@ -54,14 +54,14 @@ class KeyRef(ObjectRef, frozen=True):
     key: str = ""
 
 
-class FileKeyRef(View, frozen=True):
+class FileKeyRef(PartialApiStruct, frozen=True):
     volumeName: str
     path: str
     key: str
     optional: bool | None = None
 
 
-class EnvSource(View, frozen=True):
+class EnvSource(PartialApiStruct, frozen=True):
     fieldRef: FieldRef | None = None
     resourceFieldRef: ResourceFieldRef | None = None
     configMapKeyRef: KeyRef | None = None
@@ -69,7 +69,7 @@ class EnvSource(View, frozen=True):
     fileKeyRef: FileKeyRef | None = None
 
 
-class NameValue(View, frozen=True):
+class NameValue(PartialApiStruct, frozen=True):
     """A name and value pair in a pod spec: a probe's HTTP header, a sysctl, or a DNS resolver option."""
 
     name: str
@@ -80,13 +80,13 @@ class EnvVar(NameValue, frozen=True):
     valueFrom: EnvSource | None = None
 
 
-class EnvFrom(View, frozen=True):
+class EnvFrom(PartialApiStruct, frozen=True):
     prefix: str = ""
     configMapRef: ObjectRef | None = None
     secretRef: ObjectRef | None = None
 
 
-class Port(View, frozen=True):
+class Port(PartialApiStruct, frozen=True):
     containerPort: int
     name: str = ""
     hostPort: int = 0
@@ -94,7 +94,7 @@ class Port(View, frozen=True):
     hostIP: str = ""
 
 
-class ContainerClaim(View, frozen=True):
+class ContainerClaim(PartialApiStruct, frozen=True):
     """An entry of a container's `resources.claims`.
 
     It refers to one of the pod's `resourceClaims`, and optionally to a single request in that claim.
@@ -104,13 +104,13 @@ class ContainerClaim(View, frozen=True):
     request: str = ""
 
 
-class Resources(View, frozen=True):
+class Resources(PartialApiStruct, frozen=True):
     limits: dict[str, Amount] | None = None
     requests: dict[str, Amount] | None = None
     claims: list[ContainerClaim] | None = None
 
 
-class Mount(View, frozen=True):
+class Mount(PartialApiStruct, frozen=True):
     name: str
     mountPath: str
     readOnly: bool = False
@@ -120,11 +120,11 @@ class Mount(View, frozen=True):
     mountPropagation: str | None = None
 
 
-class ExecAction(View, frozen=True):
+class ExecAction(PartialApiStruct, frozen=True):
     command: list[str] | None = None
 
 
-class TCPSocketAction(View, frozen=True):
+class TCPSocketAction(PartialApiStruct, frozen=True):
     port: int | str
     host: str = ""
 
@@ -135,16 +135,16 @@ class HTTPGetAction(TCPSocketAction, frozen=True):
     httpHeaders: list[NameValue] | None = None
 
 
-class GRPCAction(View, frozen=True):
+class GRPCAction(PartialApiStruct, frozen=True):
     port: int
     service: str | None = None
 
 
-class SleepAction(View, frozen=True):
+class SleepAction(PartialApiStruct, frozen=True):
     seconds: int = 0
 
 
-class Probe(View, frozen=True):
+class Probe(PartialApiStruct, frozen=True):
     exec: ExecAction | None = None
     httpGet: HTTPGetAction | None = None
     tcpSocket: TCPSocketAction | None = None
@@ -157,37 +157,37 @@ class Probe(View, frozen=True):
     terminationGracePeriodSeconds: int | None = None
 
 
-class LifecycleHandler(View, frozen=True):
+class LifecycleHandler(PartialApiStruct, frozen=True):
     exec: ExecAction | None = None
     httpGet: HTTPGetAction | None = None
     tcpSocket: TCPSocketAction | None = None
     sleep: SleepAction | None = None
 
 
-class Lifecycle(View, frozen=True):
+class Lifecycle(PartialApiStruct, frozen=True):
     postStart: LifecycleHandler | None = None
     preStop: LifecycleHandler | None = None
     stopSignal: str | None = None
 
 
-class Capabilities(View, frozen=True):
+class Capabilities(PartialApiStruct, frozen=True):
     add: list[str] | None = None
     drop: list[str] | None = None
 
 
-class Profile(View, frozen=True):
+class SecurityProfile(PartialApiStruct, frozen=True):
     type: str
     localhostProfile: str | None = None
 
 
-class SELinuxOptions(View, frozen=True):
+class SELinuxOptions(PartialApiStruct, frozen=True):
     user: str = ""
     role: str = ""
     type: str = ""
     level: str = ""
 
 
-class SecurityContext(View, frozen=True):
+class SecurityContext(PartialApiStruct, frozen=True):
     capabilities: Capabilities | None = None
     privileged: bool | None = None
     seLinuxOptions: SELinuxOptions | None = None
@@ -197,31 +197,31 @@ class SecurityContext(View, frozen=True):
     readOnlyRootFilesystem: bool | None = None
     allowPrivilegeEscalation: bool | None = None
     procMount: str | None = None
-    seccompProfile: Profile | None = None
-    appArmorProfile: Profile | None = None
+    seccompProfile: SecurityProfile | None = None
+    appArmorProfile: SecurityProfile | None = None
 
 
-class ExitCodes(View, frozen=True):
+class ExitCodes(PartialApiStruct, frozen=True):
     operator: str
     values: list[int] | None = None
 
 
-class RestartRule(View, frozen=True):
+class RestartRule(PartialApiStruct, frozen=True):
     action: str
     exitCodes: ExitCodes | None = None
 
 
-class ResizePolicy(View, frozen=True):
+class ResizePolicy(PartialApiStruct, frozen=True):
     resourceName: str
     restartPolicy: str = "NotRequired"
 
 
-class Device(View, frozen=True):
+class VolumeDevice(PartialApiStruct, frozen=True):
     name: str
     devicePath: str
 
 
-class Container(View, frozen=True):
+class Container(PartialApiStruct, frozen=True):
     name: str
     image: str = ""
     command: list[str] | None = None
@@ -235,7 +235,7 @@ class Container(View, frozen=True):
     restartPolicyRules: list[RestartRule] | None = None
     resizePolicy: list[ResizePolicy] | None = None
     volumeMounts: list[Mount] | None = None
-    volumeDevices: list[Device] | None = None
+    volumeDevices: list[VolumeDevice] | None = None
     livenessProbe: Probe | None = None
     readinessProbe: Probe | None = None
     startupProbe: Probe | None = None
@@ -255,23 +255,23 @@ class Container(View, frozen=True):
         return self.restartPolicy == "Always"
 
 
-class KeyToPath(View, frozen=True):
+class KeyToPath(PartialApiStruct, frozen=True):
     key: str
     path: str
     mode: int | None = None
 
 
-class EmptyDir(View, frozen=True):
+class EmptyDir(PartialApiStruct, frozen=True):
     medium: str = ""
     sizeLimit: Amount | None = None
 
 
-class HostPath(View, frozen=True):
+class HostPath(PartialApiStruct, frozen=True):
     path: str
     type: str | None = None
 
 
-class ConfigMapVolume(View, frozen=True):
+class ConfigMapVolume(PartialApiStruct, frozen=True):
     name: str = ""
     items: list[KeyToPath] | None = None
     defaultMode: int | None = None
@@ -284,25 +284,25 @@ class SecretVolume(ConfigMapVolume, frozen=True):
     secretName: str = ""
 
 
-class DownwardItem(View, frozen=True):
+class DownwardAPIVolumeFile(PartialApiStruct, frozen=True):
     path: str
     fieldRef: FieldRef | None = None
     resourceFieldRef: ResourceFieldRef | None = None
     mode: int | None = None
 
 
-class DownwardVolume(View, frozen=True):
-    items: list[DownwardItem] | None = None
+class DownwardVolume(PartialApiStruct, frozen=True):
+    items: list[DownwardAPIVolumeFile] | None = None
     defaultMode: int | None = None
 
 
-class TokenSource(View, frozen=True):
+class ServiceAccountTokenProjection(PartialApiStruct, frozen=True):
     path: str
     audience: str = ""
     expirationSeconds: int = 3600
 
 
-class TrustBundleSource(View, frozen=True):
+class TrustBundleSource(PartialApiStruct, frozen=True):
     path: str = ""
     name: str | None = None
     signerName: str | None = None
@@ -310,7 +310,7 @@ class TrustBundleSource(View, frozen=True):
     optional: bool | None = None
 
 
-class CertificateSource(View, frozen=True):
+class PodCertificateProjection(PartialApiStruct, frozen=True):
     signerName: str = ""
     keyType: str = ""
     maxExpirationSeconds: int | None = None
@@ -320,31 +320,31 @@ class CertificateSource(View, frozen=True):
     certificateChainPath: str = ""
 
 
-class ProjectedSource(View, frozen=True):
+class ProjectedSource(PartialApiStruct, frozen=True):
     secret: SecretVolume | None = None
     configMap: ConfigMapVolume | None = None
     downwardAPI: DownwardVolume | None = None
-    serviceAccountToken: TokenSource | None = None
+    serviceAccountToken: ServiceAccountTokenProjection | None = None
     clusterTrustBundle: TrustBundleSource | None = None
-    podCertificate: CertificateSource | None = None
+    podCertificate: PodCertificateProjection | None = None
 
 
-class ProjectedVolume(View, frozen=True):
+class ProjectedVolume(PartialApiStruct, frozen=True):
     sources: list[ProjectedSource] | None = None
     defaultMode: int | None = None
 
 
-class ClaimVolume(View, frozen=True):
+class ClaimVolume(PartialApiStruct, frozen=True):
     claimName: str
     readOnly: bool = False
 
 
-class ImageVolume(View, frozen=True):
+class ImageVolume(PartialApiStruct, frozen=True):
     reference: str = ""
     pullPolicy: str = ""
 
 
-class Volume(View, frozen=True):
+class Volume(PartialApiStruct, frozen=True):
     name: str
     emptyDir: EmptyDir | None = None
     hostPath: HostPath | None = None
@@ -359,7 +359,7 @@ class Volume(View, frozen=True):
     nfs: dict[str, Any] | None = None
 
 
-class PodSecurityContext(View, frozen=True):
+class PodSecurityContext(PartialApiStruct, frozen=True):
     seLinuxOptions: SELinuxOptions | None = None
     runAsUser: int | None = None
     runAsGroup: int | None = None
@@ -369,30 +369,30 @@ class PodSecurityContext(View, frozen=True):
     fsGroup: int | None = None
     fsGroupChangePolicy: str | None = None
     sysctls: list[NameValue] | None = None
-    seccompProfile: Profile | None = None
-    appArmorProfile: Profile | None = None
+    seccompProfile: SecurityProfile | None = None
+    appArmorProfile: SecurityProfile | None = None
 
 
-class DNSConfig(View, frozen=True):
+class DNSConfig(PartialApiStruct, frozen=True):
     nameservers: list[str] | None = None
     searches: list[str] | None = None
     options: list[NameValue] | None = None
 
 
-class HostAlias(View, frozen=True):
+class HostAlias(PartialApiStruct, frozen=True):
     ip: str
     hostnames: list[str] | None = None
 
 
-class ReadinessGate(View, frozen=True):
+class ReadinessGate(PartialApiStruct, frozen=True):
     conditionType: str
 
 
-class PodOS(View, frozen=True):
+class PodOS(PartialApiStruct, frozen=True):
     name: str = ""
 
 
-class Spec(View, frozen=True):
+class Spec(PartialApiStruct, frozen=True):
     containers: list[Container] = []
     initContainers: list[Container] | None = None
     ephemeralContainers: list[Container] | None = None
@@ -430,7 +430,7 @@ class Spec(View, frozen=True):
     resourceClaims: list[PodClaim] | None = None
 
 
-class Pod(View, frozen=True):
+class Pod(PartialApiStruct, frozen=True):
     metadata: Metadata
     spec: Spec = Spec()
     status: dict[str, Any] = {}
@@ -502,5 +502,5 @@ MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 HASH_ANNOTATION = "kubernetes.io/config.hash"
 
 
-def from_object(value: dict[str, Any]) -> Pod:
+def pod_from_dict(value: dict[str, Any]) -> Pod:
     return msgspec.convert(value, Pod)

@@ -12,17 +12,17 @@ from component_base.grpcio.channel import GrpcioChannel
 from component_base.hosts import default_route_ip
 from component_base.rng import system_rng
 from component_base.rpc import RUNTIME_MESSAGE_BYTES
-from component_base.tasks import all_of, restart_on_failure, run_until, wait_for_clock_jump
+from component_base.tasks import restart_on_failure, run_until, wait_for_all, wait_for_clock_jump
 from kubeclient.events import EventRecorder
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.api import ConcurrencyLimitedApi
 from kubelet.containers.resources import node_cgroup
 from kubelet.credentials.bootstrap import ServingCertificate, load_or_bootstrap_kubeconfig, rotate_client_certificate
 from kubelet.cri.client import CriClient, CriError
 from kubelet.disk_cleanup import DiskCleaner
-from kubelet.machine import read_machine_info
+from kubelet.machine_info import read_machine_info
 from kubelet.node.eviction_manager import EvictionManager
 from kubelet.node.host_ports import HostPortChecker
 from kubelet.node.lease import NodeLease
@@ -31,7 +31,7 @@ from kubelet.node.shutdown import ShutdownManager
 from kubelet.server.middleware import AuthMiddleware, HealthApp, LazyApiApp
 from kubelet.server.stats import StatsProvider
 from kubelet.settings import KubeletSettings
-from kubelet.sync.static import StaticPods
+from kubelet.sync.static_pods import StaticPods
 from kubelet.volumes.expansion import VolumeExpander
 from serving.client_ca import ClientCertAuthenticator
 from serving.delegated_auth import DelegatedAuth
@@ -56,7 +56,7 @@ async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
     )
     events = EventRecorder(client, "kubelet", settings.hostname, clock)
     api = ConcurrencyLimitedApi(client, MAX_CONCURRENT_POD_REQUESTS)
-    agent = Agent(settings, api, runtime, events, clock, await asyncio.to_thread(read_machine_info))
+    agent = KubeletAgent(settings, api, runtime, events, clock, await asyncio.to_thread(read_machine_info))
     agent.state.ips = settings.node_ip or (default_route_ip(4) or default_route_ip(6) or "127.0.0.1",)
     service = KubeletService(client, events, agent)
     try:
@@ -82,7 +82,7 @@ def restrict_volume_dirs(root: Path) -> None:
 class KubeletService:
     """The kubelet's servers and background tasks, which start and stop together."""
 
-    def __init__(self, client: RestClient, events: EventRecorder, agent: Agent) -> None:
+    def __init__(self, client: RestClient, events: EventRecorder, agent: KubeletAgent) -> None:
         self._settings = settings = agent.settings
         self._client = client
         self._events = events
@@ -140,7 +140,7 @@ class KubeletService:
                 restart_on_failure(work, getattr(work, "__qualname__", "task"), self._clock)
                 for work in self._background_tasks()
             )
-            await run_until(stop, all_of(*tasks))
+            await run_until(stop, wait_for_all(*tasks))
         finally:
             for server in servers:
                 await server.stop()

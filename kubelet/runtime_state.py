@@ -100,7 +100,7 @@ class ProbeResults:
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting:
+class ContainerWaitingState:
     """Why a container is not running, as in status.containerStatuses[].state.waiting."""
 
     reason: str

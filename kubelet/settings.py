@@ -6,19 +6,19 @@ from pathlib import Path
 from typing import Any
 
 from apimachinery.quantity import Quantity
-from component_base.flags import Flag, FlagSet, Values
+from component_base.flags import Flag, FlagSet, FlagValues
 from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
 from kinds.podspec.resources import add_resources, parse_resource_list
 from kubelet import kernel_defaults, shutdown_order
 from kubelet.backoff import INITIAL_BACKOFF, MAX_BACKOFF
-from kubelet.containers.quantities import int_value
+from kubelet.containers.quantities import quantity_to_int
 from kubelet.containers.sysctls import allowed_sysctls
 from kubelet.devices import cpu_manager
 from kubelet.devices import topology as numa
-from kubelet.eviction_thresholds import EvictionSettings, parse_hard, parse_thresholds
+from kubelet.eviction_thresholds import EvictionSettings, parse_hard_thresholds, parse_thresholds
 from kubelet.images import credential_providers as providers
-from kubelet.images.pull_records import NEVER_PRELOADED, POLICIES, VerificationPolicy
-from kubelet.machine import process_count
+from kubelet.images.pull_records import NEVER_PRELOADED, POLICIES, CredentialVerificationPolicy
+from kubelet.machine_info import process_count
 from serving import component_flags, config_file
 
 EVICTION_HARD = (
@@ -30,7 +30,7 @@ POD_MAX_PIDS = 16_384
 CONFIG_SCHEMA = Path(__file__).with_name("config.yaml")
 
 
-def flag(default: Any, help: str, *limits: int) -> Any:
+def flag_field(default: Any, help: str, *limits: int) -> Any:
     """Declares a KubeletSettings field that is also a command-line flag with the same name, type and default.
 
     `limits` are the minimum and maximum of an integer flag.
@@ -44,76 +44,84 @@ class KubeletSettings:
 
     hostname: str
     kubeconfig: Path = Path("/var/lib/kubelet/kubeconfig")
-    bootstrap_kubeconfig: Path | None = flag(None, "kubeconfig used to request a client certificate")
-    node_ip: tuple[str, ...] = flag(
+    bootstrap_kubeconfig: Path | None = flag_field(None, "kubeconfig used to request a client certificate")
+    node_ip: tuple[str, ...] = flag_field(
         (), "the node's address, or one of each IP family (default: that of the default route)"
     )
     node_labels: Mapping[str, str] = field(default_factory=dict)
     taints: tuple[dict[str, str], ...] = ()
-    register_node: bool = flag(True, "create the Node object if it is missing")
+    register_node: bool = flag_field(True, "create the Node object if it is missing")
     unschedulable: bool = False
-    provider_id: str = flag("", "identifies the machine to a cloud provider")
-    cert_dir: Path = flag(Path("/var/lib/kubelet/pki"), "directory for certificates that the kubelet obtains")
-    rotate_certificates: bool = flag(True, "rotate the client certificate before it expires")
-    rotate_server_certificates: bool = flag(False, "request the serving certificate with a CSR, and rotate it")
-    behind_nat: bool = flag(
+    provider_id: str = flag_field("", "identifies the machine to a cloud provider")
+    cert_dir: Path = flag_field(Path("/var/lib/kubelet/pki"), "directory for certificates that the kubelet obtains")
+    rotate_certificates: bool = flag_field(True, "rotate the client certificate before it expires")
+    rotate_server_certificates: bool = flag_field(False, "request the serving certificate with a CSR, and rotate it")
+    behind_nat: bool = flag_field(
         False, "report the first address of the podCIDR as node IP, since others cannot reach --node-ip"
     )
-    node_status_update_frequency: float = flag(10.0, "how often the node's status is computed")
-    node_status_report_frequency: float = flag(300.0, "how often an unchanged status is reported")
-    node_lease_duration_seconds: int = flag(40, "duration of the node's Lease", 1)
+    node_status_update_frequency: float = flag_field(10.0, "how often the node's status is computed")
+    node_status_report_frequency: float = flag_field(300.0, "how often an unchanged status is reported")
+    node_lease_duration_seconds: int = flag_field(40, "duration of the node's Lease", 1)
 
-    address: str = flag("0.0.0.0", "IP address on which the HTTPS API listens")
-    port: int = flag(10250, "port of the HTTPS API", 0, 65535)
-    healthz_bind_address: str = flag("127.0.0.1", "IP address on which /healthz listens")
-    healthz_port: int = flag(10248, "port of /healthz, 0 for none", 0, 65535)
-    read_only_port: int = flag(0, "must be 0: there is no unauthenticated read-only API", 0, 0)
-    tls_cert_file: Path | None = flag(None, "the HTTPS API's certificate (default: self-signed in --cert-dir)")
-    tls_private_key_file: Path | None = flag(None, "private key for --tls-cert-file")
+    address: str = flag_field("0.0.0.0", "IP address on which the HTTPS API listens")
+    port: int = flag_field(10250, "port of the HTTPS API", 0, 65535)
+    healthz_bind_address: str = flag_field("127.0.0.1", "IP address on which /healthz listens")
+    healthz_port: int = flag_field(10248, "port of /healthz, 0 for none", 0, 65535)
+    read_only_port: int = flag_field(0, "must be 0: there is no unauthenticated read-only API", 0, 0)
+    tls_cert_file: Path | None = flag_field(None, "the HTTPS API's certificate (default: self-signed in --cert-dir)")
+    tls_private_key_file: Path | None = flag_field(None, "private key for --tls-cert-file")
     tls_options: TlsOptions = DEFAULT_TLS_OPTIONS
-    client_ca_file: Path | None = flag(None, "CA bundle for authenticating client certificates")
-    anonymous_auth: bool = flag(False, "let requests without credentials reach authorization as system:anonymous")
-    authentication_token_webhook: bool = flag(True, "authenticate bearer tokens with the TokenReview API")
+    client_ca_file: Path | None = flag_field(None, "CA bundle for authenticating client certificates")
+    anonymous_auth: bool = flag_field(False, "let requests without credentials reach authorization as system:anonymous")
+    authentication_token_webhook: bool = flag_field(True, "authenticate bearer tokens with the TokenReview API")
 
-    container_runtime_endpoint: str = flag("unix:///run/containerd/containerd.sock", "CRI socket of the runtime")
-    image_service_endpoint: str = flag("", "CRI socket of the image service (default: the runtime's)")
+    container_runtime_endpoint: str = flag_field("unix:///run/containerd/containerd.sock", "CRI socket of the runtime")
+    image_service_endpoint: str = flag_field("", "CRI socket of the image service (default: the runtime's)")
     root: Path = Path("/var/lib/kubelet")
-    volumes_dir: Path | None = flag(None, "directory of `standard` volumes (default: node-folders in --root-dir)")
-    deleted_volume_retention: float = flag(86_400.0, "how long the data of deleted `standard` volumes are kept")
-    cluster_dns: tuple[str, ...] = flag((), "DNS servers of the pods")
-    cluster_domain: str = flag("cluster.local", "domain of the cluster's services")
-    cluster_cidr: str = flag("", "pod CIDR of the cluster; forwarding is allowed for it")
-    cni_conf_dir: Path | None = flag(None, "write the bridge network's configuration here once the podCIDR is known")
-    network_policy_socket: Path | None = flag(None, "where kube_proxy confirms the NetworkPolicies of new pods")
-    pod_cidr: str = flag("", "podCIDR to use without waiting for the apiserver's")
-    pod_log_dir: Path = flag(Path("/var/log/pods"), "directory for container logs")
+    volumes_dir: Path | None = flag_field(None, "directory of `standard` volumes (default: node-folders in --root-dir)")
+    deleted_volume_retention: float = flag_field(86_400.0, "how long the data of deleted `standard` volumes are kept")
+    cluster_dns: tuple[str, ...] = flag_field((), "DNS servers of the pods")
+    cluster_domain: str = flag_field("cluster.local", "domain of the cluster's services")
+    cluster_cidr: str = flag_field("", "pod CIDR of the cluster; forwarding is allowed for it")
+    cni_conf_dir: Path | None = flag_field(
+        None, "write the bridge network's configuration here once the podCIDR is known"
+    )
+    network_policy_socket: Path | None = flag_field(None, "where kube_proxy confirms the NetworkPolicies of new pods")
+    pod_cidr: str = flag_field("", "podCIDR to use without waiting for the apiserver's")
+    pod_log_dir: Path = flag_field(Path("/var/log/pods"), "directory for container logs")
     #: The directory that /logs/ shows.
     node_logs: Path = Path("/var/log")
-    pod_manifest_path: Path | None = flag(None, "directory of static pod manifests, or a single manifest")
-    resolv_conf: Path = flag(Path("/etc/resolv.conf"), "the resolver configuration pods with dnsPolicy Default get")
+    pod_manifest_path: Path | None = flag_field(None, "directory of static pod manifests, or a single manifest")
+    resolv_conf: Path = flag_field(
+        Path("/etc/resolv.conf"), "the resolver configuration pods with dnsPolicy Default get"
+    )
     cgroup_root: str = "kubepods"
     memory_swap_behavior: str = "NoSwap"
-    cgroups_per_qos: bool = flag(True, "give each pod a cgroup below that of its QoS class")
+    cgroups_per_qos: bool = flag_field(True, "give each pod a cgroup below that of its QoS class")
     parallel_pulls: int = 1
-    image_verification: VerificationPolicy = field(default_factory=VerificationPolicy)
-    credential_providers: Mapping[Path, providers.Provider] = field(default_factory=dict)
+    image_verification: CredentialVerificationPolicy = field(default_factory=CredentialVerificationPolicy)
+    credential_providers: Mapping[Path, providers.CredentialProvider] = field(default_factory=dict)
 
-    max_pods: int = flag(110, "maximum number of pods on this node", 0)
-    pods_per_core: int = flag(0, "maximum pods per CPU core, capped by --max-pods; 0 for no limit", 0)
+    max_pods: int = flag_field(110, "maximum number of pods on this node", 0)
+    pods_per_core: int = flag_field(0, "maximum pods per CPU core, capped by --max-pods; 0 for no limit", 0)
     pod_pids_limit: int | None = None
-    seccomp_default: bool = flag(False, "use the seccomp profile RuntimeDefault for containers that specify none")
-    protect_kernel_defaults: bool = flag(False, "exit if kernel tunables differ from those that Kubernetes expects")
+    seccomp_default: bool = flag_field(False, "use the seccomp profile RuntimeDefault for containers that specify none")
+    protect_kernel_defaults: bool = flag_field(
+        False, "exit if kernel tunables differ from those that Kubernetes expects"
+    )
     #: The initial and maximum CrashLoopBackOff delay, in seconds.
     restart_delays: tuple[float, float] = INITIAL_BACKOFF, MAX_BACKOFF
     container_log_max_size: int = 10 << 20
-    container_log_max_files: int = flag(5, "log files kept for each container", 2)
-    allowed_unsafe_sysctls: tuple[str, ...] = flag(
+    container_log_max_files: int = flag_field(5, "log files kept for each container", 2)
+    allowed_unsafe_sysctls: tuple[str, ...] = flag_field(
         (), "namespaced sysctls, or patterns ending in *, that pods may set, too"
     )
-    image_gc_high_threshold: int = flag(85, "disk usage percentage that triggers image GC", 0, 100)
-    image_gc_low_threshold: int = flag(80, "disk usage percentage at which image GC stops", 0, 100)
-    minimum_image_ttl_duration: float = flag(120.0, "minimum age of an unused image before garbage collection")
-    image_maximum_gc_age: float = flag(0.0, "for how long an image may be unused before it is removed, 0: no limit")
+    image_gc_high_threshold: int = flag_field(85, "disk usage percentage that triggers image GC", 0, 100)
+    image_gc_low_threshold: int = flag_field(80, "disk usage percentage at which image GC stops", 0, 100)
+    minimum_image_ttl_duration: float = flag_field(120.0, "minimum age of an unused image before garbage collection")
+    image_maximum_gc_age: float = flag_field(
+        0.0, "for how long an image may be unused before it is removed, 0: no limit"
+    )
     reserved: Mapping[str, str] = field(default_factory=dict)
     evictions: EvictionSettings = field(default_factory=EvictionSettings)
     topology: numa.TopologyManager = field(default_factory=numa.TopologyManager)
@@ -176,7 +184,9 @@ def flags() -> FlagSet:
 def _declare_resource_flags(flag_set: FlagSet) -> None:
     _, host_pids = process_count()
     flag_set.integer("pod-max-pids", min(POD_MAX_PIDS, host_pids // 2), "PID limit of a pod, -1 for none")
-    flag_set.add(Flag("container-log-max-size", 10 << 20, "size at which a log file is rotated", "10Mi", int_value))
+    flag_set.add(
+        Flag("container-log-max-size", 10 << 20, "size at which a log file is rotated", "10Mi", quantity_to_int)
+    )
     flag_set.mapping("system-reserved", {}, "resources reserved for the system, e.g. cpu=200m,memory=150M")
     flag_set.mapping("kube-reserved", {}, "resources reserved for Kubernetes components")
     flag_set.string("eviction-hard", EVICTION_HARD, "thresholds that trigger immediate pod eviction")
@@ -188,7 +198,7 @@ def _declare_resource_flags(flag_set: FlagSet) -> None:
     flag_set.duration("eviction-pressure-transition-period", 300.0, "delay before a pressure condition is cleared")
 
 
-def from_flags(values: Values, hostname: str) -> KubeletSettings:
+def from_flags(values: FlagValues, hostname: str) -> KubeletSettings:
     """Validates the parsed flags and builds the settings. Raises ValueError that names the flag."""
     if not values["kubeconfig"]:
         raise ValueError("--kubeconfig is required: the path of the kubeconfig for the apiserver")
@@ -196,7 +206,7 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
         raise ValueError("--tls-cert-file and --tls-private-key-file must be set together")
     allowed_sysctls("", values["allowed-unsafe-sysctls"])  # raises for invalid names
     if values["protect-kernel-defaults"]:
-        kernel_defaults.check()
+        kernel_defaults.check_kernel_defaults()
     parent = values["cgroup-root"].strip("/")
     effective = {**values, "cgroup-root": f"{parent}/kubepods" if parent else "kubepods"}
     if not values.is_set("cert-dir"):
@@ -207,7 +217,7 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
         if value is None or (value == "" and setting.type == Path | None):
             continue
         direct_settings[setting.name] = Path(value) if setting.type in (Path, Path | None) else value
-    hard = parse_hard(values["eviction-hard"])
+    hard = parse_hard_thresholds(values["eviction-hard"])
     gates = values["feature-gates"]
     soft, soft_grace_periods = values["eviction-soft"], values["eviction-soft-grace-period"]
     reserved = _sum_reserved(values["system-reserved"], values["kube-reserved"])
@@ -224,11 +234,11 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
         restart_delays=(1.0, 60.0)
         if gates.get("ReduceDefaultCrashLoopBackOffDecay")
         else (INITIAL_BACKOFF, MAX_BACKOFF),
-        image_verification=VerificationPolicy(
+        image_verification=CredentialVerificationPolicy(
             values["image-pull-credentials-verification-policy"],
             tuple(values["preloaded-images-verification-allowlist"]),
         ),
-        credential_providers=providers.from_flags(
+        credential_providers=providers.load_credential_providers(
             values["image-credential-provider-config"], values["image-credential-provider-bin-dir"]
         ),
         parallel_pulls=1 if values["serialize-image-pulls"] else 4,
@@ -239,18 +249,18 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
             max_grace=values["eviction-max-pod-grace-period"],
             pressure_transition_period=values["eviction-pressure-transition-period"],
         ),
-        topology=numa.from_flags(
+        topology=numa.topology_manager_from_flags(
             values["topology-manager-policy"],
             values["topology-manager-scope"],
             values["topology-manager-policy-options"],
         ),
-        cpus=cpu_manager.from_flags(
+        cpus=cpu_manager.cpu_topology_from_flags(
             values["cpu-manager-policy"],
             values["reserved-cpus"],
             reserved.get("cpu", "0"),
             options=values["cpu-manager-policy-options"],
         ),
-        shutdown_periods=shutdown_order.from_flags(
+        shutdown_periods=shutdown_order.shutdown_periods_from_flags(
             values["shutdown-grace-period"],
             values["shutdown-grace-period-critical-pods"],
             values["shutdown-grace-period-by-pod-priority"],

@@ -12,7 +12,7 @@ _FLAG = "--shutdown-grace-period"
 ShutdownPeriods = Sequence[tuple[int, int]]
 
 
-def from_flags(total: float, critical: float, by_priority: Mapping[str, str]) -> ShutdownPeriods:
+def shutdown_periods_from_flags(total: float, critical: float, by_priority: Mapping[str, str]) -> ShutdownPeriods:
     """Converts the --shutdown-grace-period flags to (priority, seconds) pairs. Raises ValueError that
     names the flag.
     """

@@ -4,11 +4,11 @@ import asyncio
 from pathlib import Path
 
 from component_base.clock import SystemClock
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from component_base.lazy import lazy_import
 from component_base.rng import seeded, system_rng
 from component_base.tasks import restart_on_failure
-from kubeclient.event_series import SeriesRecorder
+from kubeclient.event_series import EventSeriesRecorder
 from kubeclient.informer import InformerFactory
 from scheduler.binding import SchedulerClient
 from scheduler.framework.profile import ProfileConfig
@@ -27,7 +27,7 @@ def flags() -> FlagSet:
     return flag_set
 
 
-async def serve(values: Values, stop: asyncio.Event) -> int:
+async def serve(values: FlagValues, stop: asyncio.Event) -> int:
     clock = SystemClock()
     client = load_client(PROGRAM, values, "kube-scheduler")
     profiles = {values["scheduler-name"]: ProfileConfig()}
@@ -35,7 +35,7 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     extenders = []
     if values["config"]:
         profiles, backoff, extenders = values["config"].content
-    recorders = {name: SeriesRecorder(client, name, clock) for name in profiles}
+    recorders = {name: EventSeriesRecorder(client, name, clock) for name in profiles}
     informers = InformerFactory(client, clock, next(iter(recorders.values())))
     # Choosing between equal nodes needs no secure randomness, so a fast generator with one random seed is enough.
     rng = seeded(system_rng().getrandbits(64))

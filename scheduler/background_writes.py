@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
-from component_base.tasks import for_each, spawn
-from kubeclient.failures import failures
+from component_base.tasks import for_each_concurrently, spawn
+from kubeclient.request_errors import failures
 from scheduler.binding import SchedulerClient
 from scheduler.cache import Nomination
-from scheduler.preemption import Preemption
+from scheduler.preemption import PreemptionCandidate
 from scheduler.views import Pod
 
 log = logging.getLogger(__name__)
@@ -76,7 +76,7 @@ class PreemptionExecutor:
         self._on_failure = on_failure
         self._semaphore = asyncio.Semaphore(MAX_CONCURRENT_PREEMPTIONS)
 
-    def submit(self, pod: Pod, preemption: Preemption | None, displaced: Sequence[Pod]) -> None:
+    def submit(self, pod: Pod, preemption: PreemptionCandidate | None, displaced: Sequence[Pod]) -> None:
         """Starts the API writes for a preemption in the background.
 
         They clear nominatedNodeName of the `displaced` pods, and delete the victims if the preemptor `pod` is still
@@ -86,7 +86,7 @@ class PreemptionExecutor:
         spawn(self._preempt(pod, nomination, preemption, displaced), f"preempt for {pod.key}")
 
     async def _preempt(
-        self, pod: Pod, nomination: Nomination | None, preemption: Preemption | None, displaced: Sequence[Pod]
+        self, pod: Pod, nomination: Nomination | None, preemption: PreemptionCandidate | None, displaced: Sequence[Pod]
     ) -> None:
         uid = pod.metadata.uid
         async with self._semaphore:
@@ -97,7 +97,7 @@ class PreemptionExecutor:
                             await self._client.nominate(other, "")
                 if preemption is not None and self._nominated.get(uid) is nomination:
                     await self._client.nominate(pod, preemption.node)
-                    await for_each(
+                    await for_each_concurrently(
                         preemption.victims,
                         lambda victim: self._evict(victim.pod, pod, preemption.node),
                         MAX_CONCURRENT_DELETIONS,

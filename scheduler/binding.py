@@ -5,13 +5,13 @@ from collections.abc import Mapping, Sequence
 from msgspec import convert, to_builtins
 
 from apimachinery import Obj, timestamps
-from kubeclient.contracts.devices import EXTENDED_RESOURCE_ANNOTATION, FINALIZER, Consumer, ResourceClaim
+from kubeclient.contracts.devices import EXTENDED_RESOURCE_ANNOTATION, FINALIZER, ResourceClaim, ResourceClaimConsumer
 from kubeclient.contracts.volumes import BOUND_BY_CONTROLLER, SELECTED_NODE
-from kubeclient.event_series import SeriesRecorder
-from kubeclient.events import reference_to
+from kubeclient.event_series import EventSeriesRecorder
+from kubeclient.events import build_object_reference
 from kubeclient.rest import MERGE_PATCH, STRATEGIC_MERGE_PATCH, RestClient
 from kubeclient.views import disruption_target_patch
-from scheduler.devices.state import Reservation
+from scheduler.devices.state import ResourceClaimReservation
 from scheduler.storage import ClaimBinding
 from scheduler.views import Pod
 
@@ -27,7 +27,7 @@ EVENT_ACTIONS = {
 class SchedulerClient:
     """The scheduler's API calls. They raise StatusError, or httpx.HTTPError if the apiserver is unreachable."""
 
-    def __init__(self, client: RestClient, recorders: Mapping[str, SeriesRecorder]) -> None:
+    def __init__(self, client: RestClient, recorders: Mapping[str, EventSeriesRecorder]) -> None:
         """`recorders` are keyed by `spec.schedulerName`."""
         self._client = client
         self._recorders = recorders
@@ -64,11 +64,16 @@ class SchedulerClient:
             metadata: Obj = {"resourceVersion": volume.metadata.resourceVersion}
             if volume.spec.claimRef is None:
                 metadata["annotations"] = {BOUND_BY_CONTROLLER: "yes"}
-            body = {"metadata": metadata, "spec": {"claimRef": reference_to("v1", "PersistentVolumeClaim", claim)}}
+            body = {
+                "metadata": metadata,
+                "spec": {"claimRef": build_object_reference("v1", "PersistentVolumeClaim", claim)},
+            }
             await self._client.patch(volume.path, body, MERGE_PATCH)
         return written
 
-    async def reserve_devices(self, reservations: Sequence[Reservation], pod: Pod, now: float) -> list[ResourceClaim]:
+    async def reserve_devices(
+        self, reservations: Sequence[ResourceClaimReservation], pod: Pod, now: float
+    ) -> list[ResourceClaim]:
         """Writes allocation and reservedFor to ResourceClaims before `bind`. Returns the updated claims.
 
         StatusError 409 means a conflict: schedule the pod again.
@@ -82,7 +87,9 @@ class SchedulerClient:
             meta = claim.metadata
             path = claim.path
             metadata: Obj = {"uid": meta.uid}
-            status: Obj = {"reservedFor": [to_builtins(Consumer("pods", pod.metadata.name, pod.metadata.uid))]}
+            status: Obj = {
+                "reservedFor": [to_builtins(ResourceClaimConsumer("pods", pod.metadata.name, pod.metadata.uid))]
+            }
             if reservation.allocation is not None:
                 metadata["resourceVersion"] = meta.resourceVersion
                 if FINALIZER not in meta.finalizers:
@@ -142,7 +149,7 @@ class SchedulerClient:
 
     def event(self, pod: Pod, type: str, reason: str, message: str, by: Pod | None = None) -> None:
         """Records an Event about `pod`. `by` is the pod that caused it, such as a preemptor."""
-        related = reference_to("v1", "Pod", by.metadata) if by is not None else None
-        regarding = reference_to("v1", "Pod", pod.metadata)
+        related = build_object_reference("v1", "Pod", by.metadata) if by is not None else None
+        regarding = build_object_reference("v1", "Pod", pod.metadata)
         recorder = self._recorders[(by or pod).spec.schedulerName]
         recorder.event(regarding, type, reason, message, EVENT_ACTIONS.get(reason, reason), related)

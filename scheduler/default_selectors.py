@@ -12,22 +12,22 @@ from kubeclient.views import BriefMeta, LabelSelector
 from scheduler.pod_info import PodInfo
 
 
-class Meta(BriefMeta, frozen=True):
+class SelectorOwnerMeta(BriefMeta, frozen=True):
     uid: str = ""
 
 
-class Spec(Struct, frozen=True):
+class SelectorOwnerSpec(Struct, frozen=True):
     """A spec's selector: a label map in Services and ReplicationControllers, otherwise a LabelSelector."""
 
     selector: Obj = {}
 
 
 class SelectorOwner(Struct, frozen=True):
-    metadata: Meta
-    spec: Spec = Spec()
+    metadata: SelectorOwnerMeta
+    spec: SelectorOwnerSpec = SelectorOwnerSpec()
 
 
-class DefaultSelectors:
+class DefaultSpreadSelectors:
     def __init__(self, informers: InformerFactory) -> None:
         self._services = informers.informer_for("/api/v1/services", SelectorOwner)
         self._replication_controllers = informers.informer_for("/api/v1/replicationcontrollers", SelectorOwner)

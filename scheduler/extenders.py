@@ -18,8 +18,8 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base import durations
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from scheduler.arrays import Mask, Scores, np
 from scheduler.binding import SchedulerClient
@@ -27,7 +27,7 @@ from scheduler.cache import Cache
 from scheduler.node_table import NodeTable
 from scheduler.plugins import MAX_SCORE, FilterResult
 from scheduler.pod_info import PodInfo
-from scheduler.preemption import Preemption
+from scheduler.preemption import PreemptionCandidate
 from scheduler.views import Pod
 
 log = logging.getLogger(__name__)
@@ -193,8 +193,8 @@ class Extenders:
         return ExtenderResult(rejected, scores), ExtenderResult(permanent, {})
 
     async def process_preemption(
-        self, pod: PodInfo, candidates: Sequence[Preemption], cache: Cache
-    ) -> Sequence[Preemption]:
+        self, pod: PodInfo, candidates: Sequence[PreemptionCandidate], cache: Cache
+    ) -> Sequence[PreemptionCandidate]:
         """Calls the preempt verb and returns the candidate nodes and victims that the extenders accept."""
         for extender in self._extenders:
             if not candidates or not extender.is_interested(pod.pod, "preemptVerb"):
@@ -202,11 +202,11 @@ class Extenders:
             cache_capable = extender.config["nodeCacheCapable"]
             is_ignorable = extender.config["ignorable"]
 
-            def parse_victims(response: Obj, is_ignorable: bool = is_ignorable) -> list[Preemption]:
+            def parse_victims(response: Obj, is_ignorable: bool = is_ignorable) -> list[PreemptionCandidate]:
                 accepted = []
                 for node, node_victims in response.get("nodenametometavictims", {}).items():
                     if victims := [cache.pods_by_node[node][victim["uid"]] for victim in node_victims.get("pods", ())]:
-                        accepted.append(Preemption(node, victims, node_victims.get("numpdbviolations", 0)))
+                        accepted.append(PreemptionCandidate(node, victims, node_victims.get("numpdbviolations", 0)))
                     elif not is_ignorable:
                         raise ExtenderError(f'expected at least one victim pod on node "{node}"')
                 return accepted

@@ -9,7 +9,7 @@ from collections.abc import Hashable, Iterable, Mapping, Set
 from typing import Any, Generic, TypeVar
 
 from kinds.podspec.node_matching import Taint
-from scheduler import requests
+from scheduler import resource_requests
 from scheduler.arrays import Ints, Mask, Scores, np
 from scheduler.views import Node
 
@@ -95,7 +95,7 @@ class NodeTable:
         self.set_images(row, node)
         self.live[row] = True
         self.unschedulable[row] = node.spec.unschedulable
-        amounts = requests.to_int_resources(node.status.allocatable)
+        amounts = resource_requests.to_int_resources(node.status.allocatable)
         for resource in {*amounts, *self.allocatable}:
             self.column(self.allocatable, resource)[row] = amounts.get(resource, 0)
         labels = node.metadata.labels

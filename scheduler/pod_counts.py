@@ -2,7 +2,8 @@
 decision.
 
 They are used in two ways. For a new pod, the scheduler needs the number of pods that match a selector (`PodQuery`).
-Placed pods have affinity terms about other pods (`PlacedTerm`); equal terms of pods from one template are stored once.
+Placed pods have affinity terms about other pods (`ScheduledAffinityTerm`); equal terms of pods from one template are
+stored once.
 """
 
 from collections import OrderedDict
@@ -14,8 +15,8 @@ from component_base.free_memory import clear_when_idle
 from scheduler.arrays import Ints, np
 from scheduler.node_table import NodeTable
 from scheduler.pod_info import PodInfo
-from scheduler.selectors import exact_labels
-from scheduler.views import PodTerm
+from scheduler.selectors import labels_required_by_selector
+from scheduler.views import PodAffinityTerm
 
 T = TypeVar("T")
 #: Size of the LRU cache of query results.
@@ -35,14 +36,14 @@ class PodQuery:
 
 
 @dataclass(slots=True, eq=False)
-class PlacedTerm:
+class ScheduledAffinityTerm:
     """A pod affinity or anti-affinity term of pods that are already scheduled.
 
     `pods` is the number of pods that have the term, and `owner` is the first of them. `weight` is None for required
     anti-affinity.
     """
 
-    term: PodTerm
+    term: PodAffinityTerm
     owner: PodInfo
     weight: float | None
     pods: int
@@ -87,7 +88,7 @@ class PodCounts:
         self._table = table
         self._placed = placed
         self._cached_queries: LabelIndex[tuple[PodQuery, Ints]] = LabelIndex()
-        self.affinity_terms: LabelIndex[PlacedTerm] = LabelIndex()
+        self.affinity_terms: LabelIndex[ScheduledAffinityTerm] = LabelIndex()
         clear_when_idle(self.clear_queries)
 
     def get_counts(self, query: PodQuery) -> Ints:
@@ -112,8 +113,8 @@ class PodCounts:
         for key, term, weight in pod.affinity_terms:
             if key not in self.affinity_terms.entries:
                 assert sign > 0, f"{pod.key} leaves, but was never counted"
-                placed = PlacedTerm(term, pod, weight, 0, np.zeros(self._table.size, dtype=np.int64))
-                self.affinity_terms.add(key, exact_labels(term.labelSelector), placed)
+                placed = ScheduledAffinityTerm(term, pod, weight, 0, np.zeros(self._table.size, dtype=np.int64))
+                self.affinity_terms.add(key, labels_required_by_selector(term.labelSelector), placed)
             entry = self.affinity_terms.entries[key]
             entry.counts[row] += sign
             entry.pods += sign

@@ -7,8 +7,8 @@ from math import inf
 
 import msgspec
 
-from scheduler import requests
-from scheduler.views import Affinity, Pod, PodTerm
+from scheduler import resource_requests
+from scheduler.views import Affinity, Pod, PodAffinityTerm
 
 #: Placeholder weight of a required affinity term, which InterPodAffinity replaces with hardPodAffinityWeight.
 HARD_AFFINITY_WEIGHT = inf
@@ -32,12 +32,12 @@ class PodInfo:
 
     @cached_property
     def requests(self) -> dict[str, int]:
-        return requests.pod_requests(self.pod)
+        return resource_requests.pod_requests(self.pod)
 
     @cached_property
     def non_zero_requests(self) -> dict[str, int]:
         """The requests with defaults for containers that set none, for scoring."""
-        return requests.pod_requests(self.pod, requests.DEFAULT_REQUESTS)
+        return resource_requests.pod_requests(self.pod, resource_requests.DEFAULT_REQUESTS)
 
     @cached_property
     def signature(self) -> bytes | None:
@@ -104,7 +104,7 @@ class PodInfo:
         return any(c.resourceClaimName is None and c.name not in created for c in self.pod.spec.resourceClaims)
 
     @cached_property
-    def affinity_terms(self) -> list[tuple[tuple[object, ...], PodTerm, float | None]]:
+    def affinity_terms(self) -> list[tuple[tuple[object, ...], PodAffinityTerm, float | None]]:
         """The pod's affinity and anti-affinity terms as (key, term, weight).
 
         Pods of one template share the key. The weight is None for required anti-affinity.
@@ -112,12 +112,14 @@ class PodInfo:
         affinity = self.pod.spec.affinity
         if affinity is None:
             return []
-        terms: list[tuple[PodTerm, float | None]] = [(term, None) for term in required_terms(affinity, anti=True)]
-        terms += [(term, HARD_AFFINITY_WEIGHT) for term in required_terms(affinity, anti=False)]
-        terms += preferred_terms(affinity)
+        terms: list[tuple[PodAffinityTerm, float | None]] = [
+            (term, None) for term in required_affinity_terms(affinity, anti=True)
+        ]
+        terms += [(term, HARD_AFFINITY_WEIGHT) for term in required_affinity_terms(affinity, anti=False)]
+        terms += preferred_affinity_terms(affinity)
         return [((weight, *self.term_key(term)), term, weight) for term, weight in terms]
 
-    def term_key(self, term: PodTerm) -> tuple[object, ...]:
+    def term_key(self, term: PodAffinityTerm) -> tuple[object, ...]:
         """Returns a cache key of everything that determines which pods match an affinity term of this pod."""
         return self.pod.metadata.namespace, msgspec.json.encode(term)
 
@@ -130,12 +132,12 @@ class PodInfo:
         return frozenset((port.protocol, port.hostIP or "0.0.0.0", port.hostPort) for port in ports)
 
 
-def required_terms(affinity: Affinity | None, anti: bool) -> Sequence[PodTerm]:
+def required_affinity_terms(affinity: Affinity | None, anti: bool) -> Sequence[PodAffinityTerm]:
     rules = (affinity.podAntiAffinity if anti else affinity.podAffinity) if affinity else None
     return rules.requiredDuringSchedulingIgnoredDuringExecution if rules else ()
 
 
-def preferred_terms(affinity: Affinity | None) -> Iterator[tuple[PodTerm, float]]:
+def preferred_affinity_terms(affinity: Affinity | None) -> Iterator[tuple[PodAffinityTerm, float]]:
     """Yields the preferred pod affinity terms with their weights, which are negative for anti-affinity."""
     for rules, sign in ((affinity.podAffinity, 1.0), (affinity.podAntiAffinity, -1.0)) if affinity else ():
         for weighted in rules.preferredDuringSchedulingIgnoredDuringExecution if rules else ():

@@ -14,8 +14,8 @@ from math import inf
 from apimachinery import timestamps
 from scheduler.arrays import Mask, np
 from scheduler.cache import Cache
-from scheduler.framework.cycle import find_feasible_nodes
 from scheduler.framework.profile import NODE_ONLY_PLUGINS, Profile
+from scheduler.framework.scheduling_cycle import find_feasible_nodes
 from scheduler.node_table import NodeTable
 from scheduler.plugins.inter_pod_affinity import AFFINITY_NOT_MATCHED
 from scheduler.plugins.topology_spread import MISSING_TOPOLOGY_LABEL
@@ -29,7 +29,7 @@ _PRIORITY_OFFSET = 2**31
 
 
 @dataclass(frozen=True, slots=True)
-class Preemption:
+class PreemptionCandidate:
     """A preemption candidate: a node and the victims on it."""
 
     node: str
@@ -71,7 +71,7 @@ def lacks_resources(pod: PodInfo, cache: Cache, profile: Profile) -> bool:
     return not fitting.any() or not (fitting & find_feasible_nodes(pod, table, node_only_filters)).any()
 
 
-def select_candidate(candidates: Sequence[Preemption]) -> tuple[Preemption | None, str]:
+def select_candidate(candidates: Sequence[PreemptionCandidate]) -> tuple[PreemptionCandidate | None, str]:
     """Returns the least disruptive preemption candidate, or None, with upstream's message."""
     if not candidates:
         return None, "no candidate node for preemption"
@@ -84,13 +84,13 @@ def select_candidate(candidates: Sequence[Preemption]) -> tuple[Preemption | Non
 
 def find_candidates(
     pod: PodInfo, cache: Cache, profile: Profile, list_pdbs: PdbLister
-) -> tuple[Sequence[Preemption], str]:
+) -> tuple[Sequence[PreemptionCandidate], str]:
     """Returns the preemption candidates, and upstream's message about the rejected nodes.
 
     Modifies the cache during the dry run and restores it. Like upstream, it examines a subset of the nodes, and more if
     all candidates violate a PodDisruptionBudget.
     """
-    candidates: list[Preemption] = []
+    candidates: list[PreemptionCandidate] = []
     reasons: Counter[str] = Counter()
     args = profile.arguments["DefaultPreemption"]
     by_percentage = len(cache.table) * args.get("minCandidateNodesPercentage", 10) // 100
@@ -103,7 +103,7 @@ def find_candidates(
     for node in [node for node, row in cache.table.rows.items() if has_victims[row]]:
         lower_priority = [other for other in cache.pods_by_node[node].values() if other.priority < pod.priority]
         result = _select_victims(node, pod, lower_priority, cache, profile, list_pdbs)
-        if not isinstance(result, Preemption):
+        if not isinstance(result, PreemptionCandidate):
             reasons.update(result)
             continue
         candidates.append(result)
@@ -126,7 +126,7 @@ def _nodes_where_preemption_might_help(pod: PodInfo, table: NodeTable, profile: 
 
 def _select_victims(
     node: str, pod: PodInfo, lower_priority: list[PodInfo], cache: Cache, profile: Profile, list_pdbs: PdbLister
-) -> Preemption | Sequence[str]:
+) -> PreemptionCandidate | Sequence[str]:
     """Returns the victims among `lower_priority`, or the reasons why the pod does not fit even without them all."""
     confirmed = [other.uid for other in lower_priority if other.uid not in cache.assumed]
     for other in lower_priority:
@@ -142,7 +142,7 @@ def _select_victims(
             if _rejection_reasons(node, pod, cache, profile):
                 cache.remove_pod(other.uid)
                 victims.append(other)
-        return Preemption(node, victims, sum(victim.uid in violating for victim in victims)) if victims else ()
+        return PreemptionCandidate(node, victims, sum(victim.uid in violating for victim in victims)) if victims else ()
     finally:
         for other in lower_priority:
             if other.uid not in cache.placed:
@@ -183,7 +183,7 @@ def _importance(pod: PodInfo) -> tuple[int, float]:
     return -pod.priority, timestamps.parse_or(pod.pod.status.startTime, inf)
 
 
-def _cost(preemption: Preemption) -> tuple[int, int, int, float]:
+def _cost(preemption: PreemptionCandidate) -> tuple[int, int, int, float]:
     priority, started = min(map(_importance, preemption.victims))
     total = sum(victim.priority + _PRIORITY_OFFSET for victim in preemption.victims)
     return preemption.pdb_violations, -priority, total, -started

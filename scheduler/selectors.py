@@ -4,7 +4,13 @@ from collections.abc import Set
 from functools import reduce
 from operator import and_, or_
 
-from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, requirement_matches, term_matches
+from kinds.podspec.node_matching import (
+    NodeSelector,
+    NodeSelectorTerm,
+    SelectorRequirement,
+    requirement_matches,
+    term_matches,
+)
 from kubeclient.views import LabelSelector
 from scheduler.arrays import Mask, np
 from scheduler.node_table import ABSENT, NodeTable
@@ -17,7 +23,7 @@ def matches(selector: LabelSelector | None, labels: dict[str, str]) -> bool:
     return selector is not None and selector.matches(labels)
 
 
-def exact_labels(selector: LabelSelector | None) -> dict[str, str]:
+def labels_required_by_selector(selector: LabelSelector | None) -> dict[str, str]:
     """Returns the labels for which a label selector requires exactly one value, so that every matching object has
     them.
     """
@@ -31,14 +37,15 @@ def selects_node(selector: NodeSelector | None, table: NodeTable, node: str) -> 
     return selector is None or selector.selects(node, table.labels_of(table.rows[node]))
 
 
-def term_rows(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
+def node_rows_matching_term(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
     """Returns the table rows of the nodes that match a node selector term.
 
-    Used for storage, where each node may have its own term, so that `term_mask` would take quadratic time.
+    Used for storage, where each node may have its own term, so that `node_selector_term_mask` would take quadratic
+    time.
     """
     in_requirements = [req for req in term.matchExpressions if req.operator == "In" and req.values]
     if not in_requirements:
-        return set(map(int, np.flatnonzero(term_mask(term, table))))
+        return set(map(int, np.flatnonzero(node_selector_term_mask(term, table))))
     rows = reduce(
         and_, [reduce(or_, [table.rows_with_label(req.key, value) for value in req.values]) for req in in_requirements]
     )
@@ -48,9 +55,9 @@ def term_rows(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
 
 def label_selector_rows(selector: LabelSelector, table: NodeTable) -> Set[int]:
     """Returns the row indexes of the nodes whose labels match `selector`. An empty selector matches all nodes."""
-    equal = [Requirement(key, "In", [value]) for key, value in selector.matchLabels.items()]
+    equal = [SelectorRequirement(key, "In", [value]) for key, value in selector.matchLabels.items()]
     term = NodeSelectorTerm([*equal, *selector.matchExpressions])
-    return set(table.rows.values()) if selector.is_empty else term_rows(term, table)
+    return set(table.rows.values()) if selector.is_empty else node_rows_matching_term(term, table)
 
 
 def selector_mask(selector: NodeSelector | None, table: NodeTable) -> Mask:
@@ -59,11 +66,11 @@ def selector_mask(selector: NodeSelector | None, table: NodeTable) -> Mask:
         return table.live
     mask = np.zeros(table.size, dtype=np.bool_)
     for term in selector.nodeSelectorTerms:
-        mask |= term_mask(term, table)
+        mask |= node_selector_term_mask(term, table)
     return mask
 
 
-def term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
+def node_selector_term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
     """Returns a boolean array that is true for each node that matches every expression of a node selector term.
 
     An empty term matches no node.
@@ -79,7 +86,7 @@ def term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
     return mask
 
 
-def requirement_mask(expression: Requirement, table: NodeTable) -> Mask:
+def requirement_mask(expression: SelectorRequirement, table: NodeTable) -> Mask:
     column = table.label(expression.key)
     match expression.operator:
         case "In":

@@ -17,20 +17,20 @@ from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.prometheus import DEFAULT_BUCKETS, Counter, Gauge, Histogram
 from component_base.rng import Rng
-from component_base.tasks import first_of, spawn, wait_at_most
+from component_base.tasks import spawn, wait_at_most, wait_for_first
 from kubeclient.contracts.devices import ResourceClaim
-from kubeclient.failures import SuppressFailures, failures
 from kubeclient.informer import Informer, InformerFactory
+from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.views import Namespace
 from scheduler import preemption, queue, queueing_hints
 from scheduler.background_writes import PodConditionWriter, PreemptionExecutor
 from scheduler.binding import SchedulerClient
 from scheduler.cache import Cache, Nomination
-from scheduler.default_selectors import DefaultSelectors
-from scheduler.devices.state import DeviceState, Reservation
+from scheduler.default_selectors import DefaultSpreadSelectors
+from scheduler.devices.state import DraCache, ResourceClaimReservation
 from scheduler.extenders import Extender, ExtenderError, Extenders
-from scheduler.framework.cycle import EquivalenceCache, SchedulingDecision, find_feasible_nodes, schedule_pod
 from scheduler.framework.profile import NODE_ONLY_PLUGINS, Profile, ProfileConfig, ProfileConfigs
+from scheduler.framework.scheduling_cycle import EquivalenceCache, SchedulingDecision, find_feasible_nodes, schedule_pod
 from scheduler.plugins.dynamic_resources import DynamicResources
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -94,9 +94,9 @@ class SchedulerService:
         self._rng = rng
         self._storage = StorageCache(informers)
         self._volumes = VolumeBinding(self._storage)
-        self._device_state = DeviceState(informers)
+        self._device_state = DraCache(informers)
         self._devices = DynamicResources(self._device_state)
-        selector_of = DefaultSelectors(informers).for_pod
+        selector_of = DefaultSpreadSelectors(informers).for_pod
         plugins = self._volumes, self._storage, self._devices, selector_of
         self._profiles = {
             name: Profile(self.cache, self._namespace_labels, *plugins, config)
@@ -319,7 +319,7 @@ class SchedulerService:
     async def _handle_unschedulable(self, pod: PodInfo, decision: SchedulingDecision, profile: Profile) -> None:
         """Reports why the pod is unschedulable, and attempts preemption."""
         ATTEMPTS.labels("unschedulable", pod.pod.spec.schedulerName).inc()
-        candidates: Sequence[preemption.Preemption] = ()
+        candidates: Sequence[preemption.PreemptionCandidate] = ()
         chosen = None
         preemption_message = ""
         with self.cache.with_nominated_pods(pod):
@@ -359,7 +359,7 @@ class SchedulerService:
         if chosen is not None or displaced:
             self._preemptor.submit(pod.pod, chosen, displaced)
 
-    def _nominate(self, pod: PodInfo, chosen: preemption.Preemption | None, profile: Profile) -> list[Pod]:
+    def _nominate(self, pod: PodInfo, chosen: preemption.PreemptionCandidate | None, profile: Profile) -> list[Pod]:
         """Nominates the pod for the node of `chosen`, or clears its nomination.
 
         Returns the pods that lose their own nomination: less important ones on the same node, or the pod itself.
@@ -384,7 +384,7 @@ class SchedulerService:
         queued: QueuedPod,
         node: str,
         bindings: Sequence[ClaimBinding],
-        reservations: Sequence[Reservation],
+        reservations: Sequence[ResourceClaimReservation],
         started: float,
     ) -> None:
         pod = queued.pod
@@ -440,10 +440,10 @@ class SchedulerService:
         ):
             self._requeue_for(queue.DEVICES_CHANGED)
 
-    async def _unreserve_devices(self, reservations: Sequence[Reservation]) -> None:
+    async def _unreserve_devices(self, reservations: Sequence[ResourceClaimReservation]) -> None:
         """Drops assumed allocations after a failed binding, once the watch has shown any write that did succeed."""
         while True:
-            with SuppressFailures():
+            with SuppressRequestErrors():
                 claims = []
                 for path, _, name in (r.claim.path.rpartition("/") for r in reservations):
                     # The apiserver chooses the name of a claim for extended resources.
@@ -454,7 +454,7 @@ class SchedulerService:
         await self._device_state.forget(reservations, [int(claim["metadata"]["resourceVersion"]) for claim in claims])
 
     async def _write_nomination(self, pod: PodInfo, node: str) -> None:
-        with SuppressFailures():  # best effort: only informs other components
+        with SuppressRequestErrors():  # best effort: only informs other components
             await self._client.nominate(pod.pod, node)
 
     async def _wait_for_devices(self, pod: PodInfo, claims: Sequence[ResourceClaim], node: str) -> None:
@@ -490,12 +490,12 @@ class SchedulerService:
         """
         self._release_binding_slot()
         try:
-            await first_of(work, self._nodes.wait_for(lambda: node not in self.cache.table.rows, {node}))
+            await wait_for_first(work, self._nodes.wait_for(lambda: node not in self.cache.table.rows, {node}))
         finally:
             self._bindings_in_flight += 1
         if node not in self.cache.table.rows:
             raise ValueError(f'failed to get node "{node}": node "{node}" not found')
 
     async def _deallocate(self, claim: ResourceClaim) -> None:
-        with SuppressFailures():  # the pod's next decision tries again
+        with SuppressRequestErrors():  # the pod's next decision tries again
             await self._client.release_devices(claim)

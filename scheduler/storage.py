@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from kubeclient.contracts import volumes
 from kubeclient.informer import InformerFactory
 
@@ -98,7 +98,9 @@ class StorageCache:
         volume_names = {b.volume.metadata.name for b in bindings if b.volume is not None}
         try:
             async with asyncio.timeout(timeout):
-                await first_of(self.claims.wait_for(is_done, claim_keys), self.volumes.wait_for(is_done, volume_names))
+                await wait_for_first(
+                    self.claims.wait_for(is_done, claim_keys), self.volumes.wait_for(is_done, volume_names)
+                )
                 # The claims' volumes have to be known as well.
                 await self.volumes.wait_for(lambda: all(self._is_volume_cached(binding) for binding in bindings))
         except TimeoutError:

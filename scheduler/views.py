@@ -60,7 +60,7 @@ class NodeAffinity(Struct, frozen=True):
     preferredDuringSchedulingIgnoredDuringExecution: tuple[PreferredNodeTerm, ...] = ()
 
 
-class PodTerm(Struct, frozen=True):
+class PodAffinityTerm(Struct, frozen=True):
     topologyKey: str
     #: The apiserver has added what `matchLabelKeys` and `mismatchLabelKeys` meant when the pod was created.
     labelSelector: LabelSelector | None = None
@@ -68,14 +68,14 @@ class PodTerm(Struct, frozen=True):
     namespaceSelector: LabelSelector | None = None
 
 
-class WeightedPodTerm(Struct, frozen=True):
+class WeightedPodAffinityTerm(Struct, frozen=True):
     weight: int
-    podAffinityTerm: PodTerm
+    podAffinityTerm: PodAffinityTerm
 
 
 class PodAffinity(Struct, frozen=True):
-    requiredDuringSchedulingIgnoredDuringExecution: tuple[PodTerm, ...] = ()
-    preferredDuringSchedulingIgnoredDuringExecution: tuple[WeightedPodTerm, ...] = ()
+    requiredDuringSchedulingIgnoredDuringExecution: tuple[PodAffinityTerm, ...] = ()
+    preferredDuringSchedulingIgnoredDuringExecution: tuple[WeightedPodAffinityTerm, ...] = ()
 
 
 class Affinity(Struct, frozen=True):

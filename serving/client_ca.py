@@ -17,7 +17,7 @@ from apimachinery.user import User
 from component_base.clock import Clock
 from component_base.linux import create_memfd
 from component_base.pki import CertificateAuthority
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from serving.client_certificates import ClientCaPool, ClientCertificateError, RequestHeaderConfig, user_from_certificate
 

@@ -12,8 +12,8 @@ from typing import NoReturn
 
 from component_base import logs
 from component_base.clock import Clock
-from component_base.flags import FlagSet, Values, fail
-from component_base.pki import CertificateAuthority, Usage
+from component_base.flags import FlagSet, FlagValues, fail
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.tasks import run_service, run_until, spawn
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -63,7 +63,7 @@ def add_common_flags(
     component_flags.add_flags(flags, _IGNORED_BOOL_FLAGS + ignored_bools, _IGNORED_STRING_FLAGS + ignored_strings)
 
 
-def load_client(component: str, values: Values, user_agent: str, flag: str = "kubeconfig") -> RestClient:
+def load_client(component: str, values: FlagValues, user_agent: str, flag: str = "kubeconfig") -> RestClient:
     """Returns an API client for --kubeconfig, or else the in-cluster configuration. Exits if that cannot be loaded."""
     path = values[flag]
     try:
@@ -73,7 +73,7 @@ def load_client(component: str, values: Values, user_agent: str, flag: str = "ku
         fail(component, f"--{flag}: {error}")
 
 
-def run_main(flags: FlagSet, serve: Callable[[Values, asyncio.Event], Awaitable[int]]) -> NoReturn:
+def run_main(flags: FlagSet, serve: Callable[[FlagValues, asyncio.Event], Awaitable[int]]) -> NoReturn:
     """Parses flags, sets up logging and runs a component. `serve` runs until its event is set, and returns the exit
     code.
     """
@@ -82,7 +82,7 @@ def run_main(flags: FlagSet, serve: Callable[[Values, asyncio.Event], Awaitable[
     raise SystemExit(run_service(lambda stop: serve(values, stop)))
 
 
-def validate_leader_election(values: Values) -> None:
+def validate_leader_election(values: FlagValues) -> None:
     retry_period = values.get("leader-elect-retry-period", 0)
     renew_deadline = values.get("leader-elect-renew-deadline", 0)
     lease_duration = values.get("leader-elect-lease-duration", 0)
@@ -111,7 +111,7 @@ async def start_http_server(component: str, flag: str, address: str, app: App) -
     return server
 
 
-async def serve_metrics(values: Values, client: RestClient, clock: Clock) -> None:
+async def serve_metrics(values: FlagValues, client: RestClient, clock: Clock) -> None:
     """Serves metrics over HTTPS to authorized bearer tokens, until it is cancelled."""
     host, _, port = values["secure-metrics-address"].rpartition(":")
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
@@ -125,16 +125,16 @@ async def serve_metrics(values: Values, client: RestClient, clock: Clock) -> Non
         await server.stop(0)
 
 
-def generate_self_signed(name: str) -> tuple[Path, Path]:
+def generate_self_signed_cert(name: str) -> tuple[Path, Path]:
     """Generates a serving certificate and key that last as long as the process, and returns their paths."""
     ca = CertificateAuthority.create(f"{name}-ca")
-    pair = ca.issue(name, dns=(name, "localhost"), ips=("127.0.0.1",), usages=Usage.SERVER)
+    pair = ca.issue(name, dns=(name, "localhost"), ips=("127.0.0.1",), usages=CertificateUsage.SERVER)
     return memory_file_path(pair.certificate), memory_file_path(pair.key)
 
 
 async def run_component(
     component: str,
-    values: Values,
+    values: FlagValues,
     client: RestClient,
     clock: Clock,
     stop: asyncio.Event,
@@ -174,7 +174,7 @@ async def run_component(
 
 
 def _build_secure_server(
-    component: str, values: Values, review_clients: Sequence[RestClient], clock: Clock, api: AggregatedApi | None
+    component: str, values: FlagValues, review_clients: Sequence[RestClient], clock: Clock, api: AggregatedApi | None
 ) -> tuple[HttpsServer, ClusterClientCas | None]:
     """Returns the HTTPS server, and the `ClusterClientCas` to refresh while it listens.
 
@@ -182,7 +182,7 @@ def _build_secure_server(
     """
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
     if not values["tls-cert-file"]:
-        pair = generate_self_signed(component)
+        pair = generate_self_signed_cert(component)
     client_ca_file = Path(values["client-ca-file"]) if values["client-ca-file"] else None
     try:
         client_cas = (
@@ -206,7 +206,7 @@ def _build_secure_server(
 
 
 async def _run_with_leader_election(
-    values: Values, client: RestClient, clock: Clock, stop: asyncio.Event, work: Callable[[], Awaitable[None]]
+    values: FlagValues, client: RestClient, clock: Clock, stop: asyncio.Event, work: Callable[[], Awaitable[None]]
 ) -> None:
     """Runs `work` until `stop`; unless --leader-elect=false, it first waits for the Lease. Raises
     LeadershipLostError.

@@ -5,7 +5,7 @@ from ssl import TLSVersion
 
 from apimachinery import RELEASE, RELEASES, features
 from apimachinery.schema import definitions
-from component_base.flags import Flag, FlagError, FlagSet, Values, check_feature_gates, parse_boolean
+from component_base.flags import Flag, FlagError, FlagSet, FlagValues, check_feature_gates, parse_boolean
 from component_base.tls_options import TlsOptions, parse_suites
 from serving.version import VERSION
 
@@ -51,7 +51,7 @@ def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = ""
         flags.string(name, "", "accepted, without effect")
 
 
-def _check_emulation(values: Values) -> None:
+def _check_emulation(values: FlagValues) -> None:
     release = values["emulated-version"]
     try:
         definitions.schema_path(release)
@@ -63,7 +63,7 @@ def _check_emulation(values: Values) -> None:
         raise FlagError(f"--feature-gates: {error} (Kubernetes {release})") from None
 
 
-def apply_emulation(values: Values) -> None:
+def apply_emulated_version(values: FlagValues) -> None:
     """Applies --emulated-version and --feature-gates to this process."""
     release = values["emulated-version"]
     features.configure(release, values["feature-gates"])
@@ -72,11 +72,11 @@ def apply_emulation(values: Values) -> None:
     VERSION["gitVersion"] = re.sub(r"^v1\.\d+", f"v{release}", VERSION["gitVersion"])
 
 
-def tls_options(values: Values) -> TlsOptions:
+def tls_options(values: FlagValues) -> TlsOptions:
     return TlsOptions(_TLS_VERSIONS[values["tls-min-version"]], suites=values["tls-cipher-suites"])
 
 
-def max_http2_streams(values: Values) -> int:
+def max_http2_streams(values: FlagValues) -> int:
     """Returns the maximum number of HTTP/2 streams per connection, or 0 if HTTP/2 is disabled."""
     return 0 if values["disable-http2-serving"] else values["http2-max-streams-per-connection"] or 100
 

@@ -85,10 +85,10 @@ def validate_config(value: Obj, schema: Obj, prefix: str = "", unknown: list[str
     Raises ValueError, starting with `prefix`. If `unknown` is given, unknown fields are appended to it instead.
     """
     from apimachinery.schema.nodes import DecodeReport
-    from kinds.custom.version import CustomVersion
+    from kinds.custom.crd_version import CustomResourceVersion
 
     findings = DecodeReport()
-    kind = CustomVersion("", "", {"name": ""}, lambda: {"type": "object", **schema}, "")
+    kind = CustomResourceVersion("", "", {"name": ""}, lambda: {"type": "object", **schema}, "")
     value = kind.prune({name: item for name, item in value.items() if name not in ("apiVersion", "kind")}, findings)
     kind.set_defaults(value)
     errors = [str(item).removeprefix("<nil>: Invalid value: ") for item in kind.validate_object(value)]
@@ -133,7 +133,7 @@ def decode(data: bytes, kind: str, versions: Sequence[str], config_type: type[T]
     return _convert_strict(*parse(data, kind, api_versions), config_type)
 
 
-def decode_part(data: bytes, name: str, config_type: type[T]) -> T:
+def decode_legacy_config_field(data: bytes, name: str, config_type: type[T]) -> T:
     """Decodes one top-level field of a legacy configuration file without `kind`. Raises ValueError."""
     document, duplicates = yaml_body.parse(data)
     if not isinstance(document, dict) or name not in document:

@@ -16,13 +16,13 @@ from msgspec.structs import replace
 
 from apimachinery.user import ANONYMOUS, User
 from component_base.clock import Clock
-from component_base.listening.heads import join_fields
+from component_base.listening.request_headers import join_header_fields
 from component_base.ttl_cache import TtlCache
 from kubeclient.contracts import revocations
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from serving.client_certificates import ClientCertificateError
-from serving.protocol import mark_authenticated
+from serving.http1_protocol import mark_authenticated
 
 log = logging.getLogger(__name__)
 
@@ -49,7 +49,7 @@ class ResourceAttributes:
 
 
 @dataclass(frozen=True, slots=True)
-class PathAttributes:
+class NonResourceAttributes:
     """The nonResourceAttributes of a SubjectAccessReview."""
 
     verb: str
@@ -89,7 +89,7 @@ class DelegatedAuth:
     async def authenticate_request(self, scope: Mapping[str, Any]) -> User | None:
         """Calls `authenticate` for an ASGI scope, and marks the connection as authenticated if it succeeds."""
         tls = (scope.get("extensions") or {}).get("skiff.tls") or {}
-        headers = join_fields(scope["headers"], "\n")
+        headers = join_header_fields(scope["headers"], "\n")
         user = await self.authenticate(headers, tls.get("client_certificate"), tls.get("client_chain") or ())
         if user is not None and user is not ANONYMOUS:
             mark_authenticated(scope)
@@ -115,7 +115,7 @@ class DelegatedAuth:
             return None  # an invalid certificate must not fall back to anonymous
         return ANONYMOUS if self._anonymous else None
 
-    async def authorize(self, user: User, attributes: ResourceAttributes | PathAttributes) -> tuple[bool, str]:
+    async def authorize(self, user: User, attributes: ResourceAttributes | NonResourceAttributes) -> tuple[bool, str]:
         """Returns whether the user is allowed, and a human-readable reason. Raises `AuthorizationUnavailableError`."""
         # The admin.conf of earlier versions is in system:masters, and only the apiserver knows if it was revoked.
         if "system:masters" in user.groups and user.name != revocations.ADMIN:
@@ -159,10 +159,10 @@ class DelegatedAuth:
         return user
 
 
-def _subject_access_review(user: User, attributes: ResourceAttributes | PathAttributes) -> dict[str, Any]:
+def _subject_access_review(user: User, attributes: ResourceAttributes | NonResourceAttributes) -> dict[str, Any]:
     spec = user.to_user_info()
     spec["user"] = spec.pop("username", "")
-    if isinstance(attributes, PathAttributes):
+    if isinstance(attributes, NonResourceAttributes):
         spec["nonResourceAttributes"] = {"path": attributes.path, "verb": attributes.verb}
     else:
         names = ("verb", "group", "version", "resource", "subresource", "name", "namespace")

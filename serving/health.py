@@ -8,7 +8,12 @@ from urllib.parse import parse_qsl
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base import sli_metrics
-from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, PathAttributes, ResourceAttributes
+from serving.delegated_auth import (
+    AuthorizationUnavailableError,
+    DelegatedAuth,
+    NonResourceAttributes,
+    ResourceAttributes,
+)
 
 #: Paths that need no authorisation, as with upstream's --authorization-always-allow-paths.
 ALWAYS_ALLOW_PATHS = ("/healthz", "/livez", "/readyz")
@@ -21,7 +26,7 @@ class AggregatedApi(Protocol):
     #: The path prefixes that it serves.
     prefixes: tuple[str, ...]
 
-    def attributes(self, verb: str, path: str) -> ResourceAttributes | PathAttributes:
+    def attributes(self, verb: str, path: str) -> ResourceAttributes | NonResourceAttributes:
         """Returns the SubjectAccessReview attributes with which a request to this aggregated API is authorized."""
 
     async def handle(self, method: str, path: str, query: Mapping[str, str], accept: str) -> Obj:
@@ -68,7 +73,7 @@ class HealthApp:
         if user is None:
             return 401, "Unauthorized"
         verb = str(scope["method"]).lower()
-        attributes: ResourceAttributes | PathAttributes = PathAttributes(verb, path)
+        attributes: ResourceAttributes | NonResourceAttributes = NonResourceAttributes(verb, path)
         if self._api is not None and path.startswith(self._api.prefixes):
             attributes = self._api.attributes(verb, path)
         try:

@@ -1,7 +1,7 @@
 """HTTP/2 (RFC 9113) for an ASGI application: all watches of a client share one connection (decision 31).
 
-Requests have the extensions that `serving/protocol.py` describes, but none can be upgraded: clients open a connection
-with HTTP/1.1 for that. This module may be compiled, since it extends classes that are.
+Requests have the extensions that `serving/http1_protocol.py` describes, but none can be upgraded: clients open a
+connection with HTTP/1.1 for that. This module may be compiled, since it extends classes that are.
 """
 
 import asyncio
@@ -22,12 +22,12 @@ from component_base.http2.connection import (
     encode_frame,
 )
 from component_base.http2.headers import TRUNCATED, HeaderDecoder, Headers
-from component_base.http2.pings import Keepalive
+from component_base.http2.pings import KeepaliveSettings
 from component_base.http2.stream import Http2Stream
-from component_base.listening.heads import HEAD_SECONDS, HeadError
-from serving.cycle import App
-from serving.http2_cycle import Http2Cycle, MalformedRequestError, build_scope
-from serving.protocol import KEEP_ALIVE_SECONDS, HttpServerState, connection_scope
+from component_base.listening.request_headers import HEAD_SECONDS, InvalidRequestHeadError
+from serving.http1_protocol import KEEP_ALIVE_SECONDS, HttpServerState, connection_scope
+from serving.http2_cycle import Http2RequestCycle, MalformedRequestError, build_scope
+from serving.request_cycle import App
 from serving.request_head_cache import RequestHeadCache
 
 #: The largest head, and how much of a body may come before it is read. Upstream has the same window.
@@ -51,7 +51,7 @@ class RequestStream(Http2Stream):
         self.bytes_left = length
         self.response_complete = False
         #: Set to None at the end, to break the reference cycle.
-        self.cycle: Http2Cycle | None = None
+        self.cycle: Http2RequestCycle | None = None
 
     @property
     def flow(self) -> "RequestStream":
@@ -81,7 +81,7 @@ class Http2Protocol(Http2Connection):
     """
 
     def __init__(self, app: App, state: HttpServerState, max_streams: int) -> None:
-        super().__init__(0, Keepalive(), STREAM_WINDOW_BYTES, HeaderDecoder(STREAM_WINDOW_BYTES, 0))
+        super().__init__(0, KeepaliveSettings(), STREAM_WINDOW_BYTES, HeaderDecoder(STREAM_WINDOW_BYTES, 0))
         self.settings = {MAX_CONCURRENT_STREAMS: max_streams, MAX_HEADER_LIST_SIZE: STREAM_WINDOW_BYTES}
         self.app = app
         self.state = state
@@ -180,7 +180,7 @@ class Http2Protocol(Http2Connection):
             return
         self.streams[stream_id] = stream
         if headers[-1:] == (TRUNCATED,):
-            Http2Cycle.reject(stream, 431, "the request head is too large")
+            Http2RequestCycle.reject(stream, 431, "the request head is too large")
             return
         try:
             scope = build_scope(
@@ -191,15 +191,15 @@ class Http2Protocol(Http2Connection):
         except MalformedRequestError:
             self.reset(stream, PROTOCOL_ERROR)
             return
-        except HeadError as error:
-            Http2Cycle.reject(stream, error.status, str(error))
+        except InvalidRequestHeadError as error:
+            Http2RequestCycle.reject(stream, error.status, str(error))
             return
         if lengths or not end_stream:  # as HTTP/1.1 says that a body follows
             framing_header = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
             scope["headers"] = [*scope["headers"], framing_header]
         if self.state.should_go_away(self):
             self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
-        cycle = stream.cycle = Http2Cycle(stream, scope, True, ("expect", "100-continue") in headers)
+        cycle = stream.cycle = Http2RequestCycle(stream, scope, True, ("expect", "100-continue") in headers)
         scope["extensions"]["skiff.response"] = cycle
         self.on_message(stream)
         if not cycle.disconnected:

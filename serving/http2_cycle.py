@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 import httptools
 
 from component_base.http2.connection import INTERNAL_ERROR
-from component_base.http2.headers import CONNECTION_HEADERS, Headers, encode_head
-from component_base.listening.heads import HeadError
-from serving.cycle import BODYLESS_STATUSES, TEXT, App, Header, RequestCycle
-from serving.protocol import KEEP_ALIVE_SECONDS
+from component_base.http2.headers import CONNECTION_HEADERS, Headers, encode_header_block
+from component_base.listening.request_headers import InvalidRequestHeadError
+from serving.http1_protocol import KEEP_ALIVE_SECONDS
+from serving.request_cycle import BODYLESS_STATUSES, TEXT, App, Header, RequestCycle
 from serving.request_head_cache import MAX_CACHED_HEAD_BYTES, RequestHead, RequestHeadCache
 
 if TYPE_CHECKING:
@@ -65,14 +65,14 @@ def _parse(connection: dict[str, Any], fields: Headers) -> RequestHead:
         httptools.HttpRequestParser(None).feed_data(b"%b %b HTTP/1.1\r\n" % (method, url))
         if b" " not in method + url:
             return RequestHead.parse(connection, method, url, headers)
-    except HeadError:
+    except InvalidRequestHeadError:
         raise
     except (httptools.HttpParserError, ValueError):
         pass
-    raise HeadError(400, "the request's method or URL cannot be read")
+    raise InvalidRequestHeadError(400, "the request's method or URL cannot be read")
 
 
-class Http2Cycle(RequestCycle):
+class Http2RequestCycle(RequestCycle):
     """One request and its response over HTTP/2."""
 
     __slots__ = ()
@@ -82,7 +82,7 @@ class Http2Cycle(RequestCycle):
     def reject(stream: "RequestStream", status: int, text: str) -> None:
         """Sends an error response without calling the application."""
         stream.state.batcher.in_flight += 1
-        Http2Cycle(stream, {"method": "GET"}, True, False).respond(status, [TEXT], f"{text}\n".encode())
+        Http2RequestCycle(stream, {"method": "GET"}, True, False).respond(status, [TEXT], f"{text}\n".encode())
 
     async def run(self, app: App) -> None:
         """Runs the application and waits until the response is sent, so that a graceful shutdown waits for it."""
@@ -117,7 +117,7 @@ class Http2Cycle(RequestCycle):
         self._mark_started()
         stream = self._connection
         self._is_head = self._is_head or status in BODYLESS_STATUSES
-        block = encode_head([(b":status", b"%d" % status), *stream.state.common_headers(), *fields])
+        block = encode_header_block([(b":status", b"%d" % status), *stream.state.common_headers(), *fields])
         stream.connection.send_headers(stream.id, block, False)
 
     def _send_body(self, body: bytes, more: bool) -> None:
@@ -132,7 +132,9 @@ class Http2Cycle(RequestCycle):
                 stream.connection.flush()
 
     def _send_continue(self) -> None:
-        self._connection.connection.send_headers(self._connection.id, encode_head([(b":status", b"100")]), False)
+        self._connection.connection.send_headers(
+            self._connection.id, encode_header_block([(b":status", b"100")]), False
+        )
 
     def _close(self) -> None:
         self._connection.connection.abort_stream(self._connection, INTERNAL_ERROR)

@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 import h11
 
 from apimachinery.errors import StatusError
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from serving.byte_streams import CHUNK, BackendStream, ClientStream, Connection
 from serving.splice import splice
 
@@ -82,7 +82,7 @@ class _ProxiedRequest:
         self._client_http.receive_data(head)  # tells the parser where the body ends
         self._client_http.next_event()
         await self._backend.write(head)
-        switch = await first_of(
+        switch = await wait_for_first(
             self._forward_body(), self._relay_response(is_upgrade=bool(_upgrade_protocols(request)))
         )
         if switch is None:

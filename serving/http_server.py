@@ -23,8 +23,8 @@ from component_base.clock import Clock, SystemClock
 from component_base.listening.listener import Listener, listen
 from component_base.listening.tls import TlsConnection
 from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
-from serving import any_certificate
-from serving.protocol import KEEP_ALIVE_SECONDS, Http1Protocol, HttpServerState
+from serving import unverified_client_certs
+from serving.http1_protocol import KEEP_ALIVE_SECONDS, Http1Protocol, HttpServerState
 
 log = logging.getLogger(__name__)
 App = Callable[[Any, Any, Any], Awaitable[None]]
@@ -32,7 +32,9 @@ App = Callable[[Any, Any, Any], Awaitable[None]]
 RELOAD_SECONDS = 1.0
 
 
-def simple_app(handler: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]]) -> App:
+def asgi_app_from_handler(
+    handler: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]],
+) -> App:
     """Returns a minimal ASGI application. The handler maps (path, client IP) to (status, body, media
     type, *headers).
     """
@@ -231,5 +233,5 @@ class HttpsServer(HttpServer):
             for file in self._client_ca_files:
                 context.load_verify_locations(file)
             if self._any_certificate:
-                any_certificate.accept(context, self._client_ca_files)
+                unverified_client_certs.accept_any_client_certificate(context, self._client_ca_files)
         return context

@@ -15,13 +15,13 @@ from urllib.parse import quote
 from fastapi import FastAPI
 from fastapi.responses import FileResponse, HTMLResponse, RedirectResponse, Response
 
-from serving.plain_app import NOT_FOUND, error_response
+from serving.fastapi_factory import NOT_FOUND, error_response
 
 SNIFF_BYTES = 512
 TEXT_BYTES = frozenset(range(0x20, 0x100)) | frozenset(b"\t\n\f\r\x1b")
 
 
-def add_log_files(app: FastAPI, directory: Path) -> None:
+def add_log_file_routes(app: FastAPI, directory: Path) -> None:
     """Serves a directory at /logs/, with support for Range requests."""
 
     @app.api_route("/logs", methods=["GET", "HEAD"])

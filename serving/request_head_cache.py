@@ -11,7 +11,7 @@ from typing import Any
 
 import httptools
 
-from component_base.listening.heads import head_memory, validate_head
+from component_base.listening.request_headers import estimate_header_memory, validate_request_head
 
 #: Per connection.
 MAX_CACHED_HEADS = 16
@@ -31,7 +31,7 @@ class RequestHead:
 
     @property
     def memory(self) -> int:
-        self._memory = self._memory or scope_memory(self.scope)
+        self._memory = self._memory or estimate_scope_memory(self.scope)
         return self._memory
 
     @staticmethod
@@ -42,7 +42,7 @@ class RequestHead:
 
         Raises ValueError or httptools.HttpParserError.
         """
-        validate_head(url, headers)
+        validate_request_head(url, headers)
         raw_path, _, query = url.partition(b"?")
         if url[:1] != b"/" or b"#" in url:
             parsed = httptools.parse_url(url)
@@ -114,14 +114,14 @@ class RequestHeadCache:
         return True
 
 
-def scope_memory(scope: dict[str, Any]) -> int:
+def estimate_scope_memory(scope: dict[str, Any]) -> int:
     """Returns an estimate of the bytes that the URL and headers in an ASGI scope occupy, including the data that
     applications derive from them.
     """
     fields = scope["headers"]
     query = scope["query_string"]
     size = sum(map(len, chain(*fields)), len(scope["raw_path"]) + len(query))
-    return head_memory(size, len(fields) + query.count(b"&"))
+    return estimate_header_memory(size, len(fields) + query.count(b"&"))
 
 
 def _cache_key(data: bytes, end: int) -> tuple[bytes, bytes]:

@@ -6,7 +6,7 @@ For HTTP use `serving.http_proxy`, which splices only after the backend has swit
 import asyncio
 from contextlib import closing, suppress
 
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from serving.byte_streams import BackendStream, ClientStream
 
 #: How long a backend may take to read the last input of a client that has disconnected.
@@ -21,7 +21,7 @@ async def splice(client: ClientStream, backend: BackendStream, early: bytes = b"
     """
     with closing(client):
         with closing(backend):
-            await first_of(_upload(client, backend, early), _download(backend, client))
+            await wait_for_first(_upload(client, backend, early), _download(backend, client))
         await client.finish()
 
 

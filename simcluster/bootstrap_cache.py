@@ -47,7 +47,7 @@ def restore(cache: BootstrapCache | None) -> Objects:
     """
     if cache is None or cache[0] != _schema_file_stats():
         return ()
-    build.prepare(cache[1])
+    build.preload_schemas(cache[1])
     return cache[2]
 
 

@@ -9,11 +9,11 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import parse_labels
-from apiserver.request import traffic
+from apiserver.request import traffic_recorder
 from component_base.logs import TextFormatter
 from component_base.rng import seeded
-from component_base.tasks import first_of
-from kubeclient.objects import InvalidRequestError, ObjectClient
+from component_base.tasks import wait_for_first
+from kubeclient.object_client import InvalidRequestError, ObjectClient
 from kubeclient.rest import RestClient
 from simcluster import pod_behavior
 from simcluster.clock import ClusterClock
@@ -34,7 +34,7 @@ QUIET_SECONDS = 0.3
 TRAFFIC_SAMPLE_SECONDS = 1.0
 
 
-class RecentLog(logging.Handler):
+class RecentLogHandler(logging.Handler):
     """A log handler that buffers the latest warnings and errors of all components."""
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class ControlApi(ObjectClient):
         clock: ClusterClock,
         fake_nodes: FakeNodes,
         plane: ControlPlane,
-        log: RecentLog,
+        log: RecentLogHandler,
     ) -> None:
         super().__init__(client, OWNER)
         self._clock = clock
@@ -69,7 +69,7 @@ class ControlApi(ObjectClient):
 
     async def _poll_delay(self) -> None:
         """Waits only as long as the controllers are busy."""
-        await first_of(cluster_loop().wait_until_idle(), super()._poll_delay())
+        await wait_for_first(cluster_loop().wait_until_idle(), super()._poll_delay())
 
     # Time and nodes
 
@@ -109,9 +109,9 @@ class ControlApi(ObjectClient):
             await cluster_loop().wait_until_idle()
 
     async def _describe_traffic(self) -> str:
-        before = await self._client.get(traffic.PATH)  # makes the apiserver record requests
+        before = await self._client.get(traffic_recorder.PATH)  # makes the apiserver record requests
         await asyncio.sleep(TRAFFIC_SAMPLE_SECONDS)
-        records = (await self._client.get(traffic.PATH, {"after": str(before["number"])}))["notes"]
+        records = (await self._client.get(traffic_recorder.PATH, {"after": str(before["number"])}))["notes"]
         counts = Counter(f"{user} ({agent}): {verb} {resource}" for _, _, user, agent, verb, resource, *_ in records)
         summary = "; ".join(f"{request}, {count} times" for request, count in counts.most_common(5))
         return f"requests in {TRAFFIC_SAMPLE_SECONDS:g} s: {summary or 'none'}"

@@ -13,10 +13,10 @@ from pathlib import Path
 
 from apimachinery import RELEASE
 from apiserver import options
-from apiserver.assembly import ServerComponents
+from apiserver.server_components import ServerComponents
 from component_base import server_trust
 from component_base.clock import Clock
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rng import seeded, system_rng
 from component_base.tasks import restart_on_failure, spawn
 from controller_manager.catalog import CONTROLLER_DESCRIPTORS, ControllerManager
@@ -26,7 +26,7 @@ from controller_manager.service_cidrs import SERVICE_CIDRS, readiness_patches
 from etcd_raft.store.machine import StoreMachine
 from kubeclient.contracts import local_path_volumes, routes
 from kubeclient.contracts.volumes import CLASSES, DEFAULT_CLASS
-from kubeclient.event_series import SeriesRecorder
+from kubeclient.event_series import EventSeriesRecorder
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
@@ -83,7 +83,7 @@ class ControlPlane:
         self.clock = clock
         self._rng = system_rng()
         self._tokens = {name: self._rng.getrandbits(128).to_bytes(16, "big").hex() for name in USERS}
-        self._server: PreparedServer
+        self._server: PreforkHttpsServer
         #: The middleware that handles all requests of external clients.
         self.fault_injector: FaultInjector
         #: None if RBAC is not an authorization mode.
@@ -96,7 +96,7 @@ class ControlPlane:
         names = ["localhost", "*.default.svc"]  # the latter for webhooks behind a Service
         pairs = {
             "ca": issuer.key_pair(),
-            "server": issuer.issue("kube-apiserver", dns=names, ips=[ADDRESS], usages=Usage.SERVER),
+            "server": issuer.issue("kube-apiserver", dns=names, ips=[ADDRESS], usages=CertificateUsage.SERVER),
             "admin": issuer.issue("kubernetes-admin", organizations=["system:masters"]),
             "sa": issuer.issue("service-accounts"),  # RSA would take 100 ms
         }
@@ -133,7 +133,9 @@ class ControlPlane:
         await self.start_scheduler()
         files = directory / "server.crt", directory / "server.key", [ca]
         self.fault_injector = FaultInjector(app, lambda: machine.keyspace.revision)
-        self._server = PreparedServer(self.fault_injector, ADDRESS, 0, *files, clock=self.clock, any_certificate=True)
+        self._server = PreforkHttpsServer(
+            self.fault_injector, ADDRESS, 0, *files, clock=self.clock, any_certificate=True
+        )
         self._server.prepare()
         self.fault_injector.connections = self._server.state.connections
 
@@ -215,7 +217,7 @@ class ControlPlane:
         from scheduler.service import SchedulerService
 
         client = self.client("system:kube-scheduler")
-        recorder = SeriesRecorder(client, "default-scheduler", self.clock)
+        recorder = EventSeriesRecorder(client, "default-scheduler", self.clock)
         informers = InformerFactory(client, self.clock, recorder)
         rng = seeded(self._rng.getrandbits(64))
         scheduler = SchedulerService(
@@ -246,7 +248,7 @@ async def _create_ingress_class(client: RestClient) -> None:
     await client.create("/apis/networking.k8s.io/v1/ingressclasses", ingress_class)
 
 
-class PreparedServer(HttpsServer):
+class PreforkHttpsServer(HttpsServer):
     """An HTTPS server that sets up everything except its port before the fork, so that forks share it."""
 
     def prepare(self) -> None:

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 from apimachinery import Obj, features, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.tasks import spawn
-from controller_manager.views import AnyObject, Node
+from controller_manager.views import MetadataOnlyObject, Node
 from kubeclient.contracts import local_path_volumes, node_features
-from kubeclient.events import EventRecorder, reference_to
-from kubeclient.failures import failures
+from kubeclient.events import EventRecorder, build_object_reference
 from kubeclient.informer import Informer
+from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
 from simcluster import pod_behavior, toolbox_image
 from simcluster.clock import ClusterClock
@@ -97,7 +97,7 @@ class FakeNodes:
 
     async def _add(self, name: str, capacity: dict[str, str], labels: dict[str, str]) -> None:
         async with self._slots:
-            address = pod_behavior.address(NODE_NETWORK, self._names[name])
+            address = pod_behavior.nth_ip_address(NODE_NETWORK, self._names[name])
             node = new_node(name, address, capacity, labels, self._clock.now())
             await self._client.create("/api/v1/nodes", node)
             self._down_nodes.discard(name)
@@ -127,7 +127,7 @@ class FakeNodes:
         self._on_node(None, node)  # redoes failed volume replies from the current request
         if node is not None and node.is_unreachable:
             # The node controller has marked the node Unknown and its pods not ready, so report their real status.
-            status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
+            status = {"status": {"conditions": healthy_node_conditions(timestamps.format(self._clock.now()))}}
             await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status, once=True)
             for pod in self._pods.by_index("node", name):
                 if lifecycle := self._lifecycles.get(pod.metadata.uid):
@@ -249,7 +249,7 @@ class FakeNodes:
 
     def _new_lifecycle(self, pod: pod_behavior.Pod) -> PodLifecycle:
         """Creates a pod's lifecycle, keeping the IP, start time and restart count from an earlier process."""
-        addresses = (pod_behavior.address(POD_NETWORK, number) for number in self._addresses)
+        addresses = (pod_behavior.nth_ip_address(POD_NETWORK, number) for number in self._addresses)
         address = pod.status.podIP or next(item for item in addresses if not self._pods.by_index("address", item))
         restarts = max((item.restartCount for item in pod.status.containerStatuses), default=0)
         if local := self.local_containers:
@@ -290,7 +290,7 @@ class FakeNodes:
                 if node not in self._recorders:
                     self._recorders[node] = EventRecorder(self._client, "kubelet", node, self._clock)
                     spawn(self._recorders[node].run(), f"events of {node}")
-                reference = reference_to("v1", "Pod", lifecycle.pod.metadata)
+                reference = build_object_reference("v1", "Pod", lifecycle.pod.metadata)
                 reference["fieldPath"] = f"spec.containers{{{lifecycle.pod.spec.containers[0].name}}}"
                 for event in events:
                     self._recorders[node].event(reference, *event)
@@ -305,9 +305,9 @@ class FakeNodes:
             return None
         from simcluster import pod_config  # the kubelet's modules take long to import
 
-        node_ip = pod_behavior.address(NODE_NETWORK, self._names[pod.spec.nodeName])
+        node_ip = pod_behavior.nth_ip_address(NODE_NETWORK, self._names[pod.spec.nodeName])
         path = pod.metadata.path(PODS)
-        config = await pod_config.fetch_config(self._client, path, lifecycle.ip, node_ip, lifecycle.references)
+        config = await pod_config.fetch_pod_config(self._client, path, lifecycle.ip, node_ip, lifecycle.references)
         lifecycle.mount_error = config.mount_error
         lifecycle.config_errors = config.errors
         if config.mount_error or config.errors:
@@ -323,11 +323,13 @@ class FakeNodes:
         if not self._watches_references:
             self._watches_references = True
             for resource in ("configmaps", "secrets", "persistentvolumeclaims"):
-                informer = Informer(self._client, f"/api/v1/{resource}", AnyObject, self._clock, metadata_only=True)
+                informer = Informer(
+                    self._client, f"/api/v1/{resource}", MetadataOnlyObject, self._clock, metadata_only=True
+                )
                 informer.add_handler(partial(self._on_reference, resource))
                 spawn(informer.run(), f"fake nodes: {resource} informer")
 
-    def _on_reference(self, resource: str, old: AnyObject | None, new: AnyObject | None) -> None:
+    def _on_reference(self, resource: str, old: MetadataOnlyObject | None, new: MetadataOnlyObject | None) -> None:
         if new is None:
             return
         for pod in self._pods.in_namespace(new.metadata.namespace):
@@ -381,7 +383,7 @@ class FakeNodes:
         return False
 
 
-def conditions(at: str) -> list[Obj]:
+def healthy_node_conditions(at: str) -> list[Obj]:
     """Returns the conditions of a healthy node, with the timestamp `at`."""
     pressures = {"MemoryPressure": "SufficientMemory", "DiskPressure": "NoDiskPressure", "PIDPressure": "SufficientPID"}
     states = [("Ready", "True", "Ready"), *((kind, "False", f"Has{reason}") for kind, reason in pressures.items())]
@@ -409,7 +411,7 @@ def new_node(name: str, address: str, capacity: dict[str, str], labels: dict[str
             "capacity": resources,
             "allocatable": resources,
             "addresses": [{"type": "InternalIP", "address": address}, {"type": "Hostname", "address": name}],
-            "conditions": conditions(timestamps.format(now)),
+            "conditions": healthy_node_conditions(timestamps.format(now)),
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
             "nodeInfo": info,
             "declaredFeatures": list(node_features.DECLARED),

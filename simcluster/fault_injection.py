@@ -14,11 +14,11 @@ import orjson
 
 from apimachinery import Obj, errors, protobuf
 from apiserver.request.request_info import RequestHead, RequestInfo
-from apiserver.request.traffic import resource_label
+from apiserver.request.traffic_recorder import resource_label
 from component_base.rng import Rng
-from serving.cycle import Header
+from serving.http1_protocol import Http1Protocol
 from serving.http_server import App
-from serving.protocol import Http1Protocol
+from serving.request_cycle import Header
 
 READS = ("get", "list", "watch")
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
@@ -81,7 +81,9 @@ class Fault:
 
 
 class ResponseRecorder:
-    """Records a response before the client receives it, whether sent through `serving.cycle.RequestCycle` or ASGI."""
+    """Records a response before the client receives it, whether sent through `serving.request_cycle.RequestCycle` or
+    ASGI.
+    """
 
     def __init__(self, injector: "FaultInjector", request: RecordedRequest, cycle: Any, is_dry_run: bool) -> None:
         self._injector = injector

@@ -29,14 +29,14 @@ from component_base import logs
 from component_base.lazy_httpx import httpx
 from component_base.portability import exit_with_parent
 from component_base.tasks import spawn
-from kubeclient.objects import InvalidRequestError
+from kubeclient.object_client import InvalidRequestError
 from kubeclient.rest import RestClient
 from simcluster.bootstrap_cache import BootstrapCache
 from simcluster.clock import ClusterClock
-from simcluster.control_api import ControlApi, RecentLog
+from simcluster.control_api import ControlApi, RecentLogHandler
 from simcluster.control_plane import ADDRESS, ControlPlane, freeze_gc
 from simcluster.fake_nodes import NODE_NETWORK, POD_NETWORK, FakeNodes
-from simcluster.memory_transport import ClusterLoop
+from simcluster.memory_transport import ForkableEventLoop
 from simcluster.pod_ports import PodPorts
 
 #: A test may apply large files.
@@ -49,11 +49,11 @@ class TemplateCluster:
     """
 
     def __init__(self, directory: Path, cache: BootstrapCache | None = None) -> None:
-        self.loop = ClusterLoop()
+        self.loop = ForkableEventLoop()
         asyncio.set_event_loop(self.loop)
         self.clock = ClusterClock(self.loop)
         self.plane = ControlPlane(directory, self.clock, cache)
-        self.log = RecentLog()
+        self.log = RecentLogHandler()
         self.control_api: ControlApi
         self._serving: asyncio.Task[None]
         #: For each pending `snapshot` call, the future that gets the snapshot's address.
@@ -187,7 +187,7 @@ def _run_and_exit(work: Callable[[], None]) -> NoReturn:
 
 
 async def start_fake_nodes(
-    loop: ClusterLoop, client: RestClient, clock: ClusterClock, count: int, directory: Path
+    loop: ForkableEventLoop, client: RestClient, clock: ClusterClock, count: int, directory: Path
 ) -> FakeNodes:
     """Starts `count` simulated nodes. `directory` holds the serving certificate and key for their kubelet API."""
     fake_nodes = FakeNodes(client, clock, has_events=True)
@@ -219,6 +219,6 @@ def _line(value: Any) -> bytes:
 
 
 def quiet_logs() -> None:
-    """Prints no logs: `RecentLog` keeps the last lines, and a failed test shows them."""
+    """Prints no logs: `RecentLogHandler` keeps the last lines, and a failed test shows them."""
     logs.setup("simcluster")
     logging.getLogger().handlers.clear()

@@ -10,17 +10,17 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from component_base.clock import Clock
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from cri_shim.streaming.channels import CommandChannels, RequestedStreams
 from cri_shim.streaming.server import StreamingServer, StreamRequest
-from kubelet.server.logs import KubeletError, LineFilter, parse_log_options
+from kubelet.server.logs import KubeletHttpError, LogLineFilter, parse_log_options
 from kubelet.server.streams import proxy_to_runtime
 from serving import health
 from serving.http_server import HttpsServer
 from simcluster import pod_behavior
 from simcluster.fake_nodes import FakeNodes
-from simcluster.own_process import own_process_only
 from simcluster.pod_ports import ADDRESS, PodPorts
+from simcluster.same_process_auth import own_process_only
 
 COMMAND_NOT_FOUND = 127
 #: How often `kubectl logs -f` looks for new output of a local container, in seconds.
@@ -58,16 +58,18 @@ class FakeKubeletApi:
                     self._find(namespace, name, "")
                     await self._proxy_stream(scope, "portforward", f"{namespace}/{name}", query)
                 case _:
-                    raise KubeletError(501, "simulated nodes only support logs, exec, attach and port-forward")
-        except KubeletError as error:
+                    raise KubeletHttpError(501, "simulated nodes only support logs, exec, attach and port-forward")
+        except KubeletHttpError as error:
             await health.send_response(send, error.code, error.text)
 
     def _find(self, namespace: str, name: str, container: str) -> pod_behavior.Pod:
         pod = self._fake_nodes.pod(namespace, name)
         if pod is None:
-            raise KubeletError(404, f'pod "{name}_{namespace}" does not exist')
+            raise KubeletHttpError(404, f'pod "{name}_{namespace}" does not exist')
         if pod.status.phase in ("", "Pending") and self._fake_nodes.container_log(pod, container, False) is None:
-            raise KubeletError(400, f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating')
+            raise KubeletHttpError(
+                400, f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating'
+            )
         return pod
 
     # Logs
@@ -77,9 +79,9 @@ class FakeKubeletApi:
         previous = "previous" in query
         text = self._fake_nodes.container_log(pod, container, previous)
         if text is None and previous:
-            raise KubeletError(400, f'previous terminated container in pod "{pod.metadata.name}" not found')
+            raise KubeletHttpError(400, f'previous terminated container in pod "{pod.metadata.name}" not found')
         options = parse_log_options({name: values[0] for name, values in query.items()}, self._clock.now())
-        line_filter = LineFilter(options)
+        line_filter = LogLineFilter(options)
 
         async def send_lines(lines: list[str]) -> None:
             body = b"".join(line_filter.convert(f"{pod.status.startTime} stdout F {line}".encode()) for line in lines)
@@ -103,7 +105,7 @@ class FakeKubeletApi:
     async def _proxy_stream(self, scope: Any, kind: str, pod: str, query: Mapping[str, list[str]]) -> None:
         upgrade = scope.get("extensions", {}).get("skiff.upgrade")
         if upgrade is None:
-            raise KubeletError(400, "Upgrade request required")
+            raise KubeletHttpError(400, "Upgrade request required")
         is_terminal = "tty" in query
         streams = RequestedStreams(
             "input" in query, "output" in query, "error" in query and not is_terminal, is_terminal
@@ -135,7 +137,7 @@ class FakeKubeletApi:
             await channels.stdout(
                 (self._fake_nodes.container_log(pod, pod.spec.containers[0].name, False) or "").encode()
             )
-        await first_of(channels.disconnected.wait(), self._fake_nodes.wait_until_stopped(pod))
+        await wait_for_first(channels.disconnected.wait(), self._fake_nodes.wait_until_stopped(pod))
         return 0
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 
 from apimachinery import Obj
 from component_base.tasks import spawn
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from simcluster.local_pod_lifecycle import LocalPodLifecycle
 from simcluster.pod_config import PodConfig, container_request

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from apimachinery import Obj
-from kubeclient.plan import min_delay
+from kubeclient.reconcile_plan import min_delay
 from simcluster.pod_behavior import Container, PodBehavior
 from simcluster.pod_lifecycle import TERMINAL_PHASES, PodLifecycle
 

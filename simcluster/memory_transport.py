@@ -42,7 +42,7 @@ class _Selector(ForkSafeSelector):  # type: ignore[valid-type,misc]
         return super().select(timeout)
 
 
-class ClusterLoop(asyncio.SelectorEventLoop):
+class ForkableEventLoop(asyncio.SelectorEventLoop):
     """An asyncio event loop with in-memory connections and idle detection, which survives a fork."""
 
     def __init__(self) -> None:
@@ -195,10 +195,10 @@ def open_sockets() -> list[tuple[int, Any, Any]]:
     return sockets
 
 
-def cluster_loop() -> ClusterLoop:
-    """Returns the running event loop, which must be a `ClusterLoop`."""
+def cluster_loop() -> ForkableEventLoop:
+    """Returns the running event loop, which must be a `ForkableEventLoop`."""
     loop = asyncio.get_running_loop()
-    assert isinstance(loop, ClusterLoop)
+    assert isinstance(loop, ForkableEventLoop)
     return loop
 
 

@@ -161,5 +161,5 @@ def resolve_behavior(
     return PodBehavior(**fields)
 
 
-def address(network: str, number: int) -> str:
+def nth_ip_address(network: str, number: int) -> str:
     return str(ipaddress.IPv4Address(network) + number)

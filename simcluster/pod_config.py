@@ -8,9 +8,9 @@ import msgspec
 from apimachinery import Obj
 from kubeclient.rest import RestClient
 from kubelet.containers import env
-from kubelet.containers.config_inputs import ConfigError, ConfigObjects, NodeProperties, ObjectKey
-from kubelet.pod import Pod, Volume, from_object
-from kubelet.volumes import payload
+from kubelet.containers.config_inputs import ConfigObjects, ContainerConfigError, NodeProperties, ObjectKey
+from kubelet.pod import Pod, Volume, pod_from_dict
+from kubelet.volumes import projected_files
 from simcluster.pod_behavior import TOKEN_SECONDS
 
 
@@ -32,7 +32,7 @@ class PodConfig:
     persistent_volumes: dict[str, str] = field(default_factory=dict)
 
 
-async def fetch_config(
+async def fetch_pod_config(
     client: RestClient, path: str, pod_ip: str, node_ip: str, references: set[ObjectKey]
 ) -> PodConfig:
     """Fetches the pod at `path` and the objects that it refers to. Raises StatusError.
@@ -40,7 +40,7 @@ async def fetch_config(
     Adds those objects to `references` before reading them, so that a watcher misses no change.
     """
     config = PodConfig(await client.get(path))
-    pod = from_object(config.manifest)
+    pod = pod_from_dict(config.manifest)
     namespace = pod.metadata.namespace
 
     async def find(resource: str, name: str) -> Obj | None:
@@ -48,7 +48,7 @@ async def fetch_config(
         return await client.find(f"/api/v1/namespaces/{namespace}/{resource}/{name}")
 
     data: dict[str, dict[str, dict[str, bytes]]] = {"configmaps": {}, "secrets": {}}
-    for resource, _, name in sorted(payload.pod_object_refs(pod)):
+    for resource, _, name in sorted(projected_files.pod_object_refs(pod)):
         if (obj := await find(resource, name)) is not None:
             data[resource][name] = _decode_data(resource, obj)
     objects = ConfigObjects(data["configmaps"], data["secrets"])
@@ -58,10 +58,10 @@ async def fetch_config(
             if claim := volume.persistentVolumeClaim:
                 pvc = await find("persistentvolumeclaims", claim.claimName)
                 config.persistent_volumes[volume.name] = _bound_volume(claim.claimName, pvc)
-            elif payload.is_payload_volume(volume):
-                files = payload.volume_payload(pod, volume, objects=objects, credentials={}, node=node)
+            elif projected_files.has_projected_files(volume):
+                files = projected_files.volume_payload(pod, volume, objects=objects, credentials={}, node=node)
                 config.files[volume.name] = {name: (_base64(file.data), file.mode) for name, file in files.items()}
-        except payload.VolumeError as error:
+        except projected_files.VolumeError as error:
             config.mount_error = f'MountVolume.SetUp failed for volume "{volume.name}" : {error}'
             return config
     listing = await client.get(f"/api/v1/namespaces/{namespace}/services")
@@ -75,14 +75,14 @@ async def fetch_config(
                 pod, container, objects=objects, services=services, node=node, pod_ips=(pod_ip,)
             )
             config.environments[container.name] = {"HOSTNAME": pod.spec.hostname or pod.metadata.name, **values}
-        except ConfigError as error:
+        except ContainerConfigError as error:
             config.errors[container.name] = str(error)
     return config
 
 
 async def container_request(client: RestClient, config: PodConfig, name: str) -> Obj:
     """Returns what `skiff.testing.local_runtime` needs to run a container. Raises StatusError."""
-    pod = from_object(config.manifest)
+    pod = pod_from_dict(config.manifest)
     container = pod.container(name)
     assert container is not None
     environment = config.environments[name]
@@ -90,7 +90,7 @@ async def container_request(client: RestClient, config: PodConfig, name: str) ->
     mounts = [
         {
             "mountPath": mount.mountPath,
-            "subPath": mount.subPath or env.expand(mount.subPathExpr, environment),
+            "subPath": mount.subPath or env.expand_env_references(mount.subPathExpr, environment),
             "volume": config.persistent_volumes.get(mount.name) or f"{pod.uid}-{mount.name}",
             "files": config.files.get(mount.name, {}) | await _tokens(client, pod, volumes[mount.name]),
         }
@@ -100,8 +100,8 @@ async def container_request(client: RestClient, config: PodConfig, name: str) ->
         "pod": config.manifest,
         "name": name,
         "image": container.image,
-        "command": [env.expand(word, environment) for word in container.command or ()],
-        "args": [env.expand(word, environment) for word in container.args or ()],
+        "command": [env.expand_env_references(word, environment) for word in container.command or ()],
+        "args": [env.expand_env_references(word, environment) for word in container.args or ()],
         "env": environment,
         "mounts": mounts,
     }
@@ -123,9 +123,9 @@ async def _tokens(client: RestClient, pod: Pod, volume: Volume) -> dict[str, tup
 
 def _bound_volume(name: str, pvc: Obj | None) -> str:
     if pvc is None:
-        raise payload.VolumeError(f'persistentvolumeclaims "{name}" not found')
+        raise projected_files.VolumeError(f'persistentvolumeclaims "{name}" not found')
     if not pvc["spec"].get("volumeName"):
-        raise payload.VolumeError(f'PVC "{name}" is not bound')
+        raise projected_files.VolumeError(f'PVC "{name}" is not bound')
     return str(pvc["spec"]["volumeName"])
 
 

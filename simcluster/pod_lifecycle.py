@@ -5,7 +5,7 @@ from operator import attrgetter
 
 from apimachinery import Obj, timestamps
 from component_base.durations import format_duration
-from kubeclient.plan import min_delay
+from kubeclient.reconcile_plan import min_delay
 from kubelet.backoff import Backoff
 from simcluster.pod_behavior import TERMINAL_STATES, Container, Pod, PodBehavior
 

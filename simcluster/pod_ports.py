@@ -5,11 +5,11 @@ import os
 from functools import partial
 
 from component_base.clock import Clock
-from serving.http_server import HttpServer, simple_app
+from serving.http_server import HttpServer, asgi_app_from_handler
 from simcluster import pod_behavior
 from simcluster.fake_nodes import FakeNodes
 from simcluster.memory_transport import cluster_loop
-from simcluster.own_process import own_process_only
+from simcluster.same_process_auth import own_process_only
 
 ADDRESS = "127.0.0.1"
 
@@ -34,7 +34,7 @@ class PodPorts:
         return await cluster_loop().loopback_port(f"page {backend}", partial(self._serve_page, backend.encode()))
 
     async def _serve_page(self, body: bytes) -> int:
-        page = simple_app(lambda path, client: (200, body, "text/plain; charset=utf-8"))
+        page = asgi_app_from_handler(lambda path, client: (200, body, "text/plain; charset=utf-8"))
         server = HttpServer(own_process_only(page), ADDRESS, 0, clock=self._clock)
         await server.start()
         return server.port

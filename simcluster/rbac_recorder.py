@@ -5,8 +5,8 @@ from contextlib import suppress
 
 from apimachinery.errors import StatusError
 from apiserver.authz.modes import UnionAuthorizer
-from apiserver.authz.rbac import Grant
-from apiserver.interfaces import Attributes, User
+from apiserver.authz.rbac import SubjectBinding
+from apiserver.interfaces import AuthorizationAttributes, User
 from kinds.rbac.rules import AccessRule
 from simcluster.fault_injection import READS, WRITES
 
@@ -31,7 +31,7 @@ class RbacRecorder:
         authorizer.on_decision = self._on_decision
         self._index.on_escalation_check = self._on_escalation_check
 
-    def _on_decision(self, attributes: Attributes, is_allowed: bool) -> None:
+    def _on_decision(self, attributes: AuthorizationAttributes, is_allowed: bool) -> None:
         if attributes.user.name in self._ignored_users:
             return
         # Checks without a path come from admission or access reviews, which also try permissions that are optional.
@@ -79,7 +79,7 @@ class RbacRecorder:
                     for atom in rule.atoms():
                         self._add("granted", user, namespace, _role(grant), atom)
 
-    def _rules(self, user: User, namespace: str) -> Iterator[tuple[Grant, AccessRule]]:
+    def _rules(self, user: User, namespace: str) -> Iterator[tuple[SubjectBinding, AccessRule]]:
         for grant in self._index.grants(user, namespace):
             with suppress(StatusError):  # the binding's role does not exist
                 for rule in self._index.rules_of(grant.role_kind, grant.namespace, grant.role_name):
@@ -96,10 +96,10 @@ class RbacRecorder:
             self.on_record(record)
 
 
-def _is_default(grant: Grant) -> bool:
+def _is_default(grant: SubjectBinding) -> bool:
     """Returns whether every cluster has this binding, such as system:discovery for all authenticated users."""
     return grant.binding.startswith("system:") and grant.subject.startswith('Group "system:')
 
 
-def _role(grant: Grant) -> str:
+def _role(grant: SubjectBinding) -> str:
     return f"{grant.role_kind} {grant.role_name}"

@@ -17,8 +17,8 @@ from serving.health import HealthApp
 from serving.http_server import HttpsServer
 from simcluster.fake_nodes import FakeNodes
 from simcluster.memory_transport import cluster_loop
-from simcluster.own_process import own_process_only
 from simcluster.pod_ports import ADDRESS
+from simcluster.same_process_auth import own_process_only
 
 #: metrics-server's default: the time over which usage is averaged.
 WINDOW_SECONDS = 15.0

@@ -8,16 +8,16 @@ from component_base.clock import Clock
 from component_base.http2.server import GrpcServer, ServerConnection
 from component_base.rng import Rng
 from etcd_raft.front.server import StoreLimits, create_services
-from etcd_raft.interfaces import AppliedEntry, LeadershipCallback, Member, Waiter, failed_precondition
+from etcd_raft.interfaces import AppliedEntry, LeadershipCallback, Member, ProposalWaiter, failed_precondition
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
-from simcluster.memory_transport import ClusterLoop
+from simcluster.memory_transport import ForkableEventLoop
 from skiff_pb.etcd import rpc_pb2
 
 STORE = "store.simcluster"
 
 
-class SingleMember:
+class InMemoryEtcdMember:
     """An `etcd_raft.interfaces.Node` without other members: it applies each proposal at once."""
 
     cluster_id = 0x50
@@ -41,7 +41,7 @@ class SingleMember:
     async def propose(self, data: bytes) -> object:
         return self._apply(data)
 
-    def propose_nowait(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
+    def propose_nowait(self, data: bytes, waiter: ProposalWaiter, deferrable: bool = False) -> None:
         asyncio.get_running_loop().call_soon(waiter.on_applied, self._apply(data))
 
     def _apply(self, data: bytes) -> object:
@@ -68,11 +68,11 @@ class SingleMember:
 def populate(machine: StoreMachine, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Puts keys and values into an empty store."""
     puts = [requests.encode_request(rpc_pb2.PutRequest(key=key, value=value)) for key, value in content]
-    machine.apply([AppliedEntry(index, SingleMember.term, put) for index, put in enumerate(puts, 1)])
+    machine.apply([AppliedEntry(index, InMemoryEtcdMember.term, put) for index, put in enumerate(puts, 1)])
 
 
-def start_datastore(loop: ClusterLoop, clock: Clock, rng: Rng, machine: StoreMachine) -> GrpcServer:
+def start_datastore(loop: ForkableEventLoop, clock: Clock, rng: Rng, machine: StoreMachine) -> GrpcServer:
     """Starts a datastore that this loop reaches at the host `STORE`. The returned server can also listen on ports."""
-    served = GrpcServer(create_services(SingleMember(machine), machine, clock, rng, StoreLimits()))
+    served = GrpcServer(create_services(InMemoryEtcdMember(machine), machine, clock, rng, StoreLimits()))
     loop.register_server(STORE, lambda: ServerConnection(served))
     return served

@@ -9,13 +9,13 @@ from typing import Any
 
 import click
 
-from skiff import packages
+from skiff import bundled_packages
 from skiff.click_versions import NoArgsIsHelpError
 from skiff.commands.conventions import fail
-from skiff.pipes import wrap_std_streams
+from skiff.std_streams import wrap_std_streams
 
 # isort: split
-from component_base.portability import IS_LINUX  # a wheel finds it only after `packages`
+from component_base.portability import IS_LINUX  # a wheel finds it only after `bundled_packages`
 
 COMMAND_NAMES = (
     "up", "down", "delete", "dev", "envtest", "upgrade", "install", "uninstall", "status", "doctor", "logs", "backup",
@@ -92,7 +92,7 @@ def _print_version(context: click.Context, _option: click.Parameter, requested: 
 def root() -> None:
     """Run a Kubernetes-compatible cluster on this host."""
     if click.get_current_context().invoked_subcommand not in ("dev", "envtest"):  # these run users' commands
-        packages.export_to_children()
+        bundled_packages.export_to_children()
 
 
 def main() -> None:

@@ -120,7 +120,7 @@ class Comprehension(CelNode):
     result: CelNode
 
 
-def depth(root: CelNode) -> int:
+def tree_depth(root: CelNode) -> int:
     """Returns the nesting depth of a CEL syntax tree.
 
     Uses no recursion, since the result protects the recursive passes from trees that are too deep.
@@ -133,7 +133,7 @@ def depth(root: CelNode) -> int:
         if levels.get(node, 0) >= level or level > MAX_DEPTH + 1:
             continue
         levels[node] = level
-        stack += [(child, level + 1) for child in children(node)]
+        stack += [(child, level + 1) for child in child_nodes(node)]
     return max(levels.values())
 
 
@@ -145,10 +145,10 @@ def walk_nodes(root: CelNode) -> Iterator[CelNode]:
         if (node := stack.pop()) not in seen:
             seen.add(node)
             yield node
-            stack += children(node)
+            stack += child_nodes(node)
 
 
-def children(node: CelNode) -> list[CelNode]:
+def child_nodes(node: CelNode) -> list[CelNode]:
     if isinstance(node, Select):
         return [node.operand]
     if isinstance(node, Call):

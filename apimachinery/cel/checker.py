@@ -6,18 +6,28 @@ Collects all errors, in cel-go's words. Variables of type dyn are not checked he
 from collections.abc import Mapping
 
 from apimachinery.cel import ast, literals, types
-from apimachinery.cel.errors import CelCompileError, Issue
+from apimachinery.cel.errors import CelCompileError, CompileIssue
 from apimachinery.cel.lexer import issue_at
 from apimachinery.cel.library import Functions
-from apimachinery.cel.types import DYN, ERROR, CelKind, ObjectTypes, Type, Unifier, is_optional, list_of, optional_of
+from apimachinery.cel.types import (
+    DYN,
+    ERROR,
+    CelKind,
+    ObjectTypes,
+    Type,
+    TypeUnifier,
+    is_optional,
+    list_of,
+    optional_of,
+)
 from apimachinery.cel.values import CEL_TYPES
 
 
-def check(
+def type_check(
     text: str, tree: ast.CelNode, variables: Mapping[str, Type], functions: Functions, provider: ObjectTypes
 ) -> Type:
     """Type-checks an expression and returns its result type. Raises CelCompileError with all errors."""
-    checker = Checker(text, variables, functions, provider)
+    checker = TypeChecker(text, variables, functions, provider)
     checker.check(tree)
     if checker.issues:
         raise CelCompileError(text, checker.issues)
@@ -28,16 +38,16 @@ def check(
     return tree.type
 
 
-class Checker:
+class TypeChecker:
     """The type checker for one CEL syntax tree; collects errors in `issues`."""
 
     def __init__(self, text: str, variables: Mapping[str, Type], functions: Functions, provider: ObjectTypes) -> None:
-        self.issues: list[Issue] = []
+        self.issues: list[CompileIssue] = []
         self._text = text
         self._variables = variables
         self._functions = functions
         self._provider = provider
-        self._unifier = Unifier()
+        self._unifier = TypeUnifier()
         self._scopes: list[dict[str, Type]] = []
         self._seen: dict[ast.CelNode, None] = {}
 
@@ -201,7 +211,7 @@ class Checker:
         if before is None:
             return current
         if self._unifier.assignable(before, current):
-            return types.most_general(before, current)
+            return types.most_general_type(before, current)
         return DYN
 
     def _report_mismatch(self, node: ast.CelNode, expected: Type, found: Type) -> None:

@@ -32,7 +32,7 @@ class LoopSlots:
     accu: int
 
 
-def plan(
+def plan_comprehension(
     planner: Planner, node: Comprehension, slots: LoopSlots, iter_range: Evaluator, init: Evaluator
 ) -> Callable[[Frame], None]:
     """Compiles a CEL comprehension to a function that runs the loop and stores the accumulator in the evaluation
@@ -176,7 +176,7 @@ def _plan_generic_loop(
     return run
 
 
-def insert(mapping: dict[Any, Any], key: Any, value: Any) -> dict[Any, Any]:
+def map_insert(mapping: dict[Any, Any], key: Any, value: Any) -> dict[Any, Any]:
     """Implements `cel.@mapInsert`: adds an entry to `mapping` and returns it. Raises CelError for a duplicate key.
 
     The map is a comprehension's private accumulator, so it is changed in place.
@@ -187,7 +187,7 @@ def insert(mapping: dict[Any, Any], key: Any, value: Any) -> dict[Any, Any]:
     return mapping
 
 
-def insert_all(mapping: dict[Any, Any], entries: Mapping[Any, Any]) -> dict[Any, Any]:
+def map_insert_all(mapping: dict[Any, Any], entries: Mapping[Any, Any]) -> dict[Any, Any]:
     for key, value in entries.items():
-        insert(mapping, key, value)
+        map_insert(mapping, key, value)
     return mapping

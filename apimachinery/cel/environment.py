@@ -5,7 +5,7 @@ from functools import lru_cache
 from typing import Any
 
 from apimachinery.cel.ast import MAX_DEPTH, CelNode
-from apimachinery.cel.checker import check
+from apimachinery.cel.checker import type_check
 from apimachinery.cel.errors import CelError, CostExceededError, OutOfBudgetError
 from apimachinery.cel.lexer import compile_error
 from apimachinery.cel.library import Functions, Library, Overload
@@ -67,7 +67,7 @@ class Environment:
         """Parses and type-checks an expression, and returns its typed syntax tree."""
         tree = parse(text, self._binds)
         try:
-            check(text, tree, self.variables, self._functions, self.provider)
+            type_check(text, tree, self.variables, self._functions, self.provider)
         except RecursionError:
             raise compile_error(text, -1, _TOO_DEEP) from None
         return tree
@@ -120,7 +120,7 @@ def _collect_overloads(extra_libraries: tuple[Library, ...]) -> Functions:
     from apimachinery.cel.libraries import base_libraries
 
     functions: dict[str, list[Overload]] = {}
-    for library in (*base_libraries.available(), *extra_libraries):
+    for library in (*base_libraries.available_libraries(), *extra_libraries):
         for overload in library.overloads:
             functions.setdefault(overload.function, []).append(overload)
     return functions

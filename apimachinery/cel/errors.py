@@ -7,7 +7,7 @@ _MAX_ISSUES = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Issue:
+class CompileIssue:
     """A compile error at a position in a CEL expression.
 
     `line` counts from 1 and `column` from 0. Line -1 with column 0 means that the error has no position.
@@ -34,7 +34,7 @@ class Issue:
 class CelCompileError(Exception):
     """The expression is invalid. `str` is the text that upstream's compiler reports, one error after the other."""
 
-    def __init__(self, text: str, issues: list[Issue]) -> None:
+    def __init__(self, text: str, issues: list[CompileIssue]) -> None:
         ordered = sorted(issues, key=lambda issue: (issue.line, issue.column))
         messages = [issue.render(text) for issue in ordered[:_MAX_ISSUES]]
         if len(ordered) > _MAX_ISSUES:

@@ -3,7 +3,7 @@
 import re
 from typing import NamedTuple
 
-from apimachinery.cel.errors import CelCompileError, Issue
+from apimachinery.cel.errors import CelCompileError, CompileIssue
 
 MAX_EXPRESSION_LENGTH = 100_000
 END = "<EOF>"
@@ -48,14 +48,14 @@ class Token(NamedTuple):
     offset: int
 
 
-def issue_at(text: str, offset: int, message: str) -> Issue:
+def issue_at(text: str, offset: int, message: str) -> CompileIssue:
     """Returns a compile issue located at character `offset` of the CEL source `text`; a negative offset means no
     position.
     """
     if offset < 0:
-        return Issue(-1, -1, message)
+        return CompileIssue(-1, -1, message)
     line_index = text.count("\n", 0, offset)
-    return Issue(line_index + 1, offset - (text.rfind("\n", 0, offset) + 1), message)
+    return CompileIssue(line_index + 1, offset - (text.rfind("\n", 0, offset) + 1), message)
 
 
 def compile_error(text: str, offset: int, message: str) -> CelCompileError:

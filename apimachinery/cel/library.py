@@ -90,7 +90,7 @@ def parse_type(text: str, named: Mapping[str, Type]) -> Type:
     if known is not None:
         return known
     if len(text) == 1:
-        return types.param(text)
+        return types.type_parameter(text)
     head, _, rest = text.partition("<")
     inner = [parse_type(part, named) for part in _split_params(rest[:-1])]
     if head == "list":
@@ -116,7 +116,7 @@ def _split_params(text: str) -> list[str]:
 _CLASSES = {cel_type.kind: python_type for python_type, cel_type in CEL_TYPES.items() if not cel_type.params}
 
 
-def accepts(cel_type: Type, python_type: type) -> bool:
+def accepts_python_type(cel_type: Type, python_type: type) -> bool:
     """Returns whether instances of `python_type` can be values of `cel_type`. Element types are not checked."""
     kind = cel_type.kind
     if kind in {CelKind.DYN, CelKind.PARAM}:
@@ -135,7 +135,9 @@ def accepts(cel_type: Type, python_type: type) -> bool:
     return kind is CelKind.STRUCT and (python_type is TypedObject or issubclass(python_type, Mapping))
 
 
-def dispatcher(name: str, overloads: Iterable[Overload]) -> Callable[..., tuple[Callable[..., Any], int | Cost]]:
+def make_overload_resolver(
+    name: str, overloads: Iterable[Overload]
+) -> Callable[..., tuple[Callable[..., Any], int | Cost]]:
     """Returns a function that selects an overload by the runtime types of the arguments, with caching."""
     candidates = tuple(overloads)
     by_arg_types: dict[tuple[type, ...], Overload] = {}
@@ -147,7 +149,7 @@ def dispatcher(name: str, overloads: Iterable[Overload]) -> Callable[..., tuple[
             matching = (
                 overload
                 for overload in candidates
-                if len(kinds) == len(overload.params) and all(map(accepts, overload.params, kinds))
+                if len(kinds) == len(overload.params) and all(map(accepts_python_type, overload.params, kinds))
             )
             found = next(matching, None)
             if found is None:

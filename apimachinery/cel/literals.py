@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from apimachinery.cel.ast import Call, CelNode, ListNode, Literal, MapNode, children
-from apimachinery.cel.errors import Issue
+from apimachinery.cel.ast import Call, CelNode, ListNode, Literal, MapNode, child_nodes
+from apimachinery.cel.errors import CompileIssue
 from apimachinery.cel.lexer import issue_at
 from apimachinery.cel.time_values import parse_duration, parse_timestamp
 from apimachinery.cel.types import Type
@@ -12,9 +12,9 @@ from apimachinery.cel.types import Type
 _EXEMPT = "format"
 
 
-def validate_literals(text: str, tree: CelNode) -> list[Issue]:
+def validate_literals(text: str, tree: CelNode) -> list[CompileIssue]:
     """Returns issues for invalid literal arguments and mixed-type list or map literals in a checked tree."""
-    issues: dict[tuple[int, str], Issue] = {}
+    issues: dict[tuple[int, str], CompileIssue] = {}
 
     def report(node: CelNode, message: str) -> None:
         issues.setdefault((node.offset, message), issue_at(text, node.offset, message))
@@ -39,7 +39,7 @@ def validate_literals(text: str, tree: CelNode) -> list[Issue]:
                     break
         elif not exempt and isinstance(node, MapNode):
             _check_map(node, report)
-        stack += [(child, exempt) for child in children(node)]
+        stack += [(child, exempt) for child in child_nodes(node)]
     return list(issues.values())
 
 

@@ -24,7 +24,7 @@ class MacroError(Exception):
 Expander = Callable[[int, CelNode, list[CelNode]], CelNode]
 
 
-def expand(
+def expand_macro(
     offset: int, function: str, target: CelNode | None, args: list[CelNode], binds: bool = False
 ) -> CelNode | None:
     """Returns the syntax tree that a CEL macro call expands to, or None if the call is not a macro.

@@ -34,7 +34,7 @@ def parse(text: str, binds: bool = False) -> ast.CelNode:
         raise compile_error(text, -1, _TOO_DEEP) from None
     except macros.MacroError as error:
         raise compile_error(text, error.offset, error.message) from None
-    if ast.depth(tree) > ast.MAX_DEPTH:
+    if ast.tree_depth(tree) > ast.MAX_DEPTH:
         raise compile_error(text, -1, _TOO_DEEP)
     return tree
 
@@ -196,7 +196,7 @@ class _Parser:
             raise compile_error(self._text, token.offset, f"reserved identifier: {token.text}")
         if self._accept("("):
             args = self._parse_arguments()
-            expanded = macros.expand(opening.offset, dot + token.text, None, args)
+            expanded = macros.expand_macro(opening.offset, dot + token.text, None, args)
             return expanded or ast.Call(opening.offset, dot + token.text, None, args)
         return ast.Ident(token.offset, dot + token.text)
 
@@ -232,7 +232,7 @@ class _Parser:
         opening = self._next
         if not optional and self._accept("("):
             args = self._parse_arguments()
-            expanded = macros.expand(opening.offset, token.text, tree, args, self._binds)
+            expanded = macros.expand_macro(opening.offset, token.text, tree, args, self._binds)
             return expanded or ast.Call(opening.offset, token.text, tree, args)
         return ast.Select(offset, tree, token.text, optional=optional)
 

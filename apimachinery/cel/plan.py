@@ -10,7 +10,7 @@ from typing import Any
 
 from apimachinery.cel import ast, values
 from apimachinery.cel.errors import CelError, CostExceededError, no_such_overload
-from apimachinery.cel.library import dispatcher
+from apimachinery.cel.library import make_overload_resolver
 from apimachinery.cel.types import TYPE_NAMES, CelKind
 from apimachinery.cel.values import MISSING, NONE, Optional, TypedObject, UInt, equal, map_lookup, size_of
 
@@ -59,7 +59,7 @@ class Planner:
                     children = (
                         [current.iter_range, current.init]
                         if isinstance(current, ast.Comprehension)
-                        else ast.children(current)
+                        else ast.child_nodes(current)
                     )
                     stack += [(child, False) for child in children if child not in self._cache]
             planned = self._cache[node]
@@ -144,7 +144,7 @@ class Planner:
             if isinstance(only.cost, int):
                 return _direct_call(only.run, runs), total + only.cost
             return _metered_call(lambda *args: (only.run, only.cost), runs), total
-        resolve = dispatcher(node.function, node.overloads)
+        resolve = make_overload_resolver(node.function, node.overloads)
         if costs == {1}:
             return _dispatched_call(resolve, runs), total + 1
         return _metered_call(resolve, runs), total
@@ -314,7 +314,7 @@ class Planner:
         inner = {node.iter_var: first, **({node.iter_var2: second} if node.iter_var2 else {})}
         self._scopes += [{node.accu: accu}, inner]
         slots = comprehensions.LoopSlots(first, second, accu)
-        loop = comprehensions.plan(self, node, slots, iter_range, init)
+        loop = comprehensions.plan_comprehension(self, node, slots, iter_range, init)
         self._scopes.pop()
         result, result_cost = self.plan(node.result)
         self._scopes.pop()

@@ -83,7 +83,7 @@ def opaque(name: str) -> Type:
     return Type(CelKind.OPAQUE, name)
 
 
-def param(name: str) -> Type:
+def type_parameter(name: str) -> Type:
     return Type(CelKind.PARAM, name)
 
 
@@ -141,7 +141,7 @@ def is_optional(cel_type: Type) -> bool:
     return cel_type.kind is CelKind.OPAQUE and cel_type.name == "optional_type"
 
 
-class Unifier:
+class TypeUnifier:
     """Infers the type parameters of a CEL expression by unification.
 
     A failed unification leaves the bindings unchanged.
@@ -153,7 +153,7 @@ class Unifier:
 
     def fresh(self) -> Type:
         self._count += 1
-        return param(f"_var{self._count - 1}")
+        return type_parameter(f"_var{self._count - 1}")
 
     def assignable(self, left: Type, right: Type) -> bool:
         return self.all_assignable((left,), (right,))
@@ -213,7 +213,7 @@ class Unifier:
             if bound == cel_type:
                 return True, True
             if self._unify(cel_type, bound):
-                general = most_general(cel_type, bound)
+                general = most_general_type(cel_type, bound)
                 if self._not_referenced_in(parameter, general):
                     self._bound[parameter] = general
                 return True, True
@@ -232,7 +232,7 @@ class Unifier:
         return all(self._not_referenced_in(cel_type, each) for each in within.params)
 
 
-def most_general(left: Type, right: Type) -> Type:
+def most_general_type(left: Type, right: Type) -> Type:
     return left if _at_most_as_specific(left, right) else right
 
 

@@ -101,12 +101,12 @@ def apply(
         raise _typed_patch_error(info, config, type_check.schema_errors({"metadata": metadata}, root))
     desired = _decode_config(info, config, root)
     # A client that sets a field to an empty value owns it, although the object does not contain the field.
-    applied_fields = structured_merge.to_fields(config, root)
+    applied_fields = structured_merge.to_field_set(config, root)
     sent_metadata = {
         name: item for name, item in _metadata(config).items() if name not in managed_fields.IDENTITY_FIELDS
     }
     desired = structured_merge.with_markers(desired, {**config, "metadata": sent_metadata}, root)
-    applier = managed_fields.manager_of(manager, managed_fields.APPLY, info, subresource)
+    applier = managed_fields.field_manager_key(manager, managed_fields.APPLY, info, subresource)
     ignored = managed_fields.ignored_fields(info, subresource)
     last = managers.get(applier)
     applier_entry = ManagedFieldSet(
@@ -125,7 +125,7 @@ def apply(
             conflicts = _without_fields(conflicts, last_applied.owned_fields(current, info.api_version, root))
         if conflicts and not force:
             raise _conflict_error(conflicts)
-    except structured_merge.MissingKeyError as error:
+    except structured_merge.MissingListKeyError as error:
         raise _typed_patch_error(info, config, str(error)) from None
     # An empty resourceVersion, uid or the like changes nothing, but gives the entry a time as if something had changed.
     has_empty_identity = any(
@@ -199,12 +199,12 @@ def _live_managers(
     managers = managed_fields.decode_managers((live.get("metadata") or {}).get("managedFields"), trusted=True)
     if managers:
         return managers
-    placeholder = managed_fields.manager_of(_BEFORE_FIRST_APPLY, managed_fields.UPDATE, info, subresource)
+    placeholder = managed_fields.field_manager_key(_BEFORE_FIRST_APPLY, managed_fields.UPDATE, info, subresource)
     try:
         comparison = structured_merge.compare(managed_fields.empty_object(root), current, root).without(
             managed_fields.ignored_fields(info, subresource)
         )
-    except structured_merge.MissingKeyError as error:
+    except structured_merge.MissingListKeyError as error:
         detail = type_check.schema_errors(current, root, unique=False) or error
         raise bad_request(
             "failed to create manager for existing fields: "
@@ -225,12 +225,12 @@ def _prune(info: ResourceInfo, merged: dict[str, Any], last: ManagedFieldSet, ma
         return merged
 
     def fields_of(obj: dict[str, Any], root: Field) -> Fields:
-        return structured_merge.with_named_fields(structured_merge.to_fields(obj, root), root)
+        return structured_merge.with_named_fields(structured_merge.to_field_set(obj, root), root)
 
     full = info.convert(merged, last.api_version)
     root = managed_fields.root_schema(info, last.api_version)
     last_fields = structured_merge.with_named_fields(last.fields, root)
-    pruned = structured_merge.remove(full, last_fields, root)
+    pruned = structured_merge.remove_fields(full, last_fields, root)
     for version, fields in owned.items():
         if version != pruned["apiVersion"] and info.custom is None:
             # Every object has some fields, such as an autoscaler's maxReplicas: its conversion brings them back.
@@ -241,11 +241,13 @@ def _prune(info: ResourceInfo, merged: dict[str, Any], last: ManagedFieldSet, ma
         pruned = info.convert(pruned, version)
         version_root = managed_fields.root_schema(info, version)
         keep = fieldset.union(fields_of(pruned, version_root), structured_merge.with_named_fields(fields, version_root))
-        pruned = structured_merge.remove(full, fieldset.difference(fields_of(full, version_root), keep), version_root)
+        pruned = structured_merge.remove_fields(
+            full, fieldset.difference(fields_of(full, version_root), keep), version_root
+        )
     full, pruned = (info.convert(obj, last.api_version) for obj in (merged, pruned))
     removed = fieldset.difference(fields_of(full, root), fields_of(pruned, root))
     return info.convert(
-        structured_merge.remove(full, fieldset.intersection(removed, last_fields), root), info.api_version
+        structured_merge.remove_fields(full, fieldset.intersection(removed, last_fields), root), info.api_version
     )
 
 
@@ -253,7 +255,7 @@ def _conflict_error(conflicts: Managers) -> StatusError:
     pairs = [
         (manager, fieldset.format_path(path))
         for manager, owned in conflicts.items()
-        for path in fieldset.paths(owned.fields)
+        for path in fieldset.member_paths(owned.fields)
     ]
     causes = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}

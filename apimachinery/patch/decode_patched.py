@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from apimachinery import errors, fields
-from apimachinery.decode import Decoded, HasGroupVersionKind, decode_typed
+from apimachinery.decode import DecodedObject, HasGroupVersionKind, decode_typed
 from apimachinery.fields import Path
 from apimachinery.schema.nodes import DecodeError, TypeMismatchError
 
@@ -20,7 +20,7 @@ def decode_patched_object(
     before: Any = None,
     strategic: bool = False,
     source: bytes = b"",
-) -> Decoded:
+) -> DecodedObject:
     """Decodes a patched object against its schema and drops unknown fields.
 
     Raises StatusError 422 that quotes `bad_value()`. Parts shared with the object `before` the patch are not checked

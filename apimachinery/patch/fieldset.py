@@ -40,7 +40,7 @@ def is_member(node: Node) -> bool:
     return not node or SELF in node
 
 
-def node_of(member: bool, children: Node) -> Node | None:
+def make_field_set_node(member: bool, children: Node) -> Node | None:
     """Builds a field set node; returns None if it is not a member and has no children."""
     if not children:
         return {} if member else None
@@ -83,7 +83,7 @@ def union(left: Node, right: Node) -> Node:
             result[step] = node
         elif other is not node and other != node:
             merged = union(_children(other), _children(node))
-            result[step] = node_of(is_member(other) or is_member(node), merged) or {}
+            result[step] = make_field_set_node(is_member(other) or is_member(node), merged) or {}
     return result
 
 
@@ -108,7 +108,9 @@ def difference(left: Node, right: Node) -> Node:
             continue
         if other is None:
             result[step] = node
-        elif (subtree := node_of(is_member(node) and not is_member(other), difference(node, other))) is not None:
+        elif (
+            subtree := make_field_set_node(is_member(node) and not is_member(other), difference(node, other))
+        ) is not None:
             result[step] = subtree
     return result
 
@@ -118,7 +120,9 @@ def intersection(left: Node, right: Node) -> Node:
     for step, node in left.items():
         if step == SELF or (other := right.get(step)) is None:
             continue
-        if (subtree := node_of(is_member(node) and is_member(other), intersection(node, other))) is not None:
+        if (
+            subtree := make_field_set_node(is_member(node) and is_member(other), intersection(node, other))
+        ) is not None:
             result[step] = subtree
     return result
 
@@ -132,13 +136,13 @@ def without_prefixes(root: Node, prefixes: Node) -> Node:
             result[step] = node
         elif not is_member(other):
             subtree = without_prefixes(_children(node), other)
-            rest = node_of(is_member(node), subtree)
+            rest = make_field_set_node(is_member(node), subtree)
             if rest is not None:
                 result[step] = rest
     return result
 
 
-def paths(root: Node, prefix: Path = ()) -> Iterator[Path]:
+def member_paths(root: Node, prefix: Path = ()) -> Iterator[Path]:
     """Yields the path of every field in a managedFields set, in upstream's order: a level's fields before deeper
     ones.
     """
@@ -146,7 +150,7 @@ def paths(root: Node, prefix: Path = ()) -> Iterator[Path]:
     yield from ((*prefix, step) for step in steps if is_member(root[step]))
     for step in steps:
         if root[step]:
-            yield from paths(root[step], (*prefix, step))
+            yield from member_paths(root[step], (*prefix, step))
 
 
 def parse(root: Any) -> Node:

@@ -38,8 +38,8 @@ def owned_fields(live: dict[str, Any], api_version: str, root: Field) -> Fields:
     last = merge_patch.apply({}, last)
     try:
         comparison = structured_merge.compare(live, last, root)
-        applied = structured_merge.to_fields(last, root)
-    except structured_merge.MissingKeyError:
+        applied = structured_merge.to_field_set(last, root)
+    except structured_merge.MissingListKeyError:
         return {}
     for changed in (comparison.modified, comparison.added, comparison.removed):
         applied = fieldset.difference(applied, changed)

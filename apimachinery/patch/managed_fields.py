@@ -39,7 +39,7 @@ _creator_fields_cache: ContentCache[Fields] = ContentCache()
 _ONLY_STRINGS = {str}
 
 
-class Manager(NamedTuple):
+class FieldManagerKey(NamedTuple):
     """The identity of a managedFields entry. Appliers have one entry for all versions, so their version is empty."""
 
     name: str
@@ -55,7 +55,7 @@ class Manager(NamedTuple):
         return f"{text} using {self.api_version}" if self.operation == UPDATE else text
 
 
-def manager_sort_key(manager: Manager) -> tuple[str, str, str, bool, str]:
+def manager_sort_key(manager: FieldManagerKey) -> tuple[str, str, str, bool, str]:
     """Returns the key that sorts field managers as upstream does: subresource writers before writers of the object."""
     name, operation, version, subresource = manager
     return quote(name), operation, version, not subresource, subresource
@@ -69,11 +69,11 @@ class ManagedFieldSet(Struct, frozen=True):
     time: str
 
 
-Managers = dict[Manager, ManagedFieldSet]
+Managers = dict[FieldManagerKey, ManagedFieldSet]
 
 
-def manager_of(name: str, operation: str, info: ResourceInfo, subresource: str) -> Manager:
-    return Manager(name, operation, info.api_version if operation == UPDATE else "", subresource)
+def field_manager_key(name: str, operation: str, info: ResourceInfo, subresource: str) -> FieldManagerKey:
+    return FieldManagerKey(name, operation, info.api_version if operation == UPDATE else "", subresource)
 
 
 def default_manager(user_agent: str) -> str:
@@ -131,7 +131,9 @@ def decode_managers(entries: Any, trusted: bool = False) -> Managers:
         name = str(entry.get("manager", ""))
         operation = entry["operation"]
         version = str(entry.get("apiVersion", ""))
-        manager = Manager(name, operation, version if operation == UPDATE else "", str(entry.get("subresource", "")))
+        manager = FieldManagerKey(
+            name, operation, version if operation == UPDATE else "", str(entry.get("subresource", ""))
+        )
         managers[manager] = ManagedFieldSet(fields, version, str(entry.get("time", "")))
     return managers
 
@@ -219,7 +221,7 @@ def served_managers(info: ResourceInfo, managers: Managers) -> Managers:
 
 def compare_in_all_versions(
     info: ResourceInfo, managers: Managers, before: Any, after: Any, ignored: Fields
-) -> structured_merge.Comparison:
+) -> structured_merge.FieldSetDiff:
     """Diffs two objects in every API version that a field manager has used."""
     equal = eq if info.custom is None else json_equal  # other kinds have no field for both 1 and true
     comparison = structured_merge.compare(before, after, root_schema(info), equal).without(ignored)
@@ -239,7 +241,7 @@ def compare_in_all_versions(
 
 
 def take_ownership(
-    managers: Managers, comparison: structured_merge.Comparison, without: Manager | None = None
+    managers: Managers, comparison: structured_merge.FieldSetDiff, without: FieldManagerKey | None = None
 ) -> tuple[Managers, Managers]:
     """Removes the fields that a write changed or deleted from the field sets of all field managers except `without`.
 
@@ -279,7 +281,7 @@ def restore_timestamps(new: dict[str, Any], old: dict[str, Any]) -> None:
         new["metadata"]["managedFields"] = stored
 
 
-def _without_timestamps(entries: Any) -> list[tuple[Manager, ManagedFieldSet]]:
+def _without_timestamps(entries: Any) -> list[tuple[FieldManagerKey, ManagedFieldSet]]:
     """The entries without their times, in the stored order: another order counts as a change."""
     return [(manager, replace(owned, time="")) for manager, owned in decode_managers(entries, trusted=True).items()]
 
@@ -289,7 +291,7 @@ def strip_unmanaged(fields: Fields) -> Fields:
 
 
 def record_update(
-    managers: Managers, comparison: structured_merge.Comparison, manager: Manager, api_version: str, now: str
+    managers: Managers, comparison: structured_merge.FieldSetDiff, manager: FieldManagerKey, api_version: str, now: str
 ) -> Managers:
     """Returns the managers after recording the changes of an Update (non-apply) operation by `manager`."""
     owned = strip_unmanaged(fieldset.union(comparison.modified, comparison.added))
@@ -316,13 +318,13 @@ def _cap_updaters(managers: Managers) -> Managers:
     )
     surplus = len(updaters) - _MAX_UPDATERS
     buckets = {entry.api_version for entry in updaters if entry.name == _ANCIENT_CHANGES}
-    by_bucket: dict[Manager, list[ManagedFieldSet]] = {}
+    by_bucket: dict[FieldManagerKey, list[ManagedFieldSet]] = {}
     for manager in updaters:
         if surplus <= 0:
             break
         if manager.name == _ANCIENT_CHANGES:
             continue
-        by_bucket.setdefault(Manager(_ANCIENT_CHANGES, UPDATE, manager.api_version, ""), []).append(
+        by_bucket.setdefault(FieldManagerKey(_ANCIENT_CHANGES, UPDATE, manager.api_version, ""), []).append(
             managers.pop(manager)
         )
         surplus -= 1 if manager.api_version in buckets else 0
@@ -347,7 +349,7 @@ def _creator_fields(info: ResourceInfo, obj: dict[str, Any]) -> Fields:
             new = structured_merge.compare(empty_object(root_schema(info)), obj, root_schema(info)).without(
                 ignored_fields(info, "")
             )
-        except structured_merge.MissingKeyError:
+        except structured_merge.MissingListKeyError:
             return {}
         fields = fieldset.sort_fields(strip_unmanaged(fieldset.union(new.modified, new.added)))
         if cache_key:
@@ -389,13 +391,13 @@ def update(
             new["metadata"]["managedFields"] = [_entry(manager, UPDATE, info.api_version, now, fields, subresource)]
         return
     before = without_managed_fields(old) if old is not None else empty_object(root_schema(info))
-    identity = manager_of(manager, UPDATE, info, subresource)
+    identity = field_manager_key(manager, UPDATE, info, subresource)
     managers = served_managers(info, managers)
     try:
         comparison = compare_in_all_versions(
             info, managers, before, without_managed_fields(new), ignored_fields(info, subresource)
         )
         managers = record_update(managers, comparison, identity, info.api_version, now)
-    except (structured_merge.MissingKeyError, StatusError):  # from a conversion webhook
+    except (structured_merge.MissingListKeyError, StatusError):  # from a conversion webhook
         managers = {}
     set_managed_fields(new, managers, stored)

@@ -67,7 +67,7 @@ def apply(doc: dict[str, Any], patch: dict[str, Any], info: HasGroupVersionKind)
         raise error.status() from None
 
 
-def field_of(node: SchemaNode, key: str) -> Field:
+def field_patch_metadata(node: SchemaNode, key: str) -> Field:
     """Returns the patch metadata (strategy, merge key) of a field. Untyped values are replaced as a whole."""
     if isinstance(node, ObjectNode):
         return node.fields.get(key, _UNTYPED)
@@ -94,10 +94,10 @@ def _merge_map(original: dict[str, Any], patch: dict[str, Any], node: SchemaNode
             continue
         current = original.get(key)
         if isinstance(current, dict) and isinstance(value, dict):
-            field = field_of(node, key)
+            field = field_patch_metadata(node, key)
             original[key] = value if _strategy(field) == "replace" else _merge_map(current, value, field.node)
         elif isinstance(current, list) and isinstance(value, list):
-            original[key] = _merge_list(current, value, field_of(node, key), deletes)
+            original[key] = _merge_list(current, value, field_patch_metadata(node, key), deletes)
         elif not deletes:
             _put(original, key, value)
     return original
@@ -166,7 +166,7 @@ def _merge_ordered_lists(original: dict[str, Any], patch: dict[str, Any], node: 
         for value in (old, new):
             if value is not None and not isinstance(value, list):
                 raise bad_request(f"expected a slice, but received a {json_type_name(value)}")
-        field = field_of(node, key)
+        field = field_patch_metadata(node, key)
         if new is not None:
             _check_order(new, order, field.merge_key)
         if old is None and new is None:

@@ -47,26 +47,26 @@ _COMPOSITE_NODES = (ObjectNode, MapNode, ListNode, DeducedNode)
 _SCALARS = frozenset((str, int, bool, float))
 
 
-class MissingKeyError(ValueError):
+class MissingListKeyError(ValueError):
     """A list item lacks its key fields, or `fieldsV1` in a template's managedFields is not a map."""
 
 
-class Comparison(Struct):
+class FieldSetDiff(Struct):
     """The sets of fields that a write modified, added and removed, from which managedFields are updated."""
 
     modified: Fields = {}
     added: Fields = {}
     removed: Fields = {}
     #: The same differences by the names that the fields have in other versions.
-    by_version: "dict[str, Comparison]" = {}
+    by_version: "dict[str, FieldSetDiff]" = {}
     #: Says whether two values are equal.
     equal: Callable[[Any, Any], bool] = eq
 
-    def without(self, ignored: Fields) -> "Comparison":
+    def without(self, ignored: Fields) -> "FieldSetDiff":
         if not ignored:
             return self
         strip = fieldset.without_prefixes
-        return Comparison(strip(self.modified, ignored), strip(self.added, ignored), strip(self.removed, ignored))
+        return FieldSetDiff(strip(self.modified, ignored), strip(self.added, ignored), strip(self.removed, ignored))
 
 
 def is_granular_map(value: Any, schema: Field) -> bool:
@@ -94,10 +94,10 @@ def is_in_atomic_item(schema: Field, steps: Iterable[str | int]) -> bool:
         if isinstance(step, int):
             if is_atomic or not isinstance(schema.node, ListNode) or not _associative(schema):
                 return True
-            schema = item_of(schema)
+            schema = list_item_schema(schema)
         else:
             is_atomic = is_atomic or schema.atomic or (isinstance(schema.node, ObjectNode) and schema.node.atomic)
-            schema = child_of(schema, step)
+            schema = child_schema(schema, step)
     return False
 
 
@@ -105,21 +105,21 @@ def _associative(schema: Field) -> bool:
     return schema.list_type in ("map", "set") if schema.list_type else "merge" in schema.strategies
 
 
-def child_of(schema: Field, name: str) -> Field:
+def child_schema(schema: Field, name: str) -> Field:
     node = schema.node
     if isinstance(node, ObjectNode):
         return node.fields.get(name, DEDUCED)
     return node.element_field if isinstance(node, MapNode) else DEDUCED
 
 
-def item_of(schema: Field) -> Field:
+def list_item_schema(schema: Field) -> Field:
     assert isinstance(schema.node, ListNode)
     return schema.node.element_field
 
 
 def _schema_at(schema: Field, step: str) -> Field:
     """The type behind an element of a path."""
-    return item_of(schema) if isinstance(schema.node, ListNode) else child_of(schema, step[2:])
+    return list_item_schema(schema) if isinstance(schema.node, ListNode) else child_schema(schema, step[2:])
 
 
 def path_element(item: Any, schema: Field) -> str:
@@ -137,7 +137,7 @@ def path_element(item: Any, schema: Field) -> str:
         if (value := item.get(name)) is not None or (value := _default_key(schema, name)) is not None:
             keys[name] = value
     if not keys:
-        raise MissingKeyError(element_error(item, schema))
+        raise MissingListKeyError(element_error(item, schema))
     return fieldset.key_element(keys)
 
 
@@ -190,15 +190,15 @@ def _group_by_key(items: list[Any] | None, schema: Field) -> dict[str, list[Any]
     return groups
 
 
-def compare(old: Any, new: Any, schema: Field, equal: Callable[[Any, Any], bool] = eq) -> Comparison:
+def compare(old: Any, new: Any, schema: Field, equal: Callable[[Any, Any], bool] = eq) -> FieldSetDiff:
     """Compares two states of an object by their schema, and returns the sets of added, modified and removed fields."""
-    comparison = Comparison(equal=equal)
+    comparison = FieldSetDiff(equal=equal)
     if not equal(old, new):
         _compare(old, new, schema, (), comparison)
     return comparison
 
 
-def _compare(old: Any, new: Any, schema: Field, path: Path, comparison: Comparison) -> None:
+def _compare(old: Any, new: Any, schema: Field, path: Path, comparison: FieldSetDiff) -> None:
     """Records the differences between two unequal values."""
     if old is _ABSENT or new is _ABSENT:
         subtree, fields = (new, comparison.added) if old is _ABSENT else (old, comparison.removed)
@@ -210,7 +210,7 @@ def _compare(old: Any, new: Any, schema: Field, path: Path, comparison: Comparis
         new = new or {}
         for name in new | old:
             if not comparison.equal(old_value := old.get(name, _ABSENT), new_value := new.get(name, _ABSENT)):
-                _compare(old_value, new_value, child_of(schema, name), (*path, f"f:{name}"), comparison)
+                _compare(old_value, new_value, child_schema(schema, name), (*path, f"f:{name}"), comparison)
     elif _both_granular(is_associative_list, old, new, schema):
         _compare_items(old, new, schema, path, comparison)
     else:
@@ -219,7 +219,7 @@ def _compare(old: Any, new: Any, schema: Field, path: Path, comparison: Comparis
         for value, fields in ((old, comparison.removed), (new, comparison.added)):  # a free-form field may become a map
             if value and is_granular_map(value, schema):
                 fieldset.insert_subtree(
-                    fields, path, {f"f:{k}": _all_fields(v, child_of(schema, k)) for k, v in value.items()}
+                    fields, path, {f"f:{k}": _all_fields(v, child_schema(schema, k)) for k, v in value.items()}
                 )
 
 
@@ -228,7 +228,7 @@ def _check_nested_managed_fields(value: Any, schema: Field) -> None:
     if schema.name == "managedFields" and isinstance(value, list):
         for entry in value:
             if not isinstance((entry or {}).get("fieldsV1"), dict | None):
-                raise MissingKeyError("fieldsV1: expected map")
+                raise MissingListKeyError("fieldsV1: expected map")
 
 
 def _both_granular(shape: Callable[[Any, Field], bool], old: Any, new: Any, schema: Field) -> bool:
@@ -247,9 +247,9 @@ def _all_fields(value: Any, schema: Field) -> Fields:
     fields: Fields = {}
     if value and is_granular_map(value, schema):
         for name, item in value.items():
-            fields[f"f:{name}"] = {} if type(item) in _SCALARS else _all_fields(item, child_of(schema, name))
+            fields[f"f:{name}"] = {} if type(item) in _SCALARS else _all_fields(item, child_schema(schema, name))
     elif value and is_associative_list(value, schema):
-        part = item_of(schema)
+        part = list_item_schema(schema)
         for step, items in _group_by_key(value, schema).items():
             fields[step] = _all_fields(items[0], part) if len(items) == 1 else {}
     else:
@@ -261,10 +261,10 @@ def _all_fields(value: Any, schema: Field) -> Fields:
     return fields
 
 
-def _compare_items(old: Any, new: Any, schema: Field, path: Path, comparison: Comparison) -> None:
+def _compare_items(old: Any, new: Any, schema: Field, path: Path, comparison: FieldSetDiff) -> None:
     before = _group_by_key(old, schema)
     after = _group_by_key(new, schema)
-    item = item_of(schema)
+    item = list_item_schema(schema)
     for step in dict.fromkeys((*after, *before)):
         old_items = before.get(step)
         new_items = after.get(step)
@@ -289,7 +289,7 @@ def _single(items: list[Any] | None) -> Any:
     return items[0] if items is not None and len(items) == 1 else _ABSENT
 
 
-def to_fields(value: Any, schema: Field) -> Fields:
+def to_field_set(value: Any, schema: Field) -> Fields:
     """Returns the set of all fields in an applied value, which its server-side apply field manager will own."""
     return _to_field_node(value, schema, False) or {}
 
@@ -300,15 +300,17 @@ def _to_field_node(value: Any, schema: Field, is_member: bool) -> Fields | None:
     if value and is_granular_map(value, schema):
         declared = schema.node.fields if isinstance(schema.node, ObjectNode) else {}
         for name, item in value.items():
-            node = {} if type(item) in _SCALARS else _to_field_node(item, child_of(schema, name), name not in declared)
+            node = (
+                {} if type(item) in _SCALARS else _to_field_node(item, child_schema(schema, name), name not in declared)
+            )
             if node is not None:
                 fields[f"f:{name}"] = node
     elif is_associative_list(value, schema):
         for step, items in _group_by_key(value, schema).items():
-            fields[step] = _to_field_node(items[0], item_of(schema), True) if len(items) == 1 else {}
+            fields[step] = _to_field_node(items[0], list_item_schema(schema), True) if len(items) == 1 else {}
     else:
         return {}
-    return fieldset.node_of(is_member, fields)
+    return fieldset.make_field_set_node(is_member, fields)
 
 
 def merge(old: Any, new: Any, schema: Field) -> Any:
@@ -320,7 +322,7 @@ def merge(old: Any, new: Any, schema: Field) -> Any:
     if is_granular_map(new, schema) and isinstance(old, dict):
         merged = dict(old)
         for name, item in new.items():
-            merged[name] = merge(old.get(name), item, child_of(schema, name))
+            merged[name] = merge(old.get(name), item, child_schema(schema, name))
         return merged
     if is_associative_list(new, schema) and isinstance(old, list):
         return _merge_items(old, new, schema)
@@ -347,12 +349,12 @@ def with_markers(value: Any, applied: Any, schema: Field) -> Any:
         for name, item in applied.items():
             current = decoded.get(name)
             left_out = not item and name not in decoded
-            result = EXPLICIT_EMPTY if left_out else with_markers(current, item, child_of(schema, name))
+            result = EXPLICIT_EMPTY if left_out else with_markers(current, item, child_schema(schema, name))
             if result is not current:
                 marked[name] = result
         return {**decoded, **marked} if marked else value
     if is_associative_list(applied, schema):
-        part = item_of(schema)
+        part = list_item_schema(schema)
         keys = _key_names(schema)
         items = [
             with_markers(
@@ -393,7 +395,7 @@ def _merge_items(old: list[Any], new: list[Any], schema: Field) -> list[Any]:
         old_by_key[step] = None if step in old_by_key else value
     new_keys = set(after)
     shared = deque(step for step in after if step in old_by_key)
-    item = item_of(schema)
+    item = list_item_schema(schema)
     result: list[Any] = []
     done: set[str] = set()
     left = right = 0
@@ -446,7 +448,7 @@ def reconcile_with_schema(fields: Fields, schema: Field) -> Fields:
     return result
 
 
-def remove(value: Any, fields: Fields, schema: Field) -> Any:
+def remove_fields(value: Any, fields: Fields, schema: Field) -> Any:
     """Returns `value` without the fields in the managedFields set `fields`.
 
     Maps and lists that become empty are kept.
@@ -458,16 +460,16 @@ def remove(value: Any, fields: Fields, schema: Field) -> Any:
             if node is None:
                 result[name] = item
             elif not fieldset.is_member(node):
-                result[name] = remove(item, node, child_of(schema, name))
+                result[name] = remove_fields(item, node, child_schema(schema, name))
         return result
     if is_associative_list(value, schema):
         items = []
-        part = item_of(schema)
+        part = list_item_schema(schema)
         for item in value:
             node = fields.get(path_element(item, schema))
             if node is None:
                 items.append(item)
             elif not fieldset.is_member(node):
-                items.append(remove(item, node, part))
+                items.append(remove_fields(item, node, part))
         return items
     return value

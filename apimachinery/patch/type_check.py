@@ -86,7 +86,7 @@ def _check_list(value: Any, schema: Field, path: Path) -> Iterator[SchemaViolati
             if step in seen:
                 yield SchemaViolation(path, f"{_DUPLICATE} for key {fieldset.format_path((step,))}")
             seen.add(step)
-        yield from _check(item, structured_merge.item_of(schema), (*path, step))
+        yield from _check(item, structured_merge.list_item_schema(schema), (*path, step))
 
 
 def _scalar_error(value: Any, node: nodes.SchemaNode) -> str:

@@ -18,7 +18,7 @@ WATCH_MEDIA_TYPE = f"{MEDIA_TYPE};stream=watch"
 PARTIAL = "PartialObjectMetadata"
 
 
-def open_envelope(data: bytes) -> tuple[str, str, bytes]:
+def unwrap_envelope(data: bytes) -> tuple[str, str, bytes]:
     """Unwraps a runtime.Unknown envelope into (apiVersion, kind, message). Raises WireError if it is malformed."""
     if not data.startswith(PREFIX):
         raise WireError("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")
@@ -32,14 +32,14 @@ def open_envelope(data: bytes) -> tuple[str, str, bytes]:
 def _bytes_fields(data: bytes, start: int) -> dict[int, bytes]:
     return {
         number: data[offset:stop]
-        for number, wire_type, offset, stop in wire.fields(data, start, len(data))
+        for number, wire_type, offset, stop in wire.iter_wire_fields(data, start, len(data))
         if wire_type == wire.LENGTH
     }
 
 
-def close_envelope(api_version: str, kind: str, message: bytes) -> bytes:
-    meta = wire.length_field(1, api_version.encode()) + wire.length_field(2, kind.encode())
-    return b"".join((PREFIX, *map(wire.length_field, (1, 2, 3, 4), (meta, message, b"", b""))))
+def wrap_in_envelope(api_version: str, kind: str, message: bytes) -> bytes:
+    meta = wire.encode_bytes_field(1, api_version.encode()) + wire.encode_bytes_field(2, kind.encode())
+    return b"".join((PREFIX, *map(wire.encode_bytes_field, (1, 2, 3, 4), (meta, message, b"", b""))))
 
 
 def _node(api_version: str, kind: str) -> ObjectNode:
@@ -60,7 +60,7 @@ def supports_kind(group: str, version: str, kind: str) -> bool:
 
 def decode(data: bytes) -> dict[str, Any]:
     """Decodes an enveloped protobuf object, including `apiVersion` and `kind`. Raises WireError if it is malformed."""
-    return decode_message(*open_envelope(data))
+    return decode_message(*unwrap_envelope(data))
 
 
 def decode_message(api_version: str, kind: str, message: bytes) -> dict[str, Any]:
@@ -70,16 +70,16 @@ def decode_message(api_version: str, kind: str, message: bytes) -> dict[str, Any
 
 def encode(obj: dict[str, Any]) -> bytes:
     """Encodes an object, list or Status as enveloped protobuf. Raises WireError for kinds without a protobuf form."""
-    return close_envelope(obj.get("apiVersion", ""), obj.get("kind", ""), encode_message(obj))
+    return wrap_in_envelope(obj.get("apiVersion", ""), obj.get("kind", ""), encode_message(obj))
 
 
 def encode_list(api_version: str, list_kind: str, metadata: dict[str, Any], items: Iterable[bytes]) -> bytes:
     """Encodes a list from items that are already protobuf messages without envelopes."""
     meta = _node("v1", "Status").fields["metadata"].node
     assert isinstance(meta, ObjectNode)
-    parts = [wire.length_field(1, messages.encode(meta, metadata))]
-    parts.extend(wire.length_field(2, item) for item in items)
-    return close_envelope(api_version, list_kind, b"".join(parts))
+    parts = [wire.encode_bytes_field(1, messages.encode(meta, metadata))]
+    parts.extend(wire.encode_bytes_field(2, item) for item in items)
+    return wrap_in_envelope(api_version, list_kind, b"".join(parts))
 
 
 def encode_message(obj: dict[str, Any]) -> bytes:
@@ -89,11 +89,13 @@ def encode_message(obj: dict[str, Any]) -> bytes:
     if kind == PARTIAL and api_version.startswith("meta.k8s.io/"):  # metadata of any kind, including custom ones
         meta = object_meta()
         assert isinstance(meta, ObjectNode)
-        return wire.length_field(1, messages.encode(meta, obj["metadata"]))
+        return wire.encode_bytes_field(1, messages.encode(meta, obj["metadata"]))
     return messages.encode(_node(api_version or "v1", kind), obj)  # discovery of the core group has no apiVersion
 
 
 def watch_frame(event_type: str, envelope: bytes) -> bytes:
     """Encodes a watch event: a four-byte length, then the event with the enveloped object."""
-    event = wire.length_field(1, event_type.encode()) + wire.length_field(2, wire.length_field(1, envelope))
+    event = wire.encode_bytes_field(1, event_type.encode()) + wire.encode_bytes_field(
+        2, wire.encode_bytes_field(1, envelope)
+    )
     return len(event).to_bytes(4, "big") + event

@@ -82,7 +82,7 @@ def decode(node: ObjectNode, data: bytes) -> dict[str, Any]:
 def _decode_object(type_name: str, parent: ObjectNode, data: bytes, start: int, end: int) -> dict[str, Any]:
     slots = message_fields(type_name, parent)
     out: dict[str, Any] = {}
-    for number, wire_type, offset, stop in wire.fields(data, start, end):
+    for number, wire_type, offset, stop in wire.iter_wire_fields(data, start, end):
         slot = slots.get(number)
         if slot is None:
             continue
@@ -127,13 +127,13 @@ def _append(items: list[Any], element: SchemaNode, data: bytes, wire_type: int, 
 def _add_entry(entries: dict[str, Any], element: SchemaNode, data: bytes, start: int, end: int) -> None:
     key = ""
     value = element.zero()
-    for number, wire_type, offset, stop in wire.fields(data, start, end):
+    for number, wire_type, offset, stop in wire.iter_wire_fields(data, start, end):
         if number == 1:
             _expect(wire_type)
             key = data[offset:stop].decode()
         elif number == 2 and isinstance(element, ListNode):
             value = []
-            for inner, inner_wire_type, inner_offset, inner_stop in wire.fields(data, offset, stop):
+            for inner, inner_wire_type, inner_offset, inner_stop in wire.iter_wire_fields(data, offset, stop):
                 if inner == 1:
                     _append(value, element.element, data, inner_wire_type, inner_offset, inner_stop)
         elif number == 2:
@@ -177,7 +177,7 @@ def _decode_value(node: SchemaNode, data: bytes, wire_type: int, offset: int, st
 def _decode_special(node: SchemaNode, data: bytes, start: int, end: int) -> Any:
     """Types that are messages in protobuf, but scalars or arbitrary values in JSON."""
     parts: dict[int, Any] = {}
-    for number, wire_type, offset, stop in wire.fields(data, start, end):
+    for number, wire_type, offset, stop in wire.iter_wire_fields(data, start, end):
         _expect(wire_type, _SPECIAL_WIRE_TYPES.get(type(node), {1: LENGTH}).get(number, wire_type))
         parts[number] = data[offset:stop] if wire_type == LENGTH else offset
     if isinstance(node, QuantityNode):
@@ -224,7 +224,7 @@ def _decode_raw_extension(raw: bytes) -> Any:
 def _decode_union(node: UnionNode, data: bytes, start: int, end: int) -> Any:
     schema, other = node.options
     result: Any = None
-    for number, wire_type, offset, stop in wire.fields(data, start, end):
+    for number, wire_type, offset, stop in wire.iter_wire_fields(data, start, end):
         if isinstance(other, BooleanNode):
             if number == 1 and result is None:
                 result = offset != 0
@@ -247,7 +247,7 @@ def _encode_message(type_name: str, parent: ObjectNode, obj: dict[str, Any]) -> 
     out = []
     for slot in message_fields(type_name, parent).values():
         if slot.embedded:
-            out.append(wire.length_field(slot.number, _encode_message(slot.embedded, parent, obj)))
+            out.append(wire.encode_bytes_field(slot.number, _encode_message(slot.embedded, parent, obj)))
             continue
         value = obj.get(slot.name)
         if value is None:
@@ -257,7 +257,7 @@ def _encode_message(type_name: str, parent: ObjectNode, obj: dict[str, Any]) -> 
             out.extend(_encode_field(slot.number, node.element, item) for item in value)
         elif isinstance(node, MapNode):
             out.extend(
-                wire.length_field(slot.number, _encode_map_entry(node.element, key, value[key]))
+                wire.encode_bytes_field(slot.number, _encode_map_entry(node.element, key, value[key]))
                 for key in sorted(value)
             )
         else:
@@ -266,23 +266,23 @@ def _encode_message(type_name: str, parent: ObjectNode, obj: dict[str, Any]) -> 
 
 
 def _encode_map_entry(element: SchemaNode, key: str, value: Any) -> bytes:
-    head = wire.length_field(1, key.encode())
+    head = wire.encode_bytes_field(1, key.encode())
     if isinstance(element, ListNode):
         items = b"".join(_encode_field(1, element.element, item) for item in value)
-        return head + wire.length_field(2, items)
+        return head + wire.encode_bytes_field(2, items)
     return head + _encode_field(2, element, value)
 
 
 def _encode_field(number: int, node: SchemaNode, value: Any) -> bytes:
     if isinstance(node, StringNode):
-        return wire.length_field(number, value.encode())
+        return wire.encode_bytes_field(number, value.encode())
     if isinstance(node, ObjectNode):
-        return wire.length_field(number, _encode_message(node.name, node, value))
+        return wire.encode_bytes_field(number, _encode_message(node.name, node, value))
     if isinstance(node, IntegerNode | BooleanNode):
-        return wire.number_field(number, int(value))
+        return wire.encode_varint_field(number, int(value))
     if isinstance(node, NumberNode):
-        return wire.double_field(number, float(value))
-    return wire.length_field(number, _encode_payload(node, value))
+        return wire.encode_double_field(number, float(value))
+    return wire.encode_bytes_field(number, _encode_payload(node, value))
 
 
 def _encode_payload(node: SchemaNode, value: Any) -> bytes:
@@ -291,25 +291,29 @@ def _encode_payload(node: SchemaNode, value: Any) -> bytes:
     if isinstance(node, BytesNode):
         return b64decode(value)
     if isinstance(node, QuantityNode):
-        return wire.length_field(1, str(value).encode())
+        return wire.encode_bytes_field(1, str(value).encode())
     if isinstance(node, IntOrStringNode):
         is_text = isinstance(value, str)
         number, text = (0, value) if is_text else (value, "")
-        return wire.number_field(1, int(is_text)) + wire.number_field(2, number) + wire.length_field(3, text.encode())
+        return (
+            wire.encode_varint_field(1, int(is_text))
+            + wire.encode_varint_field(2, number)
+            + wire.encode_bytes_field(3, text.encode())
+        )
     if isinstance(node, TimeNode):
         whole, _, fraction = value.rstrip("Z").partition(".")
         moment = datetime.fromisoformat(f"{whole}+00:00") - _EPOCH
         seconds = moment.days * 86400 + moment.seconds
         nanos = int(f"{fraction:0<9}") if node.micro and fraction else 0
-        return wire.number_field(1, seconds) + wire.number_field(2, nanos)
+        return wire.encode_varint_field(1, seconds) + wire.encode_varint_field(2, nanos)
     if isinstance(node, UnionNode):
         schema, other = node.options
         if isinstance(other, BooleanNode):
             if isinstance(value, bool):
-                return wire.number_field(1, int(value))
-            return wire.number_field(1, 1) + _encode_field(2, schema, value)
+                return wire.encode_varint_field(1, int(value))
+            return wire.encode_varint_field(1, 1) + _encode_field(2, schema, value)
         if isinstance(value, list) and isinstance(other, ListNode):
             return b"".join(_encode_field(2, other.element, item) for item in value)
         return _encode_field(1, schema, value)
     assert isinstance(node, AnyNode)
-    return wire.length_field(1, orjson.dumps(value))
+    return wire.encode_bytes_field(1, orjson.dumps(value))

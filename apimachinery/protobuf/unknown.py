@@ -32,7 +32,7 @@ def unknown_fields(node: ObjectNode, message: bytes) -> list[UnknownField]:
 def _in_message(type_name: str, parent: ObjectNode, data: bytes, path: FieldPath) -> Iterator[UnknownField]:
     slots = message_fields(type_name, parent)
     indexes: dict[int, int] = {}
-    for number, wire_type, start, end in wire.fields(data, 0, len(data)):
+    for number, wire_type, start, end in wire.iter_wire_fields(data, 0, len(data)):
         value = start if wire_type == wire.VARINT else data[start:end]
         slot = slots.get(number)
         if slot is None:
@@ -53,6 +53,6 @@ def _in_value(node: SchemaNode, data: bytes, path: FieldPath) -> Iterator[Unknow
     if isinstance(node, ObjectNode):
         yield from _in_message(node.name, node, data, path)
     elif isinstance(node, MapNode) and isinstance(node.element, ObjectNode):
-        entry = {number: data[start:end] for number, _, start, end in wire.fields(data, 0, len(data))}
+        entry = {number: data[start:end] for number, _, start, end in wire.iter_wire_fields(data, 0, len(data))}
         key = entry.get(1, b"").decode(errors="replace")
         yield from _in_value(node.element, entry.get(2, b""), (*path, key))

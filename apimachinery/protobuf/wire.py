@@ -31,7 +31,7 @@ def read_varint(data: bytes, offset: int, end: int) -> tuple[int, int]:
             raise WireError("proto: integer overflow")
 
 
-def fields(data: bytes, offset: int, end: int) -> Iterator[tuple[int, int, int, int]]:
+def iter_wire_fields(data: bytes, offset: int, end: int) -> Iterator[tuple[int, int, int, int]]:
     """Yields (field number, wire type, start, end) for each field of the protobuf message in `data[offset:end]`.
 
     Start and end delimit the payload. For a varint, start is its value and end is -1.
@@ -65,13 +65,13 @@ def read_double(data: bytes, offset: int) -> float:
     return _DOUBLE.unpack_from(data, offset)[0]
 
 
-def number_field(number: int, value: int) -> bytes:
+def encode_varint_field(number: int, value: int) -> bytes:
     return varint(number << 3 | VARINT) + varint(value)
 
 
-def length_field(number: int, payload: bytes) -> bytes:
+def encode_bytes_field(number: int, payload: bytes) -> bytes:
     return varint(number << 3 | LENGTH) + varint(len(payload)) + payload
 
 
-def double_field(number: int, value: float) -> bytes:
+def encode_double_field(number: int, value: float) -> bytes:
     return varint(number << 3 | FIXED64) + _DOUBLE.pack(value)

@@ -66,7 +66,7 @@ _OTHER_FORMS = ("io.k8s.api.resource.v1beta1.ResourceClaim", "io.k8s.api.resourc
 _STRUCTS = (nodes.ObjectNode, nodes.AnyNode, nodes.IntOrStringNode, nodes.UnionNode, nodes.TimeNode, nodes.QuantityNode)
 
 
-class Types(Struct, frozen=True):
+class BuiltinTypeIndex(Struct, frozen=True):
     """The schemas of all built-in API types, indexed by OpenAPI definition name and by group, version and kind."""
 
     by_name: Mapping[str, nodes.SchemaNode]
@@ -90,7 +90,7 @@ class _Builder:
             type_error = "boolean or JSON schema expected" if suffix == "Bool" else ""
             self.nodes[name] = nodes.UnionNode(f"v1.JSONSchemaPropsOr{suffix}", schema, option, type_error=type_error)
 
-    def build(self, eager: bool) -> Types:
+    def build(self, eager: bool) -> BuiltinTypeIndex:
         """With `eager`, builds all types now, otherwise each at its first use; then the schemas stay in memory."""
         kinds: dict[GroupVersionKind, nodes.ObjectNode] = {}
         for name, schema in self._raw.items():
@@ -104,7 +104,7 @@ class _Builder:
             node.atomic = schema.get("x-kubernetes-map-type") == "atomic"
             for item in schema.get(_KINDS, ()):
                 kinds[GroupVersionKind(item["group"], item["version"], item["kind"])] = node
-        return Types(self.nodes, kinds)
+        return BuiltinTypeIndex(self.nodes, kinds)
 
     def _fields(self, name: str) -> dict[str, nodes.Field]:
         schema = self._raw[name]
@@ -163,7 +163,7 @@ class _Builder:
         return _ANY
 
 
-#: The `compact_schemas` of an earlier process, if `prepare` was called.
+#: The `compact_schemas` of an earlier process, if `preload_schemas` was called.
 _prepared: dict[str, Any] = {}
 
 
@@ -172,7 +172,7 @@ def compact_schemas() -> dict[str, Any]:
     return _without_descriptions(served_schemas())
 
 
-def prepare(schemas: Mapping[str, Any]) -> None:
+def preload_schemas(schemas: Mapping[str, Any]) -> None:
     """Preloads the built-in API schemas that `compact_schemas` returned in an earlier process.
 
     This is much faster than parsing the full schema file. Call it before the first schema lookup.
@@ -225,7 +225,7 @@ def _without_descriptions(value: Any) -> Any:
 
 
 @lru_cache(maxsize=1)
-def types() -> Types:
+def types() -> BuiltinTypeIndex:
     """Returns the schema nodes of all built-in kinds. The raw schemas are freed afterwards, unless preloaded."""
     return _Builder(_prepared).build(eager=False) if _prepared else _Builder(served_schemas()).build(eager=True)
 

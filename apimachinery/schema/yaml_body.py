@@ -81,7 +81,7 @@ _Loader.add_constructor(
 )
 
 
-def split(text: str) -> list[str]:
+def split_documents(text: str) -> list[str]:
     """Splits multi-document YAML into the texts of its non-empty documents."""
     return [part for part in _SEPARATOR.split(text) if part.strip()]
 

@@ -13,7 +13,7 @@ from apimachinery.fields import SPEC, STATUS, forbidden, invalid, quote
 from apiserver.admission.chain import Plugin, admission_denied
 from apiserver.admission.rbac_escalation import only_gc_fields_changed
 from apiserver.authz.rbac import MASTERS
-from apiserver.interfaces import AdmissionRequest, Attributes, Operation
+from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Operation
 from component_base.pki import organizations
 from kinds.parts.fields import semantic_equal
 
@@ -27,7 +27,9 @@ class _SignerPlugin(Plugin):
 
     async def _is_authorized_for_signer(self, request: AdmissionRequest, verb: str, signer: str) -> bool:
         for name in (signer, f"{signer.partition('/')[0]}/*"):
-            if await self._is_authorized(Attributes(request.user, verb, "", GROUP, "*", "signers", name=name)):
+            if await self._is_authorized(
+                AuthorizationAttributes(request.user, verb, "", GROUP, "*", "signers", name=name)
+            ):
                 return True
         return False
 

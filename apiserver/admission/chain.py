@@ -12,16 +12,16 @@ from apiserver.interfaces import (
     AccessDecision,
     Admission,
     AdmissionRequest,
-    Attributes,
+    AuthorizationAttributes,
     Authorizer,
-    Objects,
+    InternalObjectClient,
     Operation,
     authorize_or_deny,
 )
 from apiserver.webhooks.client import WebhookClient
 from component_base.clock import Clock
-from component_base.distribution import Distribution
-from component_base.flags import Values
+from component_base.distribution import HistogramBuckets
+from component_base.flags import FlagValues
 from component_base.free_memory import clear_when_idle
 from component_base.metrics_text import MetricFamily, format_labels, register_collector
 from component_base.rng import Rng
@@ -37,8 +37,8 @@ MAX_CACHED_SELECTIONS = 1000
 class PluginDependencies(NamedTuple):
     """The dependencies passed to every admission plugin; `values` holds the parsed flags."""
 
-    values: Values
-    objects: Objects
+    values: FlagValues
+    objects: InternalObjectClient
     authorizer: Authorizer
     clock: Clock
     rng: Rng
@@ -89,7 +89,7 @@ class Plugin:
     async def validate(self, request: AdmissionRequest) -> None:
         """Validates the request without changing it. Raises StatusError to deny it."""
 
-    async def _is_authorized(self, attributes: Attributes) -> bool:
+    async def _is_authorized(self, attributes: AuthorizationAttributes) -> bool:
         """Returns whether the authorizer grants an additional permission that the request needs."""
         decision, _ = await authorize_or_deny(self._authorizer, attributes)
         return decision is AccessDecision.ALLOW
@@ -105,7 +105,7 @@ class _Phase(Struct, frozen=True):
     timing: "AdmissionLatency"
 
 
-class Chain(Admission):
+class AdmissionChain(Admission):
     """Runs admission plugins in order; the first denial fails the request.
 
     If a webhook changed the object, all mutating plugins are reinvoked: an earlier plugin may have to default or deny
@@ -126,7 +126,7 @@ class Chain(Admission):
     def _clear_cache(self) -> None:
         self._phase_cache.clear()
 
-    def watch_plugin_configs(self, objects: Objects, always_active: Collection[str] = ()) -> None:
+    def watch_plugin_configs(self, objects: InternalObjectClient, always_active: Collection[str] = ()) -> None:
         """Watches the resources that configure plugins, so that unconfigured plugins are skipped.
 
         Plugins named in `always_active` are never skipped.
@@ -228,8 +228,8 @@ ADMIT, VALIDATE = "admit", "validate"
 class AdmissionLatency(Struct, frozen=True):
     """Latency histograms of one plugin, or of a whole admission phase, for one operation."""
 
-    admitted: Distribution
-    rejected: Distribution
+    admitted: HistogramBuckets
+    rejected: HistogramBuckets
 
 
 #: Keyed by (plugin name, phase, operation). An empty name stands for the whole phase.
@@ -238,7 +238,7 @@ _timings: dict[tuple[str, str, str], AdmissionLatency] = {}
 
 def get_latency_metric(name: str, step: str, operation: str) -> AdmissionLatency:
     return _timings.setdefault(
-        (name, step, operation), AdmissionLatency(Distribution(LATENCY_BUCKETS), Distribution(LATENCY_BUCKETS))
+        (name, step, operation), AdmissionLatency(HistogramBuckets(LATENCY_BUCKETS), HistogramBuckets(LATENCY_BUCKETS))
     )
 
 

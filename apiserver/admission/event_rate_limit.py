@@ -17,7 +17,7 @@ from serving.config_file import StrictConfig, decode
 DEFAULT_CACHE_SIZE = 4096
 
 
-class Limit(StrictConfig, frozen=True):
+class EventLimit(StrictConfig, frozen=True):
     type: Literal["Server", "Namespace", "User", "SourceAndObject"]
     qps: Annotated[int, Meta(gt=0)]
     burst: Annotated[int, Meta(gt=0)]
@@ -25,10 +25,10 @@ class Limit(StrictConfig, frozen=True):
     cacheSize: Annotated[int, Meta(ge=0)] = 0
 
 
-class Configuration(StrictConfig, frozen=True):
+class EventRateLimitConfiguration(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
-    limits: Annotated[tuple[Limit, ...], Meta(min_length=1)]
+    limits: Annotated[tuple[EventLimit, ...], Meta(min_length=1)]
 
 
 class EventRateLimit(Plugin):
@@ -39,7 +39,9 @@ class EventRateLimit(Plugin):
     lacks_configuration = True
 
     def configure(self, data: bytes) -> None:
-        config = decode(data, "Configuration", ("v1alpha1",), Configuration, "eventratelimit.admission.k8s.io")
+        config = decode(
+            data, "Configuration", ("v1alpha1",), EventRateLimitConfiguration, "eventratelimit.admission.k8s.io"
+        )
         self._limits = [
             (limit.type, TokenBuckets(limit.qps, limit.burst, limit.cacheSize or DEFAULT_CACHE_SIZE))
             for limit in config.limits

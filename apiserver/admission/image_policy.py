@@ -12,7 +12,7 @@ from apiserver.interfaces import AdmissionRequest
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.ttl_cache import TtlCache
-from serving.config_file import StrictConfig, decode_part
+from serving.config_file import StrictConfig, decode_legacy_config_field
 
 log = logging.getLogger(__name__)
 DOMAIN = ".image-policy.k8s.io/"
@@ -57,7 +57,7 @@ class ImagePolicyWebhook(Plugin):
         self._cache: TtlCache[ImageReviewStatus] = TtlCache(dependencies.clock)
 
     def configure(self, data: bytes) -> None:
-        config = decode_part(data, "imagePolicy", ImagePolicy)
+        config = decode_legacy_config_field(data, "imagePolicy", ImagePolicy)
         self._default_allow = config.defaultAllow
         self._cache_ttls = config.duration_seconds("denyTTL", 30.0), config.duration_seconds("allowTTL", 300.0)
         backoff = config.duration_seconds("retryBackoff", 0.5, 0.001, 300.0)

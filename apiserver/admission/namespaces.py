@@ -5,7 +5,7 @@ from collections import OrderedDict
 from apimachinery import Obj, errors
 from apimachinery.errors import StatusError
 from apiserver.admission.chain import WRITE_OPERATIONS, Plugin, PluginDependencies, admission_denied
-from apiserver.interfaces import AdmissionRequest, Objects, Operation
+from apiserver.interfaces import AdmissionRequest, InternalObjectClient, Operation
 from kinds.resources import require
 
 NAMESPACES = require("v1", "namespaces")
@@ -39,7 +39,7 @@ class NamespaceAutoProvision(Plugin):
             raise admission_denied(request, error) from error
 
 
-async def find_namespace(objects: Objects, name: str) -> Obj:
+async def find_namespace(objects: InternalObjectClient, name: str) -> Obj:
     """Returns a Namespace from the watch cache, falling back to etcd. Raises StatusError 404."""
     return await objects.get_or_raise(NAMESPACES, "", name)
 
@@ -63,7 +63,7 @@ class NamespaceLifecycle(Plugin):
 
     def _on_namespace_change(self, old: Obj | None, new: Obj | None) -> None:
         """Tracks the active namespaces, as a fast path for most requests."""
-        if new is not None and phase(new) == "Active":
+        if new is not None and namespace_phase(new) == "Active":
             self._active.add(new["metadata"]["name"])
         elif (namespace := new or old) is not None:
             self._active.discard(namespace["metadata"]["name"])
@@ -85,7 +85,7 @@ class NamespaceLifecycle(Plugin):
         if request.namespace in self._active and request.namespace not in self._deleted:
             return
         namespace = await self._get_namespace(request.namespace)
-        if request.operation is Operation.CREATE and phase(namespace) == "Terminating":
+        if request.operation is Operation.CREATE and namespace_phase(namespace) == "Terminating":
             reason = f"unable to create new content in namespace {request.namespace} because it is being terminated"
             denial = admission_denied(request, reason)
             assert denial.details is not None
@@ -101,10 +101,10 @@ class NamespaceLifecycle(Plugin):
         """The namespace from the cache, or from etcd if the cache may be behind. Raises StatusError 404."""
         namespace = self._objects.get(NAMESPACES, "", name)
         recently_deleted = self._deleted.get(name, 0.0) > self._clock.monotonic()
-        if namespace is None or (recently_deleted and phase(namespace) == "Active"):
+        if namespace is None or (recently_deleted and namespace_phase(namespace) == "Active"):
             return await self._objects.get_or_raise(NAMESPACES, "", name, bypass_cache=True)
         return namespace
 
 
-def phase(namespace: Obj) -> str:
+def namespace_phase(namespace: Obj) -> str:
     return str((namespace.get("status") or {}).get("phase") or "Active")

@@ -13,7 +13,7 @@ from apiserver.admission.certificates import csr_subject
 from apiserver.admission.chain import CORE, WRITE_OPERATIONS, Plugin, PluginDependencies, admission_denied
 from apiserver.authz import references
 from apiserver.authz.node import LEASE_NAMESPACE, NODE_PREFIX, node_identity
-from apiserver.interfaces import AdmissionRequest, Attributes, Operation
+from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Operation
 from component_base.pki import common_name
 from kinds.resources import require
 
@@ -172,7 +172,9 @@ class NodeRestriction(Plugin):
         a resource.
         """
         target = {"namespace": request.namespace, "name": request.name}
-        if not await self._is_authorized(Attributes(request.user, verb, version="v1", resource=resource, **target)):
+        if not await self._is_authorized(
+            AuthorizationAttributes(request.user, verb, version="v1", resource=resource, **target)
+        ):
             reason = f"{request.user.name} is not authorized to request {credential}"
             raise admission_denied(request, f"{description} not found in pod spec volume, {reason}")
 

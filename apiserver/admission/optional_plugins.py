@@ -8,7 +8,7 @@ from apimachinery import Obj
 from apimachinery.fields import SPEC, Path, aggregate, not_supported
 from apimachinery.gvk import split_api_version
 from apiserver.admission.chain import CORE, PODS, Plugin, PluginDependencies, admission_denied
-from apiserver.interfaces import AdmissionRequest, Attributes, Operation
+from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Operation
 from kinds.podspec.validation import each_container
 from kinds.rbac.rules import ALL
 
@@ -102,14 +102,16 @@ class OwnerReferencesPermissionEnforcement(Plugin):
         if request.operation is Operation.UPDATE:
             info = request.info
             target = {"namespace": request.namespace, "name": request.name}
-            attributes = Attributes(request.user, "delete", "", info.group, info.version, info.plural, **target)
+            attributes = AuthorizationAttributes(
+                request.user, "delete", "", info.group, info.version, info.plural, **target
+            )
             if not await self._is_authorized(attributes):
                 raise admission_denied(request, "cannot set an ownerRef on a resource you can't delete")
         already_blocking = {entry.get("uid") for entry in old if entry.get("blockOwnerDeletion")}
         blocking = [
             entry for entry in new if entry.get("blockOwnerDeletion") and entry.get("uid") not in already_blocking
         ]
-        wildcard_attributes = Attributes(request.user, "update", "", ALL, ALL, ALL, "finalizers", name=ALL)
+        wildcard_attributes = AuthorizationAttributes(request.user, "update", "", ALL, ALL, ALL, "finalizers", name=ALL)
         if blocking and not await self._is_authorized(wildcard_attributes):
             for owner in blocking:
                 await self._check_blocking(request, owner)
@@ -122,7 +124,7 @@ class OwnerReferencesPermissionEnforcement(Plugin):
             raise admission_denied(
                 request, f"{prefix} in this case because cannot find RESTMapping for the owner's kind"
             )
-        attributes = Attributes(
+        attributes = AuthorizationAttributes(
             request.user,
             "update",
             group=group,

@@ -5,14 +5,14 @@ import logging
 from apimachinery import features
 from apiserver.admission import (
     certificates,
-    classes,
+    class_plugins,
     namespaces,
     optional_plugins,
     pods_and_nodes,
     tolerations,
     webhooks,
 )
-from apiserver.admission.chain import Chain, Plugin, PluginDependencies
+from apiserver.admission.chain import AdmissionChain, Plugin, PluginDependencies
 from apiserver.admission.event_rate_limit import EventRateLimit
 from apiserver.admission.image_policy import ImagePolicyWebhook
 from apiserver.admission.limit_ranger import LimitRanger
@@ -44,22 +44,22 @@ ALL_ORDERED_PLUGINS: tuple[type[Plugin] | str, ...] = (
     ImagePolicyWebhook,
     PodSecurity,
     pods_and_nodes.PodNodeSelector,
-    classes.Priority,
+    class_plugins.Priority,
     tolerations.DefaultTolerationSeconds,
     tolerations.PodTolerationRestriction,
     EventRateLimit,
     tolerations.ExtendedResourceToleration,
-    classes.DefaultStorageClass,
-    classes.StorageObjectInUseProtection,
+    class_plugins.DefaultStorageClass,
+    class_plugins.StorageObjectInUseProtection,
     "PodGroupProtection",
     optional_plugins.OwnerReferencesPermissionEnforcement,
-    classes.PersistentVolumeClaimResize,
-    classes.RuntimeClass,
+    class_plugins.PersistentVolumeClaimResize,
+    class_plugins.RuntimeClass,
     certificates.CertificateApproval,
     certificates.CertificateSigning,
     certificates.ClusterTrustBundleAttest,
     certificates.CertificateSubjectRestriction,
-    classes.DefaultIngressClass,
+    class_plugins.DefaultIngressClass,
     optional_plugins.DenyServiceExternalIPs,
     pods_and_nodes.PodTopologyLabels,
     "PodGroupWorkloadExists",
@@ -83,7 +83,7 @@ def add_flags(flags: FlagSet) -> None:
     flags.integer("default-unreachable-toleration-seconds", 300, "how long pods stay on a node that is unreachable")
 
 
-def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> Chain:
+def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> AdmissionChain:
     """Builds the admission chain from the flags. `rbac` is None if RBAC is not an authorization mode.
 
     Raises OSError, or ValueError naming the invalid flag.
@@ -114,14 +114,14 @@ def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> Chain:
     ]
     if rbac is not None:
         always.append(EscalationCheck(dependencies.authorizer, rbac))
-    chain = Chain(_without_gated(plugins), clock, _without_gated(always))
+    chain = AdmissionChain(_without_gated(plugins), clock, _without_gated(always))
     always_active = set[str]()
     if file := values["admission-control-config-file"]:
-        from apiserver.admission import manifests  # lazy import: rarely needed
+        from apiserver.admission import static_manifests  # lazy import: rarely needed
 
-        directories = manifests.configure(plugins, file, clock)
+        directories = static_manifests.configure_plugins(plugins, file, clock)
         chain.background = [
-            manifests.watch_manifests(plugin, directories[plugin.name], clock)
+            static_manifests.watch_manifests(plugin, directories[plugin.name], clock)
             for plugin in plugins
             if plugin.name in directories
         ]

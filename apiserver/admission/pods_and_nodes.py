@@ -14,7 +14,7 @@ from kinds.parts.fields import semantic_equal
 from kinds.podspec.resources import is_sidecar, parse_resource_list, requests
 from kinds.resources import require
 from kubeclient.contracts.node_features import RESIZE_INIT_CONTAINERS, RESIZE_POD
-from serving.config_file import decode_part
+from serving.config_file import decode_legacy_config_field
 
 NODES = require("v1", "nodes")
 
@@ -157,7 +157,7 @@ class PodNodeSelector(Plugin):
     _allowed_labels: Mapping[str, Mapping[str, str]] = {}
 
     def configure(self, data: bytes) -> None:
-        config = decode_part(data, "podNodeSelectorPluginConfig", dict[str, str])
+        config = decode_legacy_config_field(data, "podNodeSelectorPluginConfig", dict[str, str])
         selectors = {name: _parse_selector(selector) for name, selector in config.items()}
         self._default = selectors.pop("clusterDefaultNodeSelector", {})
         self._allowed_labels = selectors

@@ -8,7 +8,7 @@ from apimachinery.errors import StatusError
 from apimachinery.fields import aggregate, quote
 from apiserver.admission.chain import Plugin, admission_denied
 from apiserver.authz.rbac import GROUP, MASTERS, RbacIndex
-from apiserver.interfaces import AdmissionRequest, Attributes, Authorizer
+from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Authorizer
 from kinds.rbac.rules import ALL, AccessRule, quoted_list, uncovered_rules
 
 CLUSTER_ADMIN_RULES = (AccessRule((ALL,), (ALL,), (ALL,)), AccessRule((ALL,), paths=(ALL,)))
@@ -58,7 +58,7 @@ class EscalationCheck(Plugin):
 
     async def _has_permission(self, request: AdmissionRequest, verb: str, plural: str, name: str) -> bool:
         return await self._is_authorized(
-            Attributes(request.user, verb, "", GROUP, ALL, plural, namespace=request.namespace, name=name)
+            AuthorizationAttributes(request.user, verb, "", GROUP, ALL, plural, namespace=request.namespace, name=name)
         )
 
     def _confirm_no_escalation(

@@ -15,7 +15,14 @@ from apiserver.admission.chain import Plugin
 from apiserver.authn.impersonation import NODE_NAME
 from apiserver.authn.service_account import split_username
 from apiserver.authz.denial import forbidden as denied
-from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, Operation, User, authorize_or_deny
+from apiserver.interfaces import (
+    AccessDecision,
+    AdmissionRequest,
+    AuthorizationAttributes,
+    Operation,
+    User,
+    authorize_or_deny,
+)
 from apiserver.registry import admin_access
 from kinds.parts.fields import semantic_equal
 
@@ -39,7 +46,7 @@ class ResourceClaimStatusAuthorization(Plugin):
         new = request.new.get("status") or {}
         old = (request.old or {}).get("status") or {}
         field_errors = await admin_access.validate_status_update(self._objects, request.namespace, new, old)
-        attributes = Attributes(
+        attributes = AuthorizationAttributes(
             request.user, request.verb, "", GROUP, request.info.version, "resourceclaims", "status", request.namespace
         )
         field_errors += [
@@ -49,7 +56,9 @@ class ResourceClaimStatusAuthorization(Plugin):
         if field_errors:
             raise errors.invalid(GROUP, "ResourceClaim", request.name, field_errors)
 
-    async def _check_binding_permission(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
+    async def _check_binding_permission(
+        self, attributes: AuthorizationAttributes, new: Obj, old: Obj
+    ) -> list[FieldError]:
         if all(semantic_equal(new.get(field), old.get(field)) for field in ("allocation", "reservedFor")):
             return []
         denial = await self._authorization_error(replace(attributes, subresource="binding", namespace=""))
@@ -59,7 +68,9 @@ class ResourceClaimStatusAuthorization(Plugin):
         detail = f"changing status.allocation or status.reservedFor {needed}: {denial.message}"
         return [forbidden(_STATUS.child("allocation"), detail)]
 
-    async def _check_driver_permissions(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
+    async def _check_driver_permissions(
+        self, attributes: AuthorizationAttributes, new: Obj, old: Obj
+    ) -> list[FieldError]:
         if not new.get("allocation"):  # without an allocation there are no devices to report on
             return []
         node_scopes = ["associated-node", "arbitrary-node"]
@@ -83,7 +94,7 @@ class ResourceClaimStatusAuthorization(Plugin):
                 )
         return field_errors
 
-    async def _authorization_error(self, attributes: Attributes) -> StatusError | None:
+    async def _authorization_error(self, attributes: AuthorizationAttributes) -> StatusError | None:
         decision, reason = await authorize_or_deny(self._authorizer, attributes)
         return None if decision is AccessDecision.ALLOW else denied(attributes, reason)
 

@@ -244,5 +244,5 @@ def _is_charged(request: AdmissionRequest) -> bool:
         changes_scope = (deadlines[0] is None) is not (deadlines[1] is None)
         return request.subresource == "resize" or (not request.subresource and changes_scope)
     if kind == quota.PVCS and request.subresource == "status":
-        return not quota.has_same_usage(request.old or {}, request.obj or {})
+        return not quota.has_same_pvc_usage(request.old or {}, request.obj or {})
     return not request.subresource and kind in CHARGED_ON_UPDATE

@@ -32,8 +32,8 @@ class ServiceAccount(Plugin):
         if request.subresource or request.operation is not Operation.CREATE:
             return
         pod = request.new
-        if is_mirror(pod):
-            check_mirror(request, pod)
+        if is_mirror_pod(pod):
+            check_mirror_pod_references(request, pod)
             return
         spec = pod.setdefault("spec", {})
         name = spec.get("serviceAccountName") or DEFAULT_ACCOUNT
@@ -53,22 +53,22 @@ class ServiceAccount(Plugin):
         pod = request.new
         if request.operation is Operation.UPDATE and request.subresource == "ephemeralcontainers":
             account = await self._get_service_account(request, pod["spec"].get("serviceAccountName") or "")
-            if enforces_secrets(account):
+            if enforces_mountable_secrets(account):
                 check_secret_references(
                     request, account, {"ephemeralContainers": pod["spec"].get("ephemeralContainers")}
                 )
             return
         if request.subresource or request.operation is not Operation.CREATE:
             return
-        if is_mirror(pod):
-            check_mirror(request, pod)
+        if is_mirror_pod(pod):
+            check_mirror_pod_references(request, pod)
             return
         name = pod["spec"].get("serviceAccountName")
         if not name:
             message = f"no service account specified for pod {request.namespace}/{pod['metadata'].get('name', '')}"
             raise admission_denied(request, message)
         account = await self._get_service_account(request, name)
-        if enforces_secrets(account):
+        if enforces_mountable_secrets(account):
             check_secret_references(request, account, pod["spec"])
 
     async def _get_service_account(self, request: AdmissionRequest, name: str) -> Obj:
@@ -120,11 +120,11 @@ def token_volume() -> dict[str, Any]:
     }
 
 
-def is_mirror(pod: Obj) -> bool:
+def is_mirror_pod(pod: Obj) -> bool:
     return references.MIRROR_POD_ANNOTATION in (pod.get("metadata", {}).get("annotations") or {})
 
 
-def check_mirror(request: AdmissionRequest, pod: Obj) -> None:
+def check_mirror_pod_references(request: AdmissionRequest, pod: Obj) -> None:
     """Denies mirror pods that reference API objects, since the node would gain permission to read them."""
     spec = pod.get("spec") or {}
     if spec.get("serviceAccountName"):
@@ -137,7 +137,7 @@ def check_mirror(request: AdmissionRequest, pod: Obj) -> None:
                 raise admission_denied(request, "a mirror pod may not use ServiceAccountToken volume projections")
 
 
-def enforces_secrets(account: Obj) -> bool:
+def enforces_mountable_secrets(account: Obj) -> bool:
     text = (account["metadata"].get("annotations") or {}).get(ENFORCE_ANNOTATION, "false")
     try:
         return parse_boolean(text)

@@ -11,8 +11,8 @@ from apimachinery.fields import Path, aggregate
 from apiserver.admission.chain import PODS, Plugin, PluginDependencies
 from apiserver.admission.namespaces import find_namespace
 from apiserver.interfaces import AdmissionRequest, Operation
-from kinds.parts.resource_validation import is_extended
-from kinds.podspec import node_matching, placement, resources
+from kinds.parts.resource_validation import is_extended_resource
+from kinds.podspec import node_matching, resources, scheduling_validation
 from serving.config_file import StrictConfig, decode
 
 NOT_READY = "node.kubernetes.io/not-ready"
@@ -63,7 +63,7 @@ class ExtendedResourceToleration(Plugin):
             name
             for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ()))
             for name in (container.get("resources") or {}).get("requests") or ()
-            if is_extended(name)
+            if is_extended_resource(name)
         }
         existing = spec.get("tolerations") or []
         known = frozenset(tolerations_of(spec)) if requested else ()
@@ -161,7 +161,7 @@ WHITELIST_ANNOTATION = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
 MEMORY_PRESSURE = Toleration("node.kubernetes.io/memory-pressure", "Exists", effect="NoSchedule")
 
 
-class Configuration(StrictConfig, frozen=True):
+class TolerationRestrictionConfig(StrictConfig, frozen=True):
     """PodTolerationRestriction's cluster-wide settings, for namespaces without the annotations."""
 
     apiVersion: str
@@ -180,9 +180,9 @@ class PodTolerationRestriction(Plugin):
 
     def configure(self, data: bytes) -> None:
         group = "podtolerationrestriction.admission.k8s.io"
-        config = decode(data, "Configuration", ("v1alpha1",), Configuration, group)
+        config = decode(data, "Configuration", ("v1alpha1",), TolerationRestrictionConfig, group)
         for name, listed in (("default", config.default), ("whitelist", config.whitelist)):
-            if field_errors := placement.validate_tolerations(listed, Path(name)):
+            if field_errors := scheduling_validation.validate_tolerations(listed, Path(name)):
                 raise ValueError(aggregate(field_errors))
         self._default = tolerations_of({"tolerations": config.default})
         self._cluster_whitelist = tolerations_of({"tolerations": config.whitelist})

@@ -12,7 +12,7 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.schema.nodes import DecodeError
 from apimachinery.selectors import Selector
 from apiserver.admission.namespaces import find_namespace
-from apiserver.interfaces import AdmissionRequest, Objects, Operation
+from apiserver.interfaces import AdmissionRequest, InternalObjectClient, Operation
 from apiserver.webhooks import admission_review
 from kinds import write_strategy
 
@@ -39,14 +39,16 @@ def matches_object_selector(selector: Selector, request: AdmissionRequest) -> bo
     )
 
 
-async def matches_namespace_selector(selector: Selector, request: AdmissionRequest, objects: Objects) -> bool:
+async def matches_namespace_selector(
+    selector: Selector, request: AdmissionRequest, objects: InternalObjectClient
+) -> bool:
     """Whether the selector matches the request's namespace, or the Namespace it is about. Raises StatusError 404."""
     is_namespace = request.info.group_resource == "namespaces"
     if selector.is_everything or not (request.namespace or is_namespace):
         return True
     if is_namespace and not request.subresource and request.operation in (Operation.CREATE, Operation.UPDATE):
         return selector.matches(labels_of(request.obj))
-    return selector.matches(labels_of(await find_namespace(objects, admission_review.namespace_of(request))))
+    return selector.matches(labels_of(await find_namespace(objects, admission_review.admission_namespace(request))))
 
 
 def labels_of(obj: Obj | None) -> dict[str, str]:

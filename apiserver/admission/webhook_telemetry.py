@@ -27,7 +27,7 @@ _rejections = Counter(
 failed_open = Counter(f"{_PREFIX}fail_open_count", "Webhook calls that failed open", ("name", "type"))
 
 
-def observe(name: str, kind: str, operation: str, seconds: float, code: int, error_type: str) -> None:
+def record_webhook_call(name: str, kind: str, operation: str, seconds: float, code: int, error_type: str) -> None:
     """Records the metrics of one webhook call. `error_type` is the rejection's error type, or "" if it was admitted."""
     rejected = "true" if error_type else "false"
     _latency.observe(seconds, name, kind, operation, rejected)

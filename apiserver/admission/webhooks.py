@@ -22,7 +22,7 @@ from apiserver.interfaces import AdmissionRequest, Operation
 from apiserver.request.metrics import record_wait_time
 from apiserver.webhooks import admission_review as review
 from apiserver.webhooks.client import WebhookError, parse_client_config
-from apiserver.webhooks.matching import Invocation, Webhook, WebhookIndex, rule_attributes
+from apiserver.webhooks.matching import Webhook, WebhookIndex, WebhookInvocation, rule_attributes
 
 if TYPE_CHECKING:
     from apiserver.webhooks.credentials import WebhookCredentials
@@ -55,7 +55,7 @@ class Webhooks(Plugin):
         #: Client credentials for webhooks, if the admission configuration names a kubeconfig.
         self.credentials: WebhookCredentials | None = None
 
-    async def _should_call(self, invocation: Invocation, request: AdmissionRequest) -> bool:
+    async def _should_call(self, invocation: WebhookInvocation, request: AdmissionRequest) -> bool:
         """Whether selectors and match conditions fit; rules were checked before. Raises StatusError 404, 403."""
         hook = invocation.hook
         if not matches_object_selector(hook.object_selector, request) or not await matches_namespace_selector(
@@ -85,7 +85,7 @@ class Webhooks(Plugin):
         return result.matches
 
     async def _call(
-        self, invocation: Invocation, request: AdmissionRequest, mutating: bool
+        self, invocation: WebhookInvocation, request: AdmissionRequest, mutating: bool
     ) -> review.AdmissionResponse:
         """Calls the webhook and returns its response.
 
@@ -117,7 +117,7 @@ class Webhooks(Plugin):
 
     async def _dispatch(
         self,
-        invocation: Invocation,
+        invocation: WebhookInvocation,
         request: AdmissionRequest,
         index: int,
         on_allowed: Callable[[review.AdmissionResponse], Awaitable[None]] | None = None,
@@ -132,7 +132,7 @@ class Webhooks(Plugin):
             if not response.allowed:
                 code = 400
                 error_type = "no_error"
-                raise review.denial(hook.name, response.result)
+                raise review.webhook_denial_error(hook.name, response.result)
             if on_allowed is not None:
                 await on_allowed(response)
         except WebhookCallError as error:
@@ -152,7 +152,9 @@ class Webhooks(Plugin):
         finally:
             elapsed = self._clock.monotonic() - started
             record_wait_time(elapsed)
-            webhook_telemetry.observe(hook.name, self.kind, request.operation.value, elapsed, code, error_type)
+            webhook_telemetry.record_webhook_call(
+                hook.name, self.kind, request.operation.value, elapsed, code, error_type
+            )
 
 
 class MutatingWebhooks(Webhooks):
@@ -180,7 +182,7 @@ class MutatingWebhooks(Webhooks):
                 reinvocation.called.add(hook.key)
         reinvocation.last_output = canonical_json(request.obj)
 
-    async def _call_and_patch(self, invocation: Invocation, request: AdmissionRequest, index: int) -> bool:
+    async def _call_and_patch(self, invocation: WebhookInvocation, request: AdmissionRequest, index: int) -> bool:
         """Calls one webhook; returns whether it has changed the object."""
         before = canonical_json(request.obj)
         patch = b""
@@ -227,7 +229,7 @@ class ValidatingWebhooks(Webhooks):
 
 
 async def apply_webhook_patch(
-    invocation: Invocation, request: AdmissionRequest, response: review.AdmissionResponse
+    invocation: WebhookInvocation, request: AdmissionRequest, response: review.AdmissionResponse
 ) -> None:
     """Applies the JSON patch of a mutating webhook's response to the request's object.
 

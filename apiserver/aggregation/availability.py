@@ -15,7 +15,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.aggregation.backends import APISERVICES, AggregatedServer, APIServiceIndex
 from apiserver.aggregation.forwarding import BackendTransport, BackendUnreachableError
-from apiserver.interfaces import Objects, User
+from apiserver.interfaces import InternalObjectClient, User
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.webhooks.service_resolver import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
@@ -82,7 +82,9 @@ class _LastCheck(Struct):
 class AvailabilityController:
     """Probes extension API servers and maintains the `Available` condition of their APIServices."""
 
-    def __init__(self, objects: Objects, backends: APIServiceIndex, transport: BackendTransport, clock: Clock) -> None:
+    def __init__(
+        self, objects: InternalObjectClient, backends: APIServiceIndex, transport: BackendTransport, clock: Clock
+    ) -> None:
         self._objects = objects
         self._backends = backends
         self._transport = transport

@@ -15,7 +15,7 @@ from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError
 from apimachinery.gvk import version_rank
 from apiserver.catalog import DYNAMIC_PRIORITY, Catalog
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.webhooks.service_resolver import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
 from kinds.resources import GROUP_VERSIONS, require
@@ -59,7 +59,7 @@ class AggregatedServer(Struct, frozen=True):
 class APIServiceIndex:
     """An index of the APIServices that are backed by a Service."""
 
-    def __init__(self, objects: Objects) -> None:
+    def __init__(self, objects: InternalObjectClient) -> None:
         self._objects = objects
         self._remote: dict[tuple[str, str], AggregatedServer] = {}
         #: Set when an APIService changes; `backend_changed` also for its Service and endpoints. Each has one reader.
@@ -145,14 +145,14 @@ class APIServiceIndex:
             if (existing := self._remote.get(key)) is not None and existing.name == old["metadata"]["name"]:
                 del self._remote[key]
         if new is not None and new["spec"].get("service"):
-            backend = backend_of(new)
+            backend = server_for_api_service(new)
             self._remote[backend.group, backend.version] = backend
         self.generation += 1
         self.changed.set()
         self.backend_changed.set()
 
 
-def backend_of(obj: Obj) -> AggregatedServer:
+def server_for_api_service(obj: Obj) -> AggregatedServer:
     spec = obj["spec"]
     service = spec["service"]
     try:
@@ -220,7 +220,7 @@ def reconcile_api_service(existing: Obj, obj: Obj, starting: bool) -> Obj | None
     return {**existing, "metadata": {**existing["metadata"], "labels": labels}, "spec": obj["spec"]}
 
 
-def is_obsolete(existing: Obj, names: set[str], starting: bool) -> bool:
+def is_obsolete_api_service(existing: Obj, names: set[str], starting: bool) -> bool:
     """Returns whether an auto-registered APIService should be deleted because it is not among the served `names`."""
     managed = automanaged_mode(existing)
     return existing["metadata"]["name"] not in names and (managed == ALWAYS or (managed == ON_START and starting))
@@ -229,7 +229,7 @@ def is_obsolete(existing: Obj, names: set[str], starting: bool) -> bool:
 class AutoRegisterController:
     """Maintains an APIService for every built-in and CRD group version."""
 
-    def __init__(self, objects: Objects, catalog: Catalog, clock: Clock) -> None:
+    def __init__(self, objects: InternalObjectClient, catalog: Catalog, clock: Clock) -> None:
         self._objects = objects
         self._catalog = catalog
         self._clock = clock
@@ -267,5 +267,5 @@ class AutoRegisterController:
                     lambda old, obj=obj: reconcile_api_service(old, obj, starting),  # type: ignore[misc]
                 )
         for existing in list(self._objects.list(APISERVICES)):
-            if is_obsolete(existing, set(desired), starting):
+            if is_obsolete_api_service(existing, set(desired), starting):
                 await self._objects.delete(APISERVICES, "", existing["metadata"]["name"])

@@ -16,9 +16,9 @@ from apimachinery.errors import StatusError
 from apiserver.aggregation.availability import AGGREGATOR_USER
 from apiserver.aggregation.backends import AggregatedServer, APIServiceIndex
 from apiserver.aggregation.forwarding import BackendTransport, BackendUnreachableError
-from apiserver.discovery.serve import from_legacy
+from apiserver.discovery.serve import resource_list_to_aggregated
 from apiserver.openapi.documents import V2Fragment
-from apiserver.openapi.schemas import reachable, references
+from apiserver.openapi.schemas import reachable_schemas, referenced_names
 from apiserver.openapi.v2_document import hash_definition
 from component_base.clock import Clock
 
@@ -113,7 +113,7 @@ class RemoteDiscovery:
         response = await self._transport.get(backend, backend.path, AGGREGATOR_USER, DISCOVERY_TIMEOUT_SECONDS)
         if response.status_code != 200:
             raise ValueError(f"{backend.path} returned HTTP {response.status_code}")
-        return from_legacy(backend.group, backend.version, _parse_json_object(response.content))
+        return resource_list_to_aggregated(backend.group, backend.version, _parse_json_object(response.content))
 
 
 def _parse_json_object(data: bytes) -> Obj:
@@ -204,8 +204,8 @@ def merge_v2_documents(known: Mapping[str, int], others: Iterable[tuple[str, Obj
             path: item for path, item in (document.get("paths") or {}).items() if f"{path}/".startswith(f"{prefix}/")
         }
         shared = document.get("parameters") or {}
-        used = {name: shared[name] for name in references(paths, PARAMETER) if name in shared}
-        needed = reachable(document.get("definitions") or {}, references([paths, used], REFERENCE))
+        used = {name: shared[name] for name in referenced_names(paths, PARAMETER) if name in shared}
+        needed = reachable_schemas(document.get("definitions") or {}, referenced_names([paths, used], REFERENCE))
         names = {name: _unique_name(name, hash_definition(definition), hashes) for name, definition in needed.items()}
         renamed = {name: new for name, new in names.items() if name != new}
         for name, definition in needed.items():

@@ -13,9 +13,9 @@ from apiserver.aggregation.backends import AggregatedServer
 from apiserver.interfaces import User
 from apiserver.proxy import forward
 from apiserver.proxy.forward import Headers, proxy_upgrade, until_disconnect
-from apiserver.proxy.target import DIAL_TIMEOUT_SECONDS, ProxyTarget, TlsClients
+from apiserver.proxy.target import DIAL_TIMEOUT_SECONDS, ProxyTarget, TlsClientCache
 from apiserver.request.exchange import TEXT, HttpExchange
-from apiserver.request.request_info import uri_of
+from apiserver.request.request_info import raw_request_uri
 from apiserver.webhooks.service_resolver import Address, ServiceResolver, describe_dial_error
 from component_base import server_trust, tls_contexts
 from component_base.lazy_httpx import httpx
@@ -54,7 +54,7 @@ class AggregatorProxy:
         }
         if exchange.on_begin is not None:
             exchange.on_begin()  # the other server does the work of a watch from here on
-        target = ProxyTarget(address.host, address.port, path=uri_of(exchange.scope))
+        target = ProxyTarget(address.host, address.port, path=raw_request_uri(exchange.scope))
         try:
             if exchange.scope.get("extensions", {}).get("skiff.upgrade") is not None:
                 backend_stream = await self._transport.open(backend, address)
@@ -128,7 +128,7 @@ def escape_header_key(key: str) -> str:
     return quote(key, safe="!#$&'*+^`|")
 
 
-class BackendTransport(TlsClients):
+class BackendTransport(TlsClientCache):
     """HTTP clients for extension API servers, one per CA bundle and server name."""
 
     def __init__(self, services: ServiceResolver, certificate: str, key: str) -> None:

@@ -10,17 +10,22 @@ from apiserver.aggregation.discovery_and_openapi import RemoteDiscovery, RemoteO
 from apiserver.aggregation.forwarding import AggregatorProxy, BackendTransport
 from apiserver.authn.options import request_header_config
 from apiserver.catalog import Catalog
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.request.exchange import HttpExchange
 from apiserver.webhooks.service_resolver import ServiceResolver
 from component_base.clock import Clock
-from component_base.flags import Values
+from component_base.flags import FlagValues
 from component_base.tasks import spawn
 
 
-class Aggregation:
+class AggregationLayer:
     def __init__(
-        self, values: Values, objects: Objects, catalog: Catalog, services: ServiceResolver, clock: Clock
+        self,
+        values: FlagValues,
+        objects: InternalObjectClient,
+        catalog: Catalog,
+        services: ServiceResolver,
+        clock: Clock,
     ) -> None:
         """Raises OSError if a certificate file of the front proxy is missing."""
         self._backends = APIServiceIndex(objects)

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from apimachinery import Obj
 from apiserver.audit.legacy_format import format_legacy
-from apiserver.audit.log_file import RotatedFile, StandardOutput
+from apiserver.audit.log_file import RotatedFile, StdoutAuditLog
 from apiserver.audit.policy import VERSION
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import KubeconfigWebhook
@@ -33,7 +33,7 @@ MAX_BATCHES_IN_FLIGHT = 100
 FLUSH_TIMEOUT_SECONDS = 5.0
 
 
-class Truncation(Struct, frozen=True):
+class AuditTruncationLimits(Struct, frozen=True):
     """Size limits for audit events. As in upstream, an oversized event loses its bodies; if still too big, it is
     dropped.
     """
@@ -62,8 +62,8 @@ class LogBackend:
 
     def __init__(
         self,
-        file: RotatedFile | StandardOutput,
-        truncation: Truncation | None,
+        file: RotatedFile | StdoutAuditLog,
+        truncation: AuditTruncationLimits | None,
         is_strict: bool,
         is_legacy: bool = False,
     ) -> None:
@@ -122,7 +122,7 @@ class BufferedBackend:
     name: str
     send: Callable[[Sequence[bytes]], Coroutine[None, None, None]]
     close_delegate: Callable[[], Awaitable[None]]
-    truncation: Truncation | None
+    truncation: AuditTruncationLimits | None
     options: BatchOptions
     clock: Clock
 
@@ -232,7 +232,7 @@ class WebhookBackend:
         log.error("audit webhook: %d events are lost: %s", len(batch), problem)
 
 
-def encode_event(event: Obj, truncation: Truncation | None, plugin: str) -> bytes | None:
+def encode_event(event: Obj, truncation: AuditTruncationLimits | None, plugin: str) -> bytes | None:
     """Serializes an audit event to JSON, truncating it if configured.
 
     Returns None, and counts the failure, if it cannot be encoded or is too large even without request and response

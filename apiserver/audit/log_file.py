@@ -142,7 +142,7 @@ class RotatedFile:
         os.close(self._fd)
 
 
-class BrokeredFile(RotatedFile):
+class SupervisorManagedLogFile(RotatedFile):
     """An audit log file that skiff's process supervisor opens and rotates on behalf of the apiserver.
 
     While the supervisor is down, the open file keeps growing.
@@ -193,7 +193,7 @@ def _compress(path: Path) -> None:
     path.unlink()
 
 
-class StandardOutput:
+class StdoutAuditLog:
     """Writes the audit log to stdout, for `--audit-log-path=-`."""
 
     last_rotated = None

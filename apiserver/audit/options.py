@@ -7,14 +7,20 @@ from pathlib import Path
 from typing import Any
 
 from apiserver.audit import policy
-from apiserver.audit.backends import BatchOptions, BufferedBackend, LogBackend, Truncation, WebhookBackend
-from apiserver.audit.log_file import BROKER_VARIABLE, BrokeredFile, RotatedFile, RotationPolicy, StandardOutput
+from apiserver.audit.backends import AuditTruncationLimits, BatchOptions, BufferedBackend, LogBackend, WebhookBackend
+from apiserver.audit.log_file import (
+    BROKER_VARIABLE,
+    RotatedFile,
+    RotationPolicy,
+    StdoutAuditLog,
+    SupervisorManagedLogFile,
+)
 from component_base.clock import Clock
-from component_base.flags import Values
+from component_base.flags import FlagValues
 
 
 @dataclass(frozen=True, slots=True)
-class Auditing:
+class AuditPipeline:
     policy: policy.AuditPolicy
     backends: Sequence[LogBackend | BufferedBackend]
 
@@ -23,7 +29,7 @@ class Auditing:
             await backend.close()
 
 
-def build(values: Values, clock: Clock) -> Auditing | None:
+def build(values: FlagValues, clock: Clock) -> AuditPipeline | None:
     """Builds the audit policy and backends, or None if either is not configured.
 
     Raises ValueError or OSError naming the flag or file.
@@ -50,18 +56,18 @@ def build(values: Values, clock: Clock) -> Auditing | None:
     if values["audit-webhook-config-file"]:
         hook = WebhookBackend(values["audit-webhook-config-file"], values["audit-webhook-initial-backoff"], clock)
         backends.append(BufferedBackend("webhook", hook.send, hook.close, *_batching(values, "webhook"), clock))
-    return Auditing(audit_policy, tuple(backends))
+    return AuditPipeline(audit_policy, tuple(backends))
 
 
-def _build_log_backend(values: Values, clock: Clock) -> LogBackend | BufferedBackend:
+def _build_log_backend(values: FlagValues, clock: Clock) -> LogBackend | BufferedBackend:
     path = values["audit-log-path"]
     size, age, backups = (values[f"audit-log-{name}"] for name in ("maxsize", "maxage", "maxbackup"))
     rotation = RotationPolicy(size, age, backups, values["audit-log-compress"])
-    file: StandardOutput | RotatedFile
+    file: StdoutAuditLog | RotatedFile
     if path == "-":
-        file = StandardOutput()
+        file = StdoutAuditLog()
     elif broker := os.environ.get(BROKER_VARIABLE):
-        file = BrokeredFile(broker, Path(path), rotation, clock)
+        file = SupervisorManagedLogFile(broker, Path(path), rotation, clock)
     else:
         file = RotatedFile(Path(path), rotation, clock)
     mode = values["audit-log-mode"]
@@ -72,11 +78,11 @@ def _build_log_backend(values: Values, clock: Clock) -> LogBackend | BufferedBac
     return BufferedBackend("log", backend.send, backend.close, truncation, options, clock)
 
 
-def _batching(values: Values, name: str) -> tuple[Truncation | None, BatchOptions]:
+def _batching(values: FlagValues, name: str) -> tuple[AuditTruncationLimits | None, BatchOptions]:
     def flag_value(option: str) -> Any:
         return values[f"audit-{name}-{option}"]
 
-    truncation = Truncation(flag_value("truncate-max-event-size"), flag_value("truncate-max-batch-size"))
+    truncation = AuditTruncationLimits(flag_value("truncate-max-event-size"), flag_value("truncate-max-batch-size"))
     throttle = (
         (flag_value("batch-throttle-qps"), flag_value("batch-throttle-burst"))
         if flag_value("batch-throttle-enable")

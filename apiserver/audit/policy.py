@@ -11,7 +11,7 @@ import msgspec
 import yaml
 from msgspec import Meta, Struct
 
-from apiserver.interfaces import Attributes, User
+from apiserver.interfaces import AuthorizationAttributes, User
 from kinds.rbac.rules import path_covers
 
 log = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ RECEIVED, STARTED, COMPLETE, PANIC = "RequestReceived", "ResponseStarted", "Resp
 Stage = Literal["RequestReceived", "ResponseStarted", "ResponseComplete", "Panic"]
 
 
-class Level(IntEnum):
+class AuditLevel(IntEnum):
     """An audit level. Each level includes what the lower ones log."""
 
     NONE = 0
@@ -32,15 +32,15 @@ class Level(IntEnum):
     REQUEST_RESPONSE = 3
 
 
-LEVELS = {"None": Level.NONE, "Metadata": Level.METADATA, "Request": Level.REQUEST}
-LEVELS["RequestResponse"] = Level.REQUEST_RESPONSE
+LEVELS = {"None": AuditLevel.NONE, "Metadata": AuditLevel.METADATA, "Request": AuditLevel.REQUEST}
+LEVELS["RequestResponse"] = AuditLevel.REQUEST_RESPONSE
 LEVEL_NAMES = {level: name for name, level in LEVELS.items()}
 
 
 class AuditDecision(Struct, frozen=True):
     """The result of evaluating the audit policy for a request: the audit level and the `omitted` stages."""
 
-    level: Level = Level.NONE
+    level: AuditLevel = AuditLevel.NONE
     omitted: frozenset[str] = frozenset()
     omits_managed_fields: bool = False
 
@@ -59,7 +59,7 @@ class GroupResources(Struct, frozen=True):
         if self.resourceNames and not self.resources:
             raise ValueError("using resourceNames requires at least one resource")
 
-    def matches(self, attributes: Attributes) -> bool:
+    def matches(self, attributes: AuthorizationAttributes) -> bool:
         if (self.group or "") not in ("*", attributes.group):
             return False
         if not self.resources:
@@ -88,7 +88,7 @@ class AuditRule(Struct, frozen=True):
         if self.nonResourceURLs and (self.resources or self.namespaces):
             raise ValueError("rules cannot apply to both regular resources and non-resource URLs")
 
-    def matches(self, user: User | None, attributes: Attributes) -> bool:
+    def matches(self, user: User | None, attributes: AuthorizationAttributes) -> bool:
         """Returns whether the rule matches. If authentication failed (`user` is None), user and group rules do not."""
         if self.users and (user is None or user.name not in self.users):
             return False
@@ -118,7 +118,7 @@ class AuditPolicy(Struct, frozen=True):
     rules: tuple[tuple[AuditRule, AuditDecision], ...]
     default: AuditDecision
 
-    def decide(self, user: User | None, attributes: Attributes) -> AuditDecision:
+    def decide(self, user: User | None, attributes: AuthorizationAttributes) -> AuditDecision:
         """Returns the audit level and omitted stages of the first matching rule. Unmatched requests are not logged."""
         return next((decision for rule, decision in self.rules if rule.matches(user, attributes)), self.default)
 
@@ -144,4 +144,4 @@ def load(text: str) -> AuditPolicy:
         rules.append(
             (rule, AuditDecision(LEVELS[rule.level], omitted_stages | (rule.omitStages or frozenset()), rule_omits))
         )
-    return AuditPolicy(tuple(rules), AuditDecision(Level.NONE, omitted_stages, policy_omits))
+    return AuditPolicy(tuple(rules), AuditDecision(AuditLevel.NONE, omitted_stages, policy_omits))

@@ -12,8 +12,8 @@ import orjson
 
 from apimachinery import Obj, timestamps
 from apimachinery.patch.managed_fields import without_managed_fields
-from apiserver.audit.policy import LEVEL_NAMES, RECEIVED, VERSION, AuditDecision, Level
-from apiserver.interfaces import Attributes, User
+from apiserver.audit.policy import LEVEL_NAMES, RECEIVED, VERSION, AuditDecision, AuditLevel
+from apiserver.interfaces import AuthorizationAttributes, User
 
 MAX_USER_AGENT = 1024
 TRUNCATED = "...TRUNCATED"
@@ -31,7 +31,7 @@ class AuditRecord:
     decision: AuditDecision
     user: User | None
     base_fields: Obj
-    attributes: Attributes
+    attributes: AuthorizationAttributes
     #: Gives the present time.
     now: Callable[[], float]
     sink: EventSink
@@ -60,20 +60,20 @@ class AuditRecord:
         if self._object_ref is not None:
             for field in ("namespace", "name", "uid", "resourceVersion"):
                 self._object_ref[field] = self._object_ref[field] or metadata.get(field)
-        if self.level >= Level.REQUEST:
+        if self.level >= AuditLevel.REQUEST:
             self._request_body = orjson.dumps(
                 _without_managed_fields(obj) if self.decision.omits_managed_fields else obj
             )
 
     def record_request_patch(self, body: bytes) -> None:
         """Records a patch as the request object. Skips a non-JSON patch, which would corrupt the log line."""
-        if self.level >= Level.REQUEST:
+        if self.level >= AuditLevel.REQUEST:
             with contextlib.suppress(orjson.JSONDecodeError):
                 self._request_body = orjson.dumps(orjson.loads(body))
 
     def record_response_object(self, body: bytes) -> None:
         """Records the JSON response body, if the audit level is RequestResponse."""
-        if self.level < Level.REQUEST_RESPONSE:
+        if self.level < AuditLevel.REQUEST_RESPONSE:
             return
         if self.decision.omits_managed_fields and b'"managedFields"' in body:
             body = orjson.dumps(_without_managed_fields(orjson.loads(body)))
@@ -84,13 +84,13 @@ class AuditRecord:
     @property
     def needs_response_body(self) -> bool:
         """Whether the audit level includes the response body and it has not been recorded yet."""
-        return self.level is Level.REQUEST_RESPONSE and not self._response_body
+        return self.level is AuditLevel.REQUEST_RESPONSE and not self._response_body
 
     # -- Writing Events
 
     def write(self, stage: str) -> bool:
         """Emits the audit event for a stage, unless the policy omits it. Returns False if it could not be stored."""
-        if self.level is Level.NONE or stage in self.decision.omitted:
+        if self.level is AuditLevel.NONE or stage in self.decision.omitted:
             return True
         return self.sink(self._event(stage))
 
@@ -122,7 +122,7 @@ class AuditRecord:
         event["requestReceivedTimestamp"] = timestamps.format_micro(self._received_at)
         event["stageTimestamp"] = timestamps.format_micro(self._received_at if stage == RECEIVED else self.now())
         annotations = self.annotations
-        if self.level < Level.REQUEST:
+        if self.level < AuditLevel.REQUEST:
             annotations = {
                 key: value for key, value in annotations.items() if not key.startswith(PATCH_ANNOTATION_PREFIX)
             }
@@ -131,7 +131,7 @@ class AuditRecord:
         return event
 
 
-def _reference(attributes: Attributes) -> Obj | None:
+def _reference(attributes: AuthorizationAttributes) -> Obj | None:
     if not attributes.resource:
         return None
     return {

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from apiserver.interfaces import ANONYMOUS, Authenticator, Credentials, User
 from component_base.clock import Clock
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.free_memory import clear_when_idle
 from component_base.metric_types import Counter
 from component_base.metrics_text import MetricFamily, register_collector
@@ -83,7 +83,7 @@ _LABELED_USERNAMES = frozenset(
 _users = Counter("authenticated_user_requests", "Authenticated requests by username", ("username",))
 authorization_attempts = Counter("authorization_attempts_total", "Requests by whether they were allowed", ("result",))
 #: Duration of authentications that missed the cache.
-_durations = {result: Distribution(BUCKETS) for result in (SUCCESS, ERROR)}
+_durations = {result: HistogramBuckets(BUCKETS) for result in (SUCCESS, ERROR)}
 
 
 def count_authenticated(name: str) -> None:

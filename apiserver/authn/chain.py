@@ -47,7 +47,7 @@ class TokenAuthenticator(Protocol):
         """
 
 
-class TokenChain:
+class UnionTokenAuthenticator:
     """Tries token authenticators in order until one accepts. Their errors are raised only if none does."""
 
     def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
@@ -82,7 +82,7 @@ class AudienceAgnosticAuthenticator:
         return await self._tokens.authenticate_token(token, shared)
 
 
-class BearerToken:
+class BearerTokenAuthenticator:
     """Authenticates the bearer token in the Authorization header or in a WebSocket subprotocol."""
 
     def __init__(self, tokens: TokenAuthenticator) -> None:

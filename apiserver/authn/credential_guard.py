@@ -1,20 +1,20 @@
 """Denials that precede all authorizers, and that no role overrides. They are additions to upstream."""
 
 from apiserver.authn.revocation import Revocations
-from apiserver.interfaces import Attributes, Objects
-from apiserver.storage.watch_cache import DELETED, Change
+from apiserver.interfaces import AuthorizationAttributes, InternalObjectClient
+from apiserver.storage.watch_cache import DELETED, WatchCacheEvent
 from kinds.resources import require
 
 _AGENT_PREFIX, _AGENTS = "system:node-agent:", "system:node-agents"
 
 
 class CredentialGuard:
-    def __init__(self, revocations: Revocations, objects: Objects) -> None:
+    def __init__(self, revocations: Revocations, objects: InternalObjectClient) -> None:
         self._revocations = revocations
         self._objects = objects
         self._nodes = require("v1", "nodes")
 
-    def on_node(self, change: Change) -> None:
+    def on_node(self, change: WatchCacheEvent) -> None:
         """Handles a Node change: on deletion, terminates the watches of that node's agents, so that they receive no new
         keys.
         """
@@ -22,7 +22,7 @@ class CredentialGuard:
             agent = _AGENT_PREFIX + change.entry.key
             self._revocations.terminate(lambda user: user.name == agent)
 
-    def denial(self, attributes: Attributes) -> str:
+    def denial(self, attributes: AuthorizationAttributes) -> str:
         """Returns the reason to deny a request before authorization, such as a revoked credential, or "" if there is
         none.
         """

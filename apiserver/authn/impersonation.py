@@ -17,7 +17,7 @@ from apimachinery.names import dns1123_subdomain
 from apiserver.authn.chain import UNAUTHENTICATED, with_authenticated_group
 from apiserver.authn.service_account import group_names, split_username
 from apiserver.authz.denial import forbidden
-from apiserver.interfaces import ANONYMOUS, AccessDecision, Attributes, Authorizer, User, authorize_or_deny
+from apiserver.interfaces import ANONYMOUS, AccessDecision, AuthorizationAttributes, Authorizer, User, authorize_or_deny
 
 EXTRA_PREFIX = "impersonate-extra-"
 AUTHENTICATION_GROUP = "authentication.k8s.io"
@@ -67,10 +67,10 @@ def node_name(user: str) -> str:
     return name if name != user and not dns1123_subdomain(name) else ""
 
 
-def required_permissions(requester: User, requested: User, mode: str = "") -> list[Attributes]:
+def required_permissions(requester: User, requested: User, mode: str = "") -> list[AuthorizationAttributes]:
     """Returns the authorization checks that an impersonation must pass; without `mode`, for the legacy verb."""
     verb, group = (f"impersonate:{mode}", AUTHENTICATION_GROUP) if mode else ("impersonate", "")
-    make_check = partial(Attributes, requester, verb, version="v1")
+    make_check = partial(AuthorizationAttributes, requester, verb, version="v1")
     account = split_username(requested.name)
     node = node_name(requested.name) if mode else ""
     if node:
@@ -88,7 +88,9 @@ def required_permissions(requester: User, requested: User, mode: str = "") -> li
     return checks
 
 
-async def impersonate(request: Attributes, headers: Mapping[str, str], authorizer: Authorizer) -> tuple[User, str]:
+async def impersonate(
+    request: AuthorizationAttributes, headers: Mapping[str, str], authorizer: Authorizer
+) -> tuple[User, str]:
     """Authorizes any impersonation, and returns the effective user and the constrained verb that allowed it, or "".
 
     Raises StatusError 400 or 403.
@@ -108,7 +110,7 @@ async def impersonate(request: Attributes, headers: Mapping[str, str], authorize
     raise first_error
 
 
-async def _authorize_mode(request: Attributes, requested: User, mode: str, authorizer: Authorizer) -> None:
+async def _authorize_mode(request: AuthorizationAttributes, requested: User, mode: str, authorizer: Authorizer) -> None:
     """Checks all permissions that impersonation in `mode` needs. Raises StatusError 403."""
     requester = request.user
     if mode == ASSOCIATED_NODE_MODE:  # one permission covers an agent's pods on all nodes

@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from apiserver.authn.chain import InvalidTokenError, TokenIdentity
-from apiserver.interfaces import Objects, User
+from apiserver.interfaces import InternalObjectClient, User
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.clock import Clock
@@ -22,7 +22,7 @@ from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE
 log = logging.getLogger(__name__)
 
 
-class TokenFile:
+class TokenFileAuthenticator:
     """Authenticates the static tokens in `--token-auth-file`, whose lines are `token,user,uid,"group1,group2"`.
 
     Only digests are stored, so lookup time does not leak how much of a token is correct.
@@ -59,10 +59,10 @@ GROUP = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]")
 BASE_GROUP = "system:bootstrappers"
 
 
-class BootstrapTokens:
+class BootstrapTokenAuthenticator:
     """Authenticates bootstrap tokens (`abcdef.0123456789abcdef`), with which a node requests its first certificate."""
 
-    def __init__(self, objects: Objects, clock: Clock) -> None:
+    def __init__(self, objects: InternalObjectClient, clock: Clock) -> None:
         self._objects = objects
         self._clock = clock
         self._secrets = require("v1", "secrets")

@@ -7,18 +7,18 @@ from msgspec.structs import replace
 from apiserver.authn.certificates import RequestHeaderAuthenticator, X509Authenticator
 from apiserver.authn.chain import (
     AudienceAgnosticAuthenticator,
-    BearerToken,
+    BearerTokenAuthenticator,
     RequestAuthenticator,
     TokenAuthenticator,
-    TokenChain,
+    UnionTokenAuthenticator,
 )
-from apiserver.authn.opaque_tokens import VERSIONS, BootstrapTokens, TokenFile, TokenWebhook
+from apiserver.authn.opaque_tokens import VERSIONS, BootstrapTokenAuthenticator, TokenFileAuthenticator, TokenWebhook
 from apiserver.authn.service_account import ServiceAccountTokens
-from apiserver.interfaces import Authenticator, Objects
+from apiserver.interfaces import Authenticator, InternalObjectClient
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base import jwt
 from component_base.clock import Clock
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from serving.client_certificates import ClientCaPool, RequestHeaderConfig
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def add_flags(flags: FlagSet) -> None:
     flags.mapping("oidc-required-claim", {}, "claims that a token must have, with their values")
 
 
-def build_oidc(values: Values, clock: Clock) -> "OidcAuthenticator | None":
+def build_oidc(values: FlagValues, clock: Clock) -> "OidcAuthenticator | None":
     """Builds the OpenID Connect authenticator, or returns None if no flag configures one.
 
     Raises OSError, or ValueError naming the invalid flag.
@@ -74,7 +74,7 @@ def build_oidc(values: Values, clock: Clock) -> "OidcAuthenticator | None":
 
 
 def build(
-    values: Values, objects: Objects, clock: Clock, oidc: "OidcAuthenticator | None" = None
+    values: FlagValues, objects: InternalObjectClient, clock: Clock, oidc: "OidcAuthenticator | None" = None
 ) -> RequestAuthenticator:
     """Builds the authenticator chain from the flags. Raises FileNotFoundError or ValueError naming a bad file."""
     authenticators: list[Authenticator] = []
@@ -83,8 +83,8 @@ def build(
         authenticators.append(RequestHeaderAuthenticator(pool, request_header_config(values)))
     if values["client-ca-file"]:
         authenticators.append(X509Authenticator(ClientCaPool(values["client-ca-file"], clock)))
-    tokens = TokenChain(build_token_authenticators(values, objects, clock, oidc))
-    authenticators.append(BearerToken(tokens))
+    tokens = UnionTokenAuthenticator(build_token_authenticators(values, objects, clock, oidc))
+    authenticators.append(BearerTokenAuthenticator(tokens))
     authenticators += [
         replace(entry, is_first=False) for entry in authenticators if isinstance(entry, RequestHeaderAuthenticator)
     ]
@@ -98,11 +98,13 @@ def build(
 
 
 def build_token_authenticators(
-    values: Values, objects: Objects, clock: Clock, oidc: "OidcAuthenticator | None" = None
+    values: FlagValues, objects: InternalObjectClient, clock: Clock, oidc: "OidcAuthenticator | None" = None
 ) -> list[TokenAuthenticator]:
     authenticators: list[TokenAuthenticator] = []
     if values["token-auth-file"]:
-        authenticators.append(AudienceAgnosticAuthenticator(TokenFile(values["token-auth-file"]), audiences(values)))
+        authenticators.append(
+            AudienceAgnosticAuthenticator(TokenFileAuthenticator(values["token-auth-file"]), audiences(values))
+        )
     if values["service-account-key-file"]:
         public_keys = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
         accepted = values["service-account-issuer"], audiences(values)
@@ -110,7 +112,9 @@ def build_token_authenticators(
             ServiceAccountTokens(public_keys, *accepted, objects, clock, values["service-account-lookup"])
         )
     if values["enable-bootstrap-token-auth"]:
-        authenticators.append(AudienceAgnosticAuthenticator(BootstrapTokens(objects, clock), audiences(values)))
+        authenticators.append(
+            AudienceAgnosticAuthenticator(BootstrapTokenAuthenticator(objects, clock), audiences(values))
+        )
     if oidc is not None:
         authenticators.append(AudienceAgnosticAuthenticator(oidc, audiences(values)))
     if path := values["authentication-token-webhook-config-file"]:
@@ -122,12 +126,12 @@ def build_token_authenticators(
     return authenticators
 
 
-def audiences(values: Values) -> tuple[str, ...]:
+def audiences(values: FlagValues) -> tuple[str, ...]:
     """Returns the API audiences; a token must name at least one of them."""
     return tuple(values["api-audiences"] or values["service-account-issuer"][:1])
 
 
-def request_header_config(values: Values) -> RequestHeaderConfig:
+def request_header_config(values: FlagValues) -> RequestHeaderConfig:
     username = tuple(name.lower() for name in values["requestheader-username-headers"])
     uid = tuple(name.lower() for name in values["requestheader-uid-headers"])
     group = tuple(name.lower() for name in values["requestheader-group-headers"])
@@ -135,6 +139,6 @@ def request_header_config(values: Values) -> RequestHeaderConfig:
     return RequestHeaderConfig(username, uid, group, extra, values["requestheader-allowed-names"])
 
 
-def client_ca_files(values: Values) -> tuple[str, ...]:
+def client_ca_files(values: FlagValues) -> tuple[str, ...]:
     """Returns the paths of the CA bundles that TLS accepts for client certificates."""
     return tuple(filter(None, (values["client-ca-file"], values["requestheader-client-ca-file"])))

@@ -11,7 +11,7 @@ from typing import Any
 from apimachinery import errors
 from apiserver.authn.chain import InvalidTokenError, TokenAuthenticator, TokenIdentity
 from apiserver.interfaces import User
-from apiserver.storage.watch_cache import DELETED, Change
+from apiserver.storage.watch_cache import DELETED, WatchCacheEvent
 from kubeclient.contracts.revocations import NAME, NAMESPACE, RevocationList
 
 log = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ class Revocations:
         #: The sender of each long-running request, before impersonation. The server adds and removes them.
         self.streams: dict[asyncio.Task[Any] | None, User] = {}
 
-    def on_config_map(self, change: Change) -> None:
+    def on_config_map(self, change: WatchCacheEvent) -> None:
         """Reloads the credential revocation list when its ConfigMap changes, and terminates revoked users' long-running
         requests.
         """
@@ -52,7 +52,7 @@ class Revocations:
             raise errors.unauthorized()
 
 
-class UnrevokedTokens:
+class RevocationCheckingAuthenticator:
     """Wraps the token authenticator used for TokenReviews so that it rejects revoked credentials."""
 
     def __init__(self, tokens: TokenAuthenticator, revocations: Revocations) -> None:

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from apimachinery import Obj, names, timestamps
 from apiserver.authn.chain import InvalidTokenError, TokenIdentity
-from apiserver.interfaces import Objects, User
+from apiserver.interfaces import InternalObjectClient, User
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.metric_types import Counter
@@ -64,7 +64,7 @@ class ServiceAccountTokens:
     issuers: Sequence[str]
     #: The API audiences.
     audiences: Sequence[str]
-    objects: Objects
+    objects: InternalObjectClient
     clock: Clock
     lookup: bool
 
@@ -90,7 +90,7 @@ class ServiceAccountTokens:
 
     async def _validate_bound_token(self, claims: Mapping[str, Any]) -> User:
         """The user of a token from TokenRequest."""
-        check_times(claims, self.clock.now())
+        check_token_validity_period(claims, self.clock.now())
         private = claims.get("kubernetes.io")
         private = private if isinstance(private, dict) else {}
         namespace = str(private.get("namespace", ""))
@@ -120,7 +120,7 @@ class ServiceAccountTokens:
             log.info("%s/%s uses a stale token, past its refresh time by %d s", namespace, account.name, stale_seconds)
         return User(username(namespace, account.name), group_names(namespace), account.uid, extra)
 
-    async def _check_bound_object(self, plural: str, namespace: str, reference: "Reference") -> None:
+    async def _check_bound_object(self, plural: str, namespace: str, reference: "BoundObjectReference") -> None:
         """Rejects tokens whose account or bound object is gone, or has been replaced by another of its name."""
         info = require("v1", plural)
         obj = self.objects.get(info, namespace, reference.name)
@@ -190,20 +190,20 @@ class ServiceAccountTokens:
             log.warning("failed to set last-used label on secret %s/%s", metadata["namespace"], metadata["name"])
 
 
-class Reference(Struct, frozen=True):
+class BoundObjectReference(Struct, frozen=True):
     """The name and UID of an API object, taken from a JWT claim."""
 
     name: str
     uid: str
 
 
-def _reference(claim: object) -> Reference | None:
+def _reference(claim: object) -> BoundObjectReference | None:
     if not isinstance(claim, dict):
         return None
-    return Reference(str(claim.get("name") or ""), str(claim.get("uid") or ""))
+    return BoundObjectReference(str(claim.get("name") or ""), str(claim.get("uid") or ""))
 
 
-def check_times(claims: Mapping[str, Any], now: float, expiry_leeway: float = LEEWAY) -> None:
+def check_token_validity_period(claims: Mapping[str, Any], now: float, expiry_leeway: float = LEEWAY) -> None:
     """Raises `InvalidTokenError` before a JWT's `nbf`, or `expiry_leeway` seconds past its `exp`."""
     not_before = claims.get("nbf") or 0
     expires_at = claims.get("exp") or 0

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 
 from apiserver.authz import configuration
-from apiserver.authz.conditions import Conditions
 from apiserver.authz.configuration import Webhook
+from apiserver.authz.match_conditions import WebhookMatchConditions
 from apiserver.authz.modes import UnionAuthorizer
 from apiserver.authz.webhook import WebhookAuthorizer
 from apiserver.config_reload import ReloadableFile
@@ -16,7 +16,7 @@ from component_base.durations import parse_duration
 FLAG = "authorization-config"
 
 
-class ConfiguredAuthorizers:
+class AuthorizationConfigReloader:
     """Loads the authorizer chain from the `--authorization-config` file, and replaces it whenever that file changes."""
 
     def __init__(self, path: str, target: UnionAuthorizer, built_in: Mapping[str, Authorizer], clock: Clock) -> None:
@@ -68,5 +68,5 @@ def _build_webhook(config: Webhook, clock: Clock) -> WebhookAuthorizer:
         parse_duration(config.authorizedTTL) if config.cacheAuthorizedRequests else 0.0,
         parse_duration(config.unauthorizedTTL) if config.cacheUnauthorizedRequests else 0.0,
         AccessDecision.DENY if config.failurePolicy == "Deny" else AccessDecision.NO_OPINION,
-        Conditions(expressions) if expressions else None,
+        WebhookMatchConditions(expressions) if expressions else None,
     )

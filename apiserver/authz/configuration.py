@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 from msgspec import Meta
 
 from apimachinery import names
-from apiserver.authz.conditions import Conditions
+from apiserver.authz.match_conditions import WebhookMatchConditions
 from component_base.durations import parse_duration
 from serving import config_file
 from serving.config_file import StrictConfig
@@ -33,7 +33,7 @@ class MatchCondition(StrictConfig, frozen=True):
     expression: str
 
     def __post_init__(self) -> None:
-        Conditions([self.expression])
+        WebhookMatchConditions([self.expression])
 
 
 class Webhook(StrictConfig, frozen=True, kw_only=True):

@@ -3,12 +3,12 @@
 from apimachinery import errors
 from apimachinery.errors import StatusError
 from apimachinery.fields import quote
-from apiserver.interfaces import Attributes
+from apiserver.interfaces import AuthorizationAttributes
 
 _HTML = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 
-def forbidden(attributes: Attributes, reason: str = "") -> StatusError:
+def forbidden(attributes: AuthorizationAttributes, reason: str = "") -> StatusError:
     """Returns the 403 error for a request that no authorizer allowed."""
     target = f"path {quote(attributes.path)}"
     if attributes.resource:

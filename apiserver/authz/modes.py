@@ -11,14 +11,21 @@ from apiserver.authz.node import NodeAuthorizer, NodeGraph, node_identity
 from apiserver.authz.rbac import MASTERS, RbacAuthorizer, RbacIndex
 from apiserver.authz.roles.cluster import bootstrap_role_rules
 from apiserver.authz.webhook import WebhookAuthorizer
-from apiserver.interfaces import AccessDecision, Attributes, Authorizer, AuthorizerError, Objects, User
+from apiserver.interfaces import (
+    AccessDecision,
+    AuthorizationAttributes,
+    Authorizer,
+    AuthorizerError,
+    InternalObjectClient,
+    User,
+)
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.clock import Clock, SystemClock
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from kinds.rbac.rules import AccessRule
 
 if TYPE_CHECKING:
-    from apiserver.authz.config_reloader import ConfiguredAuthorizers
+    from apiserver.authz.config_reloader import AuthorizationConfigReloader
 
 MODES = ("Node", "RBAC", "Webhook", "AlwaysAllow", "AlwaysDeny")
 VERSIONS = ("v1", "v1beta1")
@@ -42,13 +49,13 @@ class UnionAuthorizer:
     def __init__(self, authorizers: Sequence[Authorizer], rbac: RbacIndex | None = None) -> None:
         self.authorizers = tuple(authorizers)
         self.rbac = rbac
-        self.config_reloader: ConfiguredAuthorizers | None = None
+        self.config_reloader: AuthorizationConfigReloader | None = None
         #: Returns why a request is denied before any authorizer is called, or "".
-        self.guard: Callable[[Attributes], str] | None = None
+        self.guard: Callable[[AuthorizationAttributes], str] | None = None
         #: Told whether each request is allowed; test clusters report RBAC usage with it.
-        self.on_decision: Callable[[Attributes, bool], None] | None = None
+        self.on_decision: Callable[[AuthorizationAttributes, bool], None] | None = None
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         if self.guard is not None and (denial := self.guard(attributes)):
             return AccessDecision.DENY, denial
         if MASTERS in attributes.user.groups:
@@ -105,11 +112,11 @@ class ConstantAuthorizer:
     def __init__(self, decision: AccessDecision) -> None:
         self.decision = decision
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         return self.decision, "" if self.decision is AccessDecision.ALLOW else "Everything is forbidden."
 
 
-def build(values: Values, objects: Objects, clock: Clock | None = None) -> UnionAuthorizer:
+def build(values: FlagValues, objects: InternalObjectClient, clock: Clock | None = None) -> UnionAuthorizer:
     """Builds the authorizer chain. Raises OSError or ValueError for an unknown or repeated mode, or a bad file."""
     clock = clock or SystemClock()
     index = RbacIndex(objects)
@@ -134,19 +141,19 @@ def build(values: Values, objects: Objects, clock: Clock | None = None) -> Union
 
 
 def _build_from_config(
-    values: Values, index: RbacIndex, built_in: Mapping[str, Authorizer], clock: Clock
+    values: FlagValues, index: RbacIndex, built_in: Mapping[str, Authorizer], clock: Clock
 ) -> UnionAuthorizer:
-    from apiserver.authz.config_reloader import FLAG, ConfiguredAuthorizers  # lazy import: loads CEL
+    from apiserver.authz.config_reloader import FLAG, AuthorizationConfigReloader  # lazy import: loads CEL
 
     if any(name.startswith("authorization-") and name != FLAG and values.is_set(name) for name in values):
         conflict = "--authorization-mode or --authorization-webhook-* flags are defined"
         raise ValueError(f"--{FLAG} can not be specified when {conflict}")
     union = UnionAuthorizer((), index)
-    union.config_reloader = ConfiguredAuthorizers(values[FLAG], union, built_in, clock)
+    union.config_reloader = AuthorizationConfigReloader(values[FLAG], union, built_in, clock)
     return union
 
 
-def _build_webhook(values: Values, clock: Clock) -> WebhookAuthorizer:
+def _build_webhook(values: FlagValues, clock: Clock) -> WebhookAuthorizer:
     path = values["authorization-webhook-config-file"]
     version = values["authorization-webhook-version"]
     if not path:

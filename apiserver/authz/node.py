@@ -9,7 +9,7 @@ from apimachinery import Obj, selectors
 from apiserver.authz import references
 from apiserver.authz.node_reasons import denial_reason
 from apiserver.authz.references import Reference
-from apiserver.interfaces import AccessDecision, Attributes, Objects, User
+from apiserver.interfaces import AccessDecision, AuthorizationAttributes, InternalObjectClient, User
 from component_base.error_isolation import ErrorIsolator
 from kinds import resources
 from kinds.rbac.rules import AccessRule
@@ -41,7 +41,7 @@ class NodeAuthorizer:
         self._graph = graph
         self._rules = tuple(rules)
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         node, is_node = node_identity(attributes.user)
         if not is_node:
             return AccessDecision.NO_OPINION, ""
@@ -49,7 +49,7 @@ class NodeAuthorizer:
             return AccessDecision.ALLOW, ""
         return AccessDecision.NO_OPINION, denial_reason(node, attributes)
 
-    def _allows(self, node: str, attributes: Attributes) -> bool:
+    def _allows(self, node: str, attributes: AuthorizationAttributes) -> bool:
         verb = attributes.verb
         subresource = attributes.subresource
         is_own = attributes.name == node
@@ -103,7 +103,7 @@ class NodeAuthorizer:
                 return not subresource and (verb == "create" or (verb == "get" and self._is_related(node, attributes)))
         return any(rule.allows(attributes) for rule in self._rules)
 
-    def _is_related(self, node: str, attributes: Attributes) -> bool:
+    def _is_related(self, node: str, attributes: AuthorizationAttributes) -> bool:
         return attributes.name != "" and self._graph.is_related(
             node, attributes.resource, attributes.namespace, attributes.name
         )
@@ -138,7 +138,7 @@ class NodeGraph:
     on every status change.
     """
 
-    def __init__(self, objects: Objects) -> None:
+    def __init__(self, objects: InternalObjectClient) -> None:
         self._objects = objects
         self._error_isolator = ErrorIsolator("find what pods need")
         self._pvc_by_pv: dict[str, tuple[str, str]] = {}

@@ -1,12 +1,12 @@
 """Explains why the node authorizer has not allowed a request, with upstream's messages. It decides nothing."""
 
-from apiserver.interfaces import Attributes
+from apiserver.interfaces import AuthorizationAttributes
 
 _READ_VERBS = ("get", "list", "watch")
 _OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
 
 
-def denial_reason(node: str, request: Attributes) -> str:
+def denial_reason(node: str, request: AuthorizationAttributes) -> str:
     """Returns the reason for a request of `node` that was not allowed; "" if only static rules apply to it."""
     if not node:
         return f'unknown node for user "{request.user.name}"'
@@ -19,14 +19,14 @@ def denial_reason(node: str, request: Attributes) -> str:
     return f"no relationship found between node '{node}' and this object" if request.name else "No Object name found"
 
 
-def _get_checks(request: Attributes) -> list[tuple[object, str]]:
+def _get_checks(request: AuthorizationAttributes) -> list[tuple[object, str]]:
     return [
         (request.verb != "get", "can only get individual resources of this type"),
         (request.subresource, "cannot get subresource"),
     ]
 
 
-def _core_checks(node: str, request: Attributes) -> list[tuple[object, str]] | None:
+def _core_checks(node: str, request: AuthorizationAttributes) -> list[tuple[object, str]] | None:
     """Returns (has failed, reason) pairs for a resource of the core group, in upstream's order."""
     verb = request.verb
     subresource = request.subresource
@@ -54,7 +54,7 @@ def _core_checks(node: str, request: Attributes) -> list[tuple[object, str]] | N
     return None
 
 
-def _group_checks(request: Attributes) -> list[tuple[object, str]] | None:
+def _group_checks(request: AuthorizationAttributes) -> list[tuple[object, str]] | None:
     """Returns (has failed, reason) pairs for a resource of a named group, in upstream's order."""
     verb = request.verb
     match request.group, request.resource:

@@ -15,7 +15,7 @@ from apimachinery import Obj, errors, selectors
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.fields import aggregate, quote
 from apimachinery.resources import ResourceInfo
-from apiserver.interfaces import AccessDecision, Attributes, Objects, User
+from apiserver.interfaces import AccessDecision, AuthorizationAttributes, InternalObjectClient, User
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.free_memory import clear_when_idle
@@ -29,7 +29,7 @@ MAX_CACHED_DECISIONS = 8192
 SubjectKey = tuple[str, str]  # kind ("User" or "Group") and name
 
 
-class Grant(Struct, frozen=True):
+class SubjectBinding(Struct, frozen=True):
     """A RoleBinding or ClusterRoleBinding as indexed for one of its subjects: its name and the role that it grants."""
 
     binding: str
@@ -50,9 +50,9 @@ class RbacIndex:
     The namespace "" holds ClusterRoles and ClusterRoleBindings.
     """
 
-    def __init__(self, objects: Objects) -> None:
+    def __init__(self, objects: InternalObjectClient) -> None:
         self._rules: dict[tuple[str, str], tuple[AccessRule, ...]] = {}
-        self._grants: dict[str, dict[SubjectKey, dict[str, Grant]]] = {}
+        self._grants: dict[str, dict[SubjectKey, dict[str, SubjectBinding]]] = {}
         self.generation = 0
         #: Told the user, namespace and rules when a user must hold the rules to grant them; for test clusters.
         self.on_escalation_check: Callable[[User, str, Sequence[AccessRule]], None] | None = None
@@ -65,7 +65,7 @@ class RbacIndex:
         """Returns the namespaces that have bindings, and "" if there are ClusterRoleBindings."""
         return list(self._grants)
 
-    def grants(self, user: User, namespace: str) -> Iterator[Grant]:
+    def grants(self, user: User, namespace: str) -> Iterator[SubjectBinding]:
         """Yields the bindings that apply to a user in a namespace, ClusterRoleBindings first, as in upstream."""
         for scope in ("", namespace) if namespace else ("",):
             by_subject = self._grants.get(scope)
@@ -117,7 +117,9 @@ class RbacIndex:
                 key = subject_key(subject, namespace)
                 if present and key is not None:
                     role = binding["roleRef"]
-                    grant = Grant(name, namespace, role["kind"], role["name"], subject_text(subject, namespace))
+                    grant = SubjectBinding(
+                        name, namespace, role["kind"], role["name"], subject_text(subject, namespace)
+                    )
                     by_subject.setdefault(key, {})[name] = grant
                 elif key is not None and key in by_subject:
                     by_subject[key].pop(name, None)
@@ -150,7 +152,7 @@ class RbacAuthorizer:
     def _clear_cache(self) -> None:
         self._decisions.clear()
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         user = attributes.user
         key = (
             (user.name, user.groups, attributes.verb),
@@ -167,7 +169,7 @@ class RbacAuthorizer:
             return AccessDecision.ALLOW, reason
         return AccessDecision.NO_OPINION, decision.denial_reason
 
-    def _decide(self, attributes: Attributes) -> RbacDecision:
+    def _decide(self, attributes: AuthorizationAttributes) -> RbacDecision:
         resolution_errors: list[str] = []
         reasons_by_name: dict[str, str] = {}
         for grant in self.index.grants(attributes.user, attributes.namespace):
@@ -219,7 +221,7 @@ RETRY_SECONDS = 5.0
 class ClusterRoleAggregationController:
     """Keeps the rules of ClusterRoles with an aggregationRule up to date."""
 
-    def __init__(self, objects: Objects, clock: Clock) -> None:
+    def __init__(self, objects: InternalObjectClient, clock: Clock) -> None:
         self._objects = objects
         self._clock = clock
         self._error_isolator = ErrorIsolator("aggregate roles")

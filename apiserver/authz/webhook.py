@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from apimachinery import Obj, selectors
-from apiserver.interfaces import RESOURCE_FIELDS, AccessDecision, Attributes, AuthorizerError
+from apiserver.interfaces import RESOURCE_FIELDS, AccessDecision, AuthorizationAttributes, AuthorizerError
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.clock import Clock
 from component_base.ttl_cache import TtlCache
 
 if TYPE_CHECKING:
-    from apiserver.authz.conditions import Conditions
+    from apiserver.authz.match_conditions import WebhookMatchConditions
 
 log = logging.getLogger(__name__)
 
@@ -41,12 +41,12 @@ class WebhookAuthorizer:
     authorized_ttl: float
     unauthorized_ttl: float
     on_error: AccessDecision = AccessDecision.NO_OPINION
-    conditions: "Conditions | None" = None
+    conditions: "WebhookMatchConditions | None" = None
 
     def __post_init__(self) -> None:
         self._cache: TtlCache[AccessReviewStatus] = TtlCache(self.clock)
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         """Returns the webhook's decision and reason. Raises `AuthorizerError` if the webhook or a
         condition fails.
         """
@@ -76,7 +76,7 @@ class WebhookAuthorizer:
         return (AccessDecision.ALLOW if status.allowed else AccessDecision.NO_OPINION), status.reason
 
 
-def access_review_spec(attributes: Attributes) -> Obj:
+def access_review_spec(attributes: AuthorizationAttributes) -> Obj:
     """The `spec` of a SubjectAccessReview in version v1."""
     user = attributes.user
     extra = {key: list(values) for key, values in user.extra.items()}

@@ -16,7 +16,7 @@ from apimachinery import errors
 from apimachinery.errors import StatusError
 from apiserver.dashboard.sessions import COOKIE, ROOT, create_session
 from apiserver.dashboard.static_files import serve_static
-from serving.plain_app import plain_app
+from serving.fastapi_factory import create_fastapi_app
 
 #: Size limit of a login request.
 MAX_BODY_BYTES = 16 * 1024
@@ -28,7 +28,7 @@ _JSON = "application/json"
 
 def create_app(*, with_login: bool) -> FastAPI:
     """Builds the application. It needs no login behind a proxy that adds the user's credentials."""
-    app = plain_app("Dashboard")
+    app = create_fastapi_app("Dashboard")
 
     @app.exception_handler(StatusError)
     async def handle_status_error(request: Request, error: StatusError) -> Response:

@@ -12,8 +12,8 @@ import orjson
 
 from apimachinery import errors
 from apiserver.dashboard.sessions import ROOT, Header, session_token, with_token
-from apiserver.interfaces import Connector, Objects, Receive, Scope, Send, SubresourceRequest
-from component_base.listening.heads import join_fields
+from apiserver.interfaces import Connector, InternalObjectClient, Receive, Scope, Send, SubresourceRequest
+from component_base.listening.request_headers import join_header_fields
 from kinds import resources
 from serving.lazy_app import App, LazyApp
 
@@ -66,7 +66,7 @@ def _load_app(with_login: bool) -> App:
     return create_app(with_login=with_login)
 
 
-def wrap_service_proxy(proxy: Connector, objects: Objects) -> Connector:
+def wrap_service_proxy(proxy: Connector, objects: InternalObjectClient) -> Connector:
     """Wraps the Service proxy to serve the dashboard as `kubernetes-dashboard`, unless that Service really exists."""
     services = resources.require("v1", "services")
     dashboard = LazyApp(partial(_load_app, with_login=False))
@@ -87,7 +87,7 @@ def wrap_service_proxy(proxy: Connector, objects: Objects) -> Connector:
 
 def _headers(scope: Scope) -> dict[str, str]:
     """By lower-case names. The last value of a repeated header counts, but cookies are joined as in RFC 9113."""
-    joined = join_fields(((name.lower(), value) for name, value in scope["headers"]), "\n")
+    joined = join_header_fields(((name.lower(), value) for name, value in scope["headers"]), "\n")
     return {
         name: text.replace("\n", "; ") if name == "cookie" else text.rpartition("\n")[2]
         for name, text in joined.items()

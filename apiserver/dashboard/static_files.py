@@ -11,7 +11,7 @@ from fastapi import Response
 from msgspec import Struct
 
 from component_base.free_memory import clear_when_idle
-from serving.plain_app import NOT_FOUND, error_response
+from serving.fastapi_factory import NOT_FOUND, error_response
 
 STATIC_DIRECTORY = Path(__file__).with_name("page")
 INDEX = "index.html"

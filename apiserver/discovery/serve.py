@@ -190,10 +190,10 @@ def _version_discovery(catalog: Catalog, name: str, version: str) -> Obj:
     """For built-in resources, group and version are empty if they equal those of the list."""
     entries = resource_list(catalog, name, version) or {}
     group_version = ("", "") if catalog.is_builtin_version(name, version) else (name, version)
-    return {**from_legacy(*group_version, entries), "version": version}
+    return {**resource_list_to_aggregated(*group_version, entries), "version": version}
 
 
-def from_legacy(group: str, version: str, resource_list: Obj) -> Obj:
+def resource_list_to_aggregated(group: str, version: str, resource_list: Obj) -> Obj:
     """Converts an APIResourceList to an entry of aggregated discovery."""
     entries: dict[str, Obj] = {}
     for resource in resource_list.get("resources") or ():

@@ -17,7 +17,7 @@ NonEmptyStr = Annotated[str, Meta(min_length=1)]
 _NON_REST_RESOURCES = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 
 
-class Key(StrictConfig, frozen=True):
+class EncryptionKey(StrictConfig, frozen=True):
     name: NonEmptyStr
     #: Base64.
     secret: str
@@ -29,11 +29,11 @@ class Key(StrictConfig, frozen=True):
         return base64.b64decode(self.secret, validate=True)
 
 
-class Keys(StrictConfig, frozen=True):
+class AesKeys(StrictConfig, frozen=True):
     """The keys of an `aesgcm` or `aescbc` provider."""
 
     sizes: ClassVar[tuple[int, ...]] = (16, 24, 32)
-    keys: Annotated[tuple[Key, ...], Meta(min_length=1)]
+    keys: Annotated[tuple[EncryptionKey, ...], Meta(min_length=1)]
 
     def __post_init__(self) -> None:
         for key in self.keys:
@@ -41,11 +41,11 @@ class Keys(StrictConfig, frozen=True):
                 raise ValueError(f"the secret of {key.name} has {size} bytes, expected one of {self.sizes}")
 
 
-class SecretboxKeys(Keys, frozen=True):
+class SecretboxKeys(AesKeys, frozen=True):
     sizes: ClassVar[tuple[int, ...]] = (32,)
 
 
-class Kms(StrictConfig, frozen=True):
+class KmsConfiguration(StrictConfig, frozen=True):
     apiVersion: Literal["v1", "v2"]
     name: Annotated[str, Meta(pattern="^[^:]+$")]
     endpoint: Annotated[str, Meta(pattern="^unix://")]
@@ -62,23 +62,23 @@ class Kms(StrictConfig, frozen=True):
         return parse_duration(self.timeout)
 
 
-class Identity(StrictConfig, frozen=True):
+class IdentityConfiguration(StrictConfig, frozen=True):
     pass
 
 
 class ProviderConfiguration(StrictConfig, frozen=True):
-    aesgcm: Keys | None = None
-    aescbc: Keys | None = None
+    aesgcm: AesKeys | None = None
+    aescbc: AesKeys | None = None
     secretbox: SecretboxKeys | None = None
-    identity: Identity | None = None
-    kms: Kms | None = None
+    identity: IdentityConfiguration | None = None
+    kms: KmsConfiguration | None = None
 
     def __post_init__(self) -> None:
         if sum(getattr(self, field) is not None for field in self.__struct_fields__) != 1:
             raise ValueError(f"each element has exactly one provider of {', '.join(self.__struct_fields__)}")
 
 
-class Resources(StrictConfig, frozen=True):
+class ResourceConfiguration(StrictConfig, frozen=True):
     """A set of resources and their providers. Forms: `secrets`, `deployments.apps`, `*.apps`, `*.` (core), `*.*`."""
 
     resources: Annotated[tuple[str, ...], Meta(min_length=1)]
@@ -111,7 +111,7 @@ class Resources(StrictConfig, frozen=True):
 class EncryptionConfiguration(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
-    resources: Annotated[tuple[Resources, ...], Meta(min_length=1)]
+    resources: Annotated[tuple[ResourceConfiguration, ...], Meta(min_length=1)]
 
     def __post_init__(self) -> None:
         plugins = [

@@ -17,10 +17,10 @@ from apiserver.encryption.ciphers import (
     hash_key_id,
     validate_key_id,
 )
-from apiserver.encryption.configuration import Kms
+from apiserver.encryption.configuration import KmsConfiguration
 from apiserver.encryption.providers import ProvidersByResource
 from component_base.clock import Clock
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from component_base.grpcio.channel import GrpcioChannel
 from component_base.rng import uuid4
 from component_base.rpc import RpcError
@@ -40,7 +40,7 @@ def add_flags(flags: FlagSet) -> None:
 class EncryptionManager:
     """The active encryption-at-rest configuration. Does nothing without `--encryption-provider-config`."""
 
-    def __init__(self, values: Values, clock: Clock) -> None:
+    def __init__(self, values: FlagValues, clock: Clock) -> None:
         """Loads the file that `--encryption-provider-config` names, if any.
 
         Raises OSError, or ValueError naming the flag.
@@ -62,7 +62,7 @@ class EncryptionManager:
     def _build_providers(self, content: bytes) -> "tuple[ProvidersByResource, list[KmsPlugin]]":
         plugins: list[KmsPlugin] = []
 
-        def plugin(config: configuration.Kms) -> providers.EncryptionProvider:
+        def plugin(config: configuration.KmsConfiguration) -> providers.EncryptionProvider:
             plugins.append(KmsPlugin(config, self._clock, lambda: self.on_keys_changed()))
             return plugins[-1].envelopes
 
@@ -144,7 +144,7 @@ _SERVICE = pb.DESCRIPTOR.services_by_name["KeyManagementService"]
 class KmsPlugin:
     """A client of one KMS v2 plugin. `on_key` is called when it recovers, as values may have become readable."""
 
-    def __init__(self, config: Kms, clock: Clock, on_key: Callable[[], None]) -> None:
+    def __init__(self, config: KmsConfiguration, clock: Clock, on_key: Callable[[], None]) -> None:
         self.envelopes = KmsEnvelopeProvider(config.name)
         self._name = config.name
         self._timeout = config.timeout_seconds

@@ -8,11 +8,11 @@ import orjson
 from apimachinery import Obj
 from apiserver.encryption.ciphers import TransformError
 from apiserver.encryption.key_manager import EncryptionManager, add_flags
-from apiserver.encryption.store import plain_json, resource_of
+from apiserver.encryption.store import decrypt_to_json, resource_for_etcd_key
 from component_base.clock import SystemClock
 from component_base.flags import FlagSet
 
-__all__ = ["decode_stored", "resource_of"]
+__all__ = ["decode_stored", "resource_for_etcd_key"]
 
 
 async def decode_stored(items: Iterable[tuple[bytes, bytes]], encryption_config: Path | None) -> dict[str, Obj]:
@@ -26,7 +26,7 @@ async def decode_stored(items: Iterable[tuple[bytes, bytes]], encryption_config:
     try:
         for key, value in items:
             try:
-                objects[key.decode()] = orjson.loads(await plain_json(key, value, encryption))
+                objects[key.decode()] = orjson.loads(await decrypt_to_json(key, value, encryption))
             except TransformError as error:
                 raise ValueError(f"{key.decode()}: {error}") from error
     finally:

@@ -5,7 +5,7 @@ from typing import Protocol
 
 from apimachinery.fields import aggregate
 from apiserver.encryption.ciphers import ENCRYPTED_PREFIX, AesCbc, AesGcm, Cipher, SecretBox, TransformError
-from apiserver.encryption.configuration import EncryptionConfiguration, Keys, Kms, split_resource
+from apiserver.encryption.configuration import AesKeys, EncryptionConfiguration, KmsConfiguration, split_resource
 from apiserver.encryption.configuration import ProviderConfiguration as Configured
 
 #: Upstream's error message.
@@ -27,7 +27,7 @@ class EncryptionProvider(Protocol):
         """
 
 
-class Identity:
+class IdentityProvider:
     """The `identity` provider, which stores values unencrypted."""
 
     prefix = b""
@@ -41,10 +41,10 @@ class Identity:
         return ciphertext, False
 
 
-class LocalKeys:
+class LocalKeyProvider:
     """A provider whose keys are in the configuration file. Each value is prefixed with its key's name."""
 
-    def __init__(self, name: str, cipher: Callable[[bytes], Cipher], keys: Keys) -> None:
+    def __init__(self, name: str, cipher: Callable[[bytes], Cipher], keys: AesKeys) -> None:
         self.prefix = b"%b%b:v1:" % (ENCRYPTED_PREFIX, name.encode())
         self._family = "Secretbox" if cipher is SecretBox else "AES"
         self._ciphers = tuple((f"{key.name}:".encode(), cipher(key.raw())) for key in keys.keys)
@@ -65,7 +65,7 @@ class LocalKeys:
         raise TransformError(aggregate(reasons) if reasons else missing)
 
 
-class Providers:
+class EncryptionProviderChain:
     """The ordered encryption-at-rest providers of one API resource. The first encrypts; any of them can decrypt."""
 
     def __init__(self, providers: Sequence[EncryptionProvider]) -> None:
@@ -103,18 +103,18 @@ class Providers:
         raise TransformError(aggregate(reasons) if reasons else "no matching prefix found")
 
 
-PLAIN = Providers([Identity()])
+PLAIN = EncryptionProviderChain([IdentityProvider()])
 
 
 class ProvidersByResource:
     """Maps each API resource, as (group, plural), to its encryption-at-rest providers. `*` is a wildcard."""
 
-    def __init__(self, by_resource: Mapping[tuple[str, str], Providers]) -> None:
+    def __init__(self, by_resource: Mapping[tuple[str, str], EncryptionProviderChain]) -> None:
         self._by_resource = dict(by_resource)
         self.is_empty = not by_resource
         self.reads_all_plain = all(providers.reads_plain for providers in self._by_resource.values())
 
-    def for_resource(self, group: str, plural: str) -> Providers | None:
+    def for_resource(self, group: str, plural: str) -> EncryptionProviderChain | None:
         """Returns the encryption providers of a resource, or None if it is not encrypted."""
         for key in ((group, plural), (group, "*"), ("*", "*")):
             if providers := self._by_resource.get(key):
@@ -123,7 +123,7 @@ class ProvidersByResource:
 
 
 def build(
-    configuration: EncryptionConfiguration, kms_factory: Callable[[Kms], EncryptionProvider]
+    configuration: EncryptionConfiguration, kms_factory: Callable[[KmsConfiguration], EncryptionProvider]
 ) -> ProvidersByResource:
     """Builds the providers of each resource. A resource listed in several entries gets all their
     providers, in order.
@@ -133,14 +133,20 @@ def build(
         providers = [_build_provider(config, kms_factory) for config in entry.providers]
         for resource in entry.resources:
             by_resource.setdefault(split_resource(resource), []).extend(providers)
-    return ProvidersByResource({key: Providers(chain) for key, chain in by_resource.items()})
+    return ProvidersByResource({key: EncryptionProviderChain(chain) for key, chain in by_resource.items()})
 
 
-def _build_provider(config: Configured, kms_factory: Callable[[Kms], EncryptionProvider]) -> EncryptionProvider:
+def _build_provider(
+    config: Configured, kms_factory: Callable[[KmsConfiguration], EncryptionProvider]
+) -> EncryptionProvider:
     if config.kms is not None:
         return kms_factory(config.kms)
     if config.aesgcm is not None:
-        return LocalKeys("aesgcm", AesGcm, config.aesgcm)
+        return LocalKeyProvider("aesgcm", AesGcm, config.aesgcm)
     if config.aescbc is not None:
-        return LocalKeys("aescbc", AesCbc, config.aescbc)
-    return LocalKeys("secretbox", SecretBox, config.secretbox) if config.secretbox is not None else Identity()
+        return LocalKeyProvider("aescbc", AesCbc, config.aescbc)
+    return (
+        LocalKeyProvider("secretbox", SecretBox, config.secretbox)
+        if config.secretbox is not None
+        else IdentityProvider()
+    )

@@ -13,7 +13,7 @@ import orjson
 from apimachinery import protobuf
 from apimachinery.resources import ResourceInfo
 from apiserver.encryption.ciphers import DekNotCachedError, TransformError
-from apiserver.encryption.providers import PLAIN, Providers, ProvidersByResource
+from apiserver.encryption.providers import PLAIN, EncryptionProviderChain, ProvidersByResource
 from component_base.clock import Clock
 from component_base.metric_types import Counter
 from component_base.rpc import ClientTls, Code, RpcError
@@ -114,13 +114,13 @@ class EncryptedStore(EtcdClient):
 
     # -- One value
 
-    def _providers(self, key: bytes) -> Providers | None:
+    def _providers(self, key: bytes) -> EncryptionProviderChain | None:
         """None for keys outside the registry: other programs and upstream's apiservers use them, too."""
         rules = self._encryption.rules
         return (
             None
             if rules.is_empty or not key.startswith(b"/registry/")
-            else rules.for_resource(*resource_of(key.decode()))
+            else rules.for_resource(*resource_for_etcd_key(key.decode()))
         )
 
     def _is_plain(self, kv: KeyValue) -> bool:
@@ -158,15 +158,15 @@ class EncryptedStore(EtcdClient):
             _record_operation(kv.key, status, "from_storage", providers.name_of(kv.value))
 
 
-async def plain_json(key: bytes, value: bytes, encryption: ActiveEncryption) -> bytes:
+async def decrypt_to_json(key: bytes, value: bytes, encryption: ActiveEncryption) -> bytes:
     """Returns a value from a snapshot of the datastore as JSON. Raises TransformError."""
-    providers = encryption.rules.for_resource(*resource_of(key.decode())) or PLAIN
+    providers = encryption.rules.for_resource(*resource_for_etcd_key(key.decode())) or PLAIN
     plaintext, _ = await _decrypt_fetching_dek(encryption, providers, key, value)
     return _to_json(key, plaintext)
 
 
 async def _decrypt_fetching_dek(
-    encryption: ActiveEncryption, providers: Providers, key: bytes, value: bytes
+    encryption: ActiveEncryption, providers: EncryptionProviderChain, key: bytes, value: bytes
 ) -> tuple[bytes, bool]:
     try:
         return providers.open(value, key)
@@ -179,13 +179,13 @@ async def _decrypt_fetching_dek(
 
 
 def _record_operation(key: bytes, status: str, kind: str, provider: str) -> None:
-    group, plural = resource_of(key.decode())
+    group, plural = resource_for_etcd_key(key.decode())
     _OPERATIONS.add(f"{plural}.{group}" if group else plural, status, kind, provider)
 
 
 def _resource_needing_conversion(key: bytes, value: bytes) -> ResourceInfo | None:
     """Returns the built-in resource of a value that is not in our own encoding, otherwise None."""
-    stored = _STORED.get(resource_of(key.decode(errors="replace"))) if key.startswith(b"/registry/") else None
+    stored = _STORED.get(resource_for_etcd_key(key.decode(errors="replace"))) if key.startswith(b"/registry/") else None
     if stored is None:
         return None
     info, prefix = stored
@@ -206,7 +206,7 @@ def _to_json(key: bytes, value: bytes) -> bytes:
     return value
 
 
-def resource_of(key: str) -> tuple[str, str]:
+def resource_for_etcd_key(key: str) -> tuple[str, str]:
     """Returns the API (group, plural) of the object stored at an etcd key, or ("", "") if the key holds no object."""
     first, _, rest = key.removeprefix(_ROOT).partition("/")
     result = _PREFIXES.get(_ROOT + first)

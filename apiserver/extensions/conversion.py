@@ -11,18 +11,18 @@ from apiserver.webhooks.client import WebhookClient, WebhookError, parse_client_
 from kinds.parts import metadata as rules
 
 if TYPE_CHECKING:
-    from kinds.custom.version import CustomVersion
+    from kinds.custom.crd_version import CustomResourceVersion
 
 #: As in upstream.
 TIMEOUT_SECONDS = 30.0
 _REVIEW_VERSIONS = ("v1", "v1beta1")
 
 
-class Converter:
+class WebhookConverter:
     def __init__(self, client: WebhookClient) -> None:
         self._client = client
 
-    async def convert(self, conversion: Obj, target: "CustomVersion", objs: Sequence[Obj]) -> list[Obj]:
+    async def convert(self, conversion: Obj, target: "CustomResourceVersion", objs: Sequence[Obj]) -> list[Obj]:
         """Converts custom resources to the version `target` and prunes them. Raises StatusError 500 if the webhook
         fails.
         """
@@ -37,7 +37,7 @@ class Converter:
         return [obj if obj["apiVersion"] == target.api_version else next(converted) for obj in objs]
 
     async def _call_webhook(
-        self, conversion: Obj, target: "CustomVersion", objs: Sequence[Obj], description: str
+        self, conversion: Obj, target: "CustomResourceVersion", objs: Sequence[Obj], description: str
     ) -> list[Obj]:
         webhook = conversion["webhook"]
         supported = [
@@ -86,7 +86,7 @@ def _parse_response(review: Obj, api_version: str, uid: str) -> list[Any]:
 
 
 def _validate_converted(
-    converted: Any, original: Obj, target: "CustomVersion", description: str, object_label: str
+    converted: Any, original: Obj, target: "CustomResourceVersion", description: str, object_label: str
 ) -> Obj:
     """The converted object with the original's metadata: a webhook may change only labels and annotations."""
     prefix = f"{description} returned invalid{' converted' if 'index' in object_label else ''}{object_label}"

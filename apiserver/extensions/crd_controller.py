@@ -7,13 +7,13 @@ from collections.abc import Callable
 from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError, tolerate
-from apiserver.extensions import conditions
+from apiserver.extensions import crd_status
 from apiserver.extensions.crd_registry import CRDS, CRDRegistry
 from apiserver.registry import deletion
 from apiserver.registry.objects import StoredObjects
-from apiserver.registry.writer import WriteContext, Writer
+from apiserver.registry.writer import ObjectWriter, WriteContext
 from apiserver.storage.reflector import Reflector
-from apiserver.storage.watch_cache import DELETED, Change
+from apiserver.storage.watch_cache import DELETED, WatchCacheEvent
 from component_base.clock import Clock
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
@@ -37,7 +37,7 @@ class CRDController:
     """Reconciles CRD status and finalizers. Runs in every apiserver; all compute the same, and one wins each write."""
 
     def __init__(
-        self, reflector: Reflector, objects: StoredObjects, writer: Writer, registry: CRDRegistry, clock: Clock
+        self, reflector: Reflector, objects: StoredObjects, writer: ObjectWriter, registry: CRDRegistry, clock: Clock
     ) -> None:
         self._reflector = reflector
         self._objects = objects
@@ -51,7 +51,7 @@ class CRDController:
         self._finalizer_tasks: dict[str, asyncio.Task[None]] = {}
         reflector.cache(CRDS).listen(self._on_crd_change)
 
-    def _on_crd_change(self, change: Change) -> None:
+    def _on_crd_change(self, change: WatchCacheEvent) -> None:
         obj = change.entry.peek()
         name = obj["metadata"]["name"]
         group = obj["spec"]["group"]
@@ -99,8 +99,8 @@ class CRDController:
 
         def change(current: Obj) -> Obj | None:
             group = self._accepted_names.get(current["spec"]["group"], {})
-            used = conditions.UsedNames(names for other, names in group.items() if other != name)
-            return current if conditions.update_status(current, used, self._clock.now()) else None
+            used = crd_status.CRDNamesInUse(names for other, names in group.items() if other != name)
+            return current if crd_status.update_status(current, used, self._clock.now()) else None
 
         await self._write(name, change)
 
@@ -146,7 +146,7 @@ class CRDController:
             if not _needs_finalizing(current):  # etcd has a newer CRD than the cache
                 return None
             before = [dict(entry) for entry in current["status"].get("conditions") or ()]
-            conditions.set_crd_condition(current, "Terminating", not finished, reason, message, self._clock.now())
+            crd_status.set_crd_condition(current, "Terminating", not finished, reason, message, self._clock.now())
             if finished:
                 metadata = current["metadata"]
                 metadata["finalizers"] = [
@@ -174,7 +174,7 @@ class CRDController:
             async with semaphore:
                 with tolerate(404):
                     await self._writer.delete(
-                        info, namespace, instance_name, deletion.Options(), WriteContext(admit=False)
+                        info, namespace, instance_name, deletion.DeleteOptions(), WriteContext(admit=False)
                     )
 
         results = await asyncio.gather(

@@ -16,17 +16,17 @@ from apimachinery.gvk import version_rank
 from apimachinery.resources import STORAGE_ROOT, ResourceInfo, SubresourceInfo
 from apiserver.catalog import Catalog
 from apiserver.encryption.store import UNREADABLE
-from apiserver.extensions.conversion import Converter
+from apiserver.extensions.conversion import WebhookConverter
 from apiserver.registry import versions
 from apiserver.storage import encoding
 from apiserver.storage.conversion_cache import ConvertedCache, DiscardCache
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.reflector import Reflector
-from apiserver.storage.watch_cache import DELETED, Change, ResourceCache
+from apiserver.storage.watch_cache import DELETED, ResourceCache, WatchCacheEvent
 from kinds.resources import RESOURCES, require
 
 if TYPE_CHECKING:
-    from kinds.custom.version import CustomVersion
+    from kinds.custom.crd_version import CustomResourceVersion
 
 log = logging.getLogger(__name__)
 
@@ -38,7 +38,7 @@ class CRDRegistry:
     finds every CRD established by then.
     """
 
-    def __init__(self, reflector: Reflector, catalog: Catalog, converter: Converter) -> None:
+    def __init__(self, reflector: Reflector, catalog: Catalog, converter: WebhookConverter) -> None:
         self._reflector = reflector
         self._catalog = catalog
         self._converter = converter
@@ -49,7 +49,7 @@ class CRDRegistry:
         """Returns the CRD with this name, or None if it is not served."""
         return self._installed.get(name)
 
-    def _on_crd_change(self, change: Change) -> None:
+    def _on_crd_change(self, change: WatchCacheEvent) -> None:
         obj = change.entry.peek()
         name = obj["metadata"]["name"]
         if change.type == DELETED or not is_condition_true(obj, "Established"):
@@ -114,7 +114,7 @@ class CRDRegistry:
             values = functools.partial(self._convert_values, crd, view)
             cache: ResourceCache = ConvertedCache(prefix, Indexer(extra=crd.versions[view].selectable), values, drop)
         else:
-            prepare = functools.partial(versions.prepare, crd.versions[crd.storage_version])
+            prepare = functools.partial(versions.default_and_prune_stored, crd.versions[crd.storage_version])
             cache = ResourceCache(prefix, Indexer(extra=crd.selectable), prepare)
         # New defaults and pruning change objects without an event, so clients must relist.
         cache.oldest_revision = self._reflector.cache(CRDS).entries[crd.name].revision
@@ -170,7 +170,7 @@ class ServedCRD:
         self.uses_webhook = self.conversion.get("strategy") == "Webhook" and len(spec["versions"]) > 1
         self.storage_version = next(entry["name"] for entry in spec["versions"] if entry.get("storage"))
         self.served_versions = [entry["name"] for entry in spec["versions"] if entry.get("served")]
-        self.versions: Mapping[str, CustomVersion] = {
+        self.versions: Mapping[str, CustomResourceVersion] = {
             entry["name"]: self._build_version(spec, entry) for entry in spec["versions"]
         }
         all_resources = tuple(map(self._build_resource_info, self.versions.values()))
@@ -184,16 +184,16 @@ class ServedCRD:
             if entry.version in (*self.served_versions, self.storage_version)
         }
 
-    def _build_version(self, spec: Obj, version: Obj) -> CustomVersion:
-        from kinds.custom.version import CustomVersion
+    def _build_version(self, spec: Obj, version: Obj) -> CustomResourceVersion:
+        from kinds.custom.crd_version import CustomResourceVersion
 
         name: str = version["name"]
         without_schema = {key: value for key, value in version.items() if key != "schema"}
-        custom_version = CustomVersion(
+        custom_version = CustomResourceVersion(
             self.group,
             self.names["kind"],
             without_schema,
-            lambda: schema_of(self.data, name),
+            lambda: crd_version_schema(self.data, name),
             hashlib.sha256(f"{self.signature} {name}".encode()).hexdigest()[:32],
             bool(spec.get("preserveUnknownFields")),
         )
@@ -211,7 +211,7 @@ class ServedCRD:
         ]
         return f"{text}; use {self.group}/{min(newer, key=version_rank)} {kind}" if newer else text
 
-    def _build_resource_info(self, version: CustomVersion) -> ResourceInfo:
+    def _build_resource_info(self, version: CustomResourceVersion) -> ResourceInfo:
         names = self.names
         subresources = []
         if version.has_status:
@@ -238,7 +238,7 @@ class ServedCRD:
         )
 
 
-def schema_of(data: bytes, version: str) -> Obj | None:
+def crd_version_schema(data: bytes, version: str) -> Obj | None:
     for entry in orjson.loads(data)["spec"]["versions"]:
         if entry["name"] == version:
             return (entry.get("schema") or {}).get("openAPIV3Schema")

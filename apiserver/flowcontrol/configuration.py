@@ -10,13 +10,13 @@ from typing import Any
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
-from apiserver.flowcontrol import allocation
-from apiserver.flowcontrol.queues import PriorityLevel, deal_hand
-from apiserver.interfaces import Objects, User
+from apiserver.flowcontrol import seat_allocation
+from apiserver.flowcontrol.queues import PriorityLevel, shuffle_shard_queues
+from apiserver.interfaces import InternalObjectClient, User
 from apiserver.request.request_info import RequestInfo
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.free_memory import clear_when_idle
-from kinds.flowcontrol.priorities import MANDATORY, built_in
+from kinds.flowcontrol.priorities import MANDATORY, built_in_flowcontrol_objects
 from kinds.rbac.rules import contains_or_wildcard
 from kinds.resources import require
 
@@ -32,8 +32,8 @@ class FlowMetrics:
     dispatched: int = 0
     rejected: dict[str, int] = field(default_factory=dict)
     #: For requests that had to wait.
-    wait_seconds: Distribution = field(default_factory=lambda: Distribution(LATENCY_BUCKETS))
-    execution_seconds: Distribution = field(default_factory=lambda: Distribution(LATENCY_BUCKETS))
+    wait_seconds: HistogramBuckets = field(default_factory=lambda: HistogramBuckets(LATENCY_BUCKETS))
+    execution_seconds: HistogramBuckets = field(default_factory=lambda: HistogramBuckets(LATENCY_BUCKETS))
 
 
 @dataclass(slots=True)
@@ -48,18 +48,18 @@ class Flow:
     response_headers: tuple[tuple[bytes, bytes], ...]
 
 
-class Configuration:
+class ApfConfiguration:
     """Classifies requests into flows, and maintains the priority levels and their seat limits."""
 
-    def __init__(self, objects: Objects, server_seats: int, now: Callable[[], float]) -> None:
+    def __init__(self, objects: InternalObjectClient, server_seats: int, now: Callable[[], float]) -> None:
         self._now = now
         self._server_seats = server_seats
         self._objects = objects
         self._schemas: list[FlowSchema] = []
-        self.settings: list[allocation.LevelSettings] = []
-        self.seats: dict[str, allocation.SeatLimits] = {}
+        self.settings: list[seat_allocation.PriorityLevelSettings] = []
+        self.seats: dict[str, seat_allocation.SeatLimits] = {}
         self.levels: dict[str, PriorityLevel] = {}
-        self._demands: dict[str, allocation.SeatDemand] = {}
+        self._demands: dict[str, seat_allocation.SeatDemand] = {}
         self.counts: dict[tuple[str, str], FlowMetrics] = {}
         self._flow_cache: dict[tuple[object, ...], Flow] = {}
         #: The rules that name a user or its groups: most do not, and the requests of one user differ in many ways.
@@ -113,7 +113,8 @@ class Configuration:
                 (candidate, rule) for candidate in self._schemas for rule in candidate.rules_for_user(user)
             ]
         schema = next(
-            (candidate for candidate, rule in self._rules_by_user[user_key] if matches(rule, target)), self._schemas[-1]
+            (candidate for candidate, rule in self._rules_by_user[user_key] if rule_matches_request(rule, target)),
+            self._schemas[-1],
         )
         level = self.levels[schema.level]
         limits = self.seats[schema.level]
@@ -122,8 +123,8 @@ class Configuration:
             (b"x-kubernetes-pf-flowschema-uid", schema.uid.encode()),
             (b"x-kubernetes-pf-prioritylevel-uid", level.uid.encode()),
         )
-        hand = deal_hand(schema.name, schema.distinguisher_for(user, target), level.queuing)
-        return Flow(schema, level, hand, counts, allocation.max_seats_per_request(limits, level.queuing), headers)
+        hand = shuffle_shard_queues(schema.name, schema.distinguisher_for(user, target), level.queuing)
+        return Flow(schema, level, hand, counts, seat_allocation.max_seats_per_request(limits, level.queuing), headers)
 
     # -- Following the objects
 
@@ -135,14 +136,14 @@ class Configuration:
 
     def _rebuild(self) -> None:
         now = self._now()
-        builtin_levels = built_in("PriorityLevelConfiguration")
-        builtin_schemas = built_in("FlowSchema")
+        builtin_levels = built_in_flowcontrol_objects("PriorityLevelConfiguration")
+        builtin_schemas = built_in_flowcontrol_objects("FlowSchema")
         levels = {name: builtin_levels[name] for name in MANDATORY} | self._objects_by_name(
             "prioritylevelconfigurations"
         )
         schemas = {name: builtin_schemas[name] for name in MANDATORY} | self._objects_by_name("flowschemas")
-        self.settings = [allocation.LevelSettings(obj) for _, obj in sorted(levels.items())]
-        self.seats = allocation.compute_nominal_limits(self._server_seats, self.settings)
+        self.settings = [seat_allocation.PriorityLevelSettings(obj) for _, obj in sorted(levels.items())]
+        self.seats = seat_allocation.compute_nominal_limits(self._server_seats, self.settings)
         for removed in self.levels.keys() - levels.keys():
             del self.levels[removed], self._demands[removed]
         for entry in self.settings:
@@ -150,7 +151,7 @@ class Configuration:
             if level is None:
                 limit = None if entry.exempt else self.seats[entry.name].nominal
                 self.levels[entry.name] = level = PriorityLevel(entry.name, entry.uid, limit, entry.queuing)
-                self._demands[entry.name] = allocation.SeatDemand()
+                self._demands[entry.name] = seat_allocation.SeatDemand()
             level.uid = entry.uid
         parsed = [FlowSchema(obj) for obj in schemas.values()]
         # The first one that matches decides.
@@ -171,7 +172,7 @@ class Configuration:
         self._apply_limits(now)
 
     def _apply_limits(self, now: float) -> None:
-        limits = allocation.compute_current_limits(self._server_seats, self.settings, self.seats, self._demands)
+        limits = seat_allocation.compute_current_limits(self._server_seats, self.settings, self.seats, self._demands)
         for settings in self.settings:
             self.levels[settings.name].reconfigure(limits.get(settings.name), settings.queuing, now)
 
@@ -210,7 +211,7 @@ class FlowSchema:
         return target.namespace if self.distinguisher == "ByNamespace" else ""
 
 
-def matches(rule: Mapping[str, Any], target: RequestInfo) -> bool:
+def rule_matches_request(rule: Mapping[str, Any], target: RequestInfo) -> bool:
     if target.resource:
         return any(_matches_resource_rule(subrule, target) for subrule in rule.get("resourceRules") or ())
     return any(_matches_non_resource_rule(subrule, target) for subrule in rule.get("nonResourceRules") or ())

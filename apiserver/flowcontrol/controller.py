@@ -8,12 +8,12 @@ from functools import partial
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
-from apiserver.flowcontrol.configuration import AUTOUPDATE, Configuration, flowcontrol_resource
-from apiserver.interfaces import Objects
+from apiserver.flowcontrol.configuration import AUTOUPDATE, ApfConfiguration, flowcontrol_resource
+from apiserver.interfaces import InternalObjectClient
 from apiserver.registry.metadata import with_changed_condition
 from component_base.clock import Clock
 from kinds import write_strategy
-from kinds.flowcontrol.priorities import MANDATORY, built_in
+from kinds.flowcontrol.priorities import MANDATORY, built_in_flowcontrol_objects
 
 log = logging.getLogger(__name__)
 
@@ -35,7 +35,7 @@ def with_dangling_condition(obj: Obj, dangling: bool, now: float) -> Obj | None:
 
 
 class ApfController:
-    def __init__(self, objects: Objects, configuration: Configuration, clock: Clock) -> None:
+    def __init__(self, objects: InternalObjectClient, configuration: ApfConfiguration, clock: Clock) -> None:
         self._objects = objects
         self._configuration = configuration
         self._clock = clock
@@ -94,7 +94,7 @@ def bootstrap_objects() -> Iterator[tuple[str, Obj]]:
     """Yields (plural, defaulted object) for each built-in PriorityLevelConfiguration and FlowSchema."""
     for kind in ("PriorityLevelConfiguration", "FlowSchema"):
         plural = f"{kind.lower()}s"
-        for obj in built_in(kind).values():
+        for obj in built_in_flowcontrol_objects(kind).values():
             write_strategy.apply_defaults(flowcontrol_resource(plural), obj)
             yield plural, obj
 
@@ -125,7 +125,7 @@ def _preserve_exempt_settings(existing: Obj, desired: Obj) -> Obj:
     return {**desired, "exempt": existing["exempt"]}
 
 
-def is_obsolete(existing: Obj, names: set[str]) -> bool:
+def is_obsolete_bootstrap_object(existing: Obj, names: set[str]) -> bool:
     return existing["metadata"]["name"] not in names and _autoupdate_annotation(existing) is True
 
 
@@ -133,7 +133,7 @@ def _autoupdate_annotation(obj: Obj) -> bool | None:
     return _BOOLEANS.get((obj["metadata"].get("annotations") or {}).get(AUTOUPDATE, ""))
 
 
-async def reconcile_bootstrap_objects(objects: Objects) -> None:
+async def reconcile_bootstrap_objects(objects: InternalObjectClient) -> None:
     """Creates, restores or deletes the built-in APF objects. Concurrent changes wait for the next pass. Raises
     StatusError.
     """
@@ -151,5 +151,5 @@ async def reconcile_bootstrap_objects(objects: Objects) -> None:
                 )
     for plural, known in names.items():
         for obj in objects.list(flowcontrol_resource(plural)):
-            if is_obsolete(obj, known):
+            if is_obsolete_bootstrap_object(obj, known):
                 await objects.delete(flowcontrol_resource(plural), "", obj["metadata"]["name"])

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import Callable, Iterator
 
-from apiserver.flowcontrol.configuration import Configuration, Flow
-from apiserver.flowcontrol.queues import TIME_OUT, QueuesFullError, Ticket
+from apiserver.flowcontrol.configuration import ApfConfiguration, Flow
+from apiserver.flowcontrol.queues import TIME_OUT, QueuesFullError, RequestTicket
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.metrics import record_wait_time
 from component_base.clock import Clock
-from component_base.deadlines import Deadlines
+from component_base.deadlines import TimeoutTracker
 from component_base.metrics_text import MetricFamily
 
 #: A request may spend this fraction of its time limit waiting, and never more than this many seconds.
@@ -39,21 +39,23 @@ class ApfLimiter:
     """
 
     def __init__(
-        self, configuration: Configuration, clock: Clock, request_timeout: float, estimate_size: SizeEstimator
+        self, configuration: ApfConfiguration, clock: Clock, request_timeout: float, estimate_size: SizeEstimator
     ) -> None:
         self.configuration = configuration
         self.clock = clock
-        self._queue_deadlines = Deadlines(min(MAX_WAIT_SECONDS, request_timeout * WAIT_FRACTION), asyncio.Event.set)
+        self._queue_deadlines = TimeoutTracker(
+            min(MAX_WAIT_SECONDS, request_timeout * WAIT_FRACTION), asyncio.Event.set
+        )
         self._estimate_size = estimate_size
         #: Requests that wait or run.
-        self.active: dict[Ticket, tuple[Flow, HttpExchange]] = {}
+        self.active: dict[RequestTicket, tuple[Flow, HttpExchange]] = {}
 
     def flow(self, exchange: HttpExchange) -> Flow:
         flow = self.configuration.flow(exchange.user, exchange.target)
         exchange.flow_control_headers = flow.response_headers
         return flow
 
-    def enter(self, flow: Flow, exchange: HttpExchange) -> Ticket:
+    def enter(self, flow: Flow, exchange: HttpExchange) -> RequestTicket:
         """Estimates the request's seats, dispatches or enqueues it, and returns its ticket. Raises
         `TooManyRequestsError`.
         """
@@ -63,7 +65,7 @@ class ApfLimiter:
         except QueuesFullError as error:
             raise self._reject(flow, str(error)) from None
         self.active[ticket] = flow, exchange
-        if ticket.state == Ticket.EXECUTING:
+        if ticket.state == RequestTicket.EXECUTING:
             flow.counts.dispatched += 1
         return ticket
 
@@ -77,7 +79,7 @@ class ApfLimiter:
         size = min(self._estimate_size(exchange), LIST_BYTES)
         return max(1, min(flow.max_seats, -(-size // BYTES_PER_SEAT)))
 
-    async def wait(self, flow: Flow, ticket: Ticket) -> None:
+    async def wait(self, flow: Flow, ticket: RequestTicket) -> None:
         """Waits until the request is dispatched. On timeout or disconnect, releases the ticket and raises
         `TooManyRequestsError`.
         """
@@ -92,7 +94,7 @@ class ApfLimiter:
             raise
         finally:
             self._queue_deadlines.end(dispatched)
-        if ticket.state == Ticket.WAITING:
+        if ticket.state == RequestTicket.WAITING:
             self.leave(flow, ticket)
             raise self._reject(flow, TIME_OUT)
         if (sink := self.active[ticket][1].sink) is not None and sink.disconnected:
@@ -104,13 +106,13 @@ class ApfLimiter:
         flow.counts.dispatched += 1
         flow.counts.wait_seconds.observe(elapsed)
 
-    def leave(self, flow: Flow, ticket: Ticket) -> None:
+    def leave(self, flow: Flow, ticket: RequestTicket) -> None:
         """Releases the API Priority and Fairness seats or queue position that a request holds. Idempotent."""
-        if ticket.state == Ticket.DONE:
+        if ticket.state == RequestTicket.DONE:
             return
         del self.active[ticket]
         now = self.clock.monotonic()
-        if ticket.state == Ticket.EXECUTING:
+        if ticket.state == RequestTicket.EXECUTING:
             flow.counts.execution_seconds.observe(now - ticket.started_at)
         ticket.level.leave(ticket, now)
 

@@ -28,7 +28,7 @@ class QueuingConfig:
     length_limit: int = 0
 
 
-class Queue:
+class FairQueue:
     """One fair-queuing queue of a priority level: its waiting requests in FIFO order and its next virtual dispatch
     time.
     """
@@ -37,21 +37,21 @@ class Queue:
 
     def __init__(self, index: int) -> None:
         self.index = index
-        self.waiting: deque[Ticket] = deque()
+        self.waiting: deque[RequestTicket] = deque()
         self.executing = 0
         self.seats_executing = 0
         self.seats_waiting = 0
         self.next_dispatch = 0.0
 
 
-class Ticket:
+class RequestTicket:
     """A request's entry in a priority level. `start` is called on dispatch; until then the request may be cancelled."""
 
     __slots__ = ("arrived_at", "level", "queue", "seats", "start", "started_at", "state")
 
     WAITING, EXECUTING, DONE = range(3)
 
-    def __init__(self, level: "PriorityLevel", queue: Queue | None, seats: int, arrived: float) -> None:
+    def __init__(self, level: "PriorityLevel", queue: FairQueue | None, seats: int, arrived: float) -> None:
         self.level = level
         self.queue = queue
         self.seats = seats
@@ -85,9 +85,9 @@ class PriorityLevel:
         self.seats_waiting = 0
         self.demand = SeatDemandIntegrator()
         self.queuing = queuing
-        self.queues = [Queue(index) for index in range(queuing.queues)]
+        self.queues = [FairQueue(index) for index in range(queuing.queues)]
         #: Virtual finish time of the first request in each non-empty queue. Ties are served round-robin.
-        self._finish_times: dict[Queue, float] = {}
+        self._finish_times: dict[FairQueue, float] = {}
         #: The number of queues with waiting or running requests.
         self._active_queues = 0
         self._virtual_time = 0.0
@@ -98,26 +98,26 @@ class PriorityLevel:
         self._advance_virtual_time(now)
         self.limit = limit
         self.queuing = queuing
-        self.queues += map(Queue, range(len(self.queues), queuing.queues))
+        self.queues += map(FairQueue, range(len(self.queues), queuing.queues))
         while len(self.queues) > queuing.queues and not (self.queues[-1].waiting or self.queues[-1].executing):
             self.queues.pop()
         self.dispatch(now)
 
     # -- Requests
 
-    def arrive(self, hand: tuple[int, ...], seats: int, now: float) -> Ticket:
+    def arrive(self, hand: tuple[int, ...], seats: int, now: float) -> RequestTicket:
         """Dispatches or enqueues a request, and returns a ticket whose state says which. Raises `QueuesFullError`."""
         self._advance_virtual_time(now)
         if self.limit is None or not hand:
             if not self._fits(seats):
                 raise QueuesFullError(CONCURRENCY_LIMIT)
-            ticket = Ticket(self, None, seats, now)
+            ticket = RequestTicket(self, None, seats, now)
             self._start_executing(ticket, now)
             return ticket
         queue = self._shortest_queue(hand)
         if len(queue.waiting) >= self.queuing.length_limit and self.seats_executing >= self.limit:
             raise QueuesFullError(QUEUE_FULL)
-        ticket = Ticket(self, queue, seats, now)
+        ticket = RequestTicket(self, queue, seats, now)
         if not queue.executing and not queue.waiting:
             self._active_queues += 1
             queue.next_dispatch = self._virtual_time
@@ -133,13 +133,13 @@ class PriorityLevel:
         self.dispatch(now)
         return ticket
 
-    def leave(self, ticket: Ticket, now: float) -> None:
+    def leave(self, ticket: RequestTicket, now: float) -> None:
         """Releases the seats or queue position of a finished or cancelled request. Idempotent."""
-        if ticket.state == Ticket.DONE:
+        if ticket.state == RequestTicket.DONE:
             return
         self._advance_virtual_time(now)
         queue = ticket.queue
-        if ticket.state == Ticket.EXECUTING:
+        if ticket.state == RequestTicket.EXECUTING:
             self.executing -= 1
             self.seats_executing -= ticket.seats
             if queue is not None:
@@ -151,12 +151,12 @@ class PriorityLevel:
             self._dequeue(queue, ticket)
         if queue is not None and not queue.executing and not queue.waiting:
             self._active_queues -= 1
-        ticket.state = Ticket.DONE
+        ticket.state = RequestTicket.DONE
         self.demand.record(now, self.seats_executing + self.seats_waiting)
         if self.waiting:
             self.dispatch(now)
 
-    def _dequeue(self, queue: Queue, ticket: Ticket) -> None:
+    def _dequeue(self, queue: FairQueue, ticket: RequestTicket) -> None:
         queue.waiting.remove(ticket)
         del self._finish_times[queue]
         self._update_finish_time(queue)
@@ -179,15 +179,15 @@ class PriorityLevel:
             if ticket.start is not None:
                 ticket.start()
 
-    def _update_finish_time(self, queue: Queue) -> None:
+    def _update_finish_time(self, queue: FairQueue) -> None:
         """Updates a queue's virtual finish time after it changes. Recomputing all on each dispatch would cost most
         under overload.
         """
         if queue.waiting:
             self._finish_times[queue] = queue.next_dispatch + ESTIMATED_SERVICE_SECONDS * queue.waiting[0].seats
 
-    def _start_executing(self, ticket: Ticket, now: float) -> None:
-        ticket.state = Ticket.EXECUTING
+    def _start_executing(self, ticket: RequestTicket, now: float) -> None:
+        ticket.state = RequestTicket.EXECUTING
         ticket.started_at = now
         self.executing += 1
         self.seats_executing += ticket.seats
@@ -201,7 +201,7 @@ class PriorityLevel:
         """A request that needs more seats than the level has runs alone; otherwise it would never run."""
         return self.limit is None or self.seats_executing + seats <= self.limit or not self.seats_executing
 
-    def _shortest_queue(self, hand: tuple[int, ...]) -> Queue:
+    def _shortest_queue(self, hand: tuple[int, ...]) -> FairQueue:
         """The queue of the hand with the least work, in seats, waiting and running."""
         first = self.queues[hand[0]]
         if not (first.seats_waiting or first.seats_executing):
@@ -253,7 +253,7 @@ class SeatDemandIntegrator:
         return stats
 
 
-def deal_hand(schema: str, flow: str, queuing: QueuingConfig) -> tuple[int, ...]:
+def shuffle_shard_queues(schema: str, flow: str, queuing: QueuingConfig) -> tuple[int, ...]:
     """Returns the distinct queue indexes that shuffle sharding assigns to an API Priority and Fairness flow.
 
     The result depends only on the FlowSchema name, the flow distinguisher and the queuing configuration.

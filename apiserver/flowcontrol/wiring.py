@@ -5,16 +5,16 @@ from collections.abc import Callable, Iterator
 
 from apimachinery.integers import parse_unsigned
 from apiserver.catalog import Catalog
-from apiserver.flowcontrol.allocation import SeatLimits
-from apiserver.flowcontrol.configuration import Configuration
+from apiserver.flowcontrol.configuration import ApfConfiguration
 from apiserver.flowcontrol.controller import ApfController
 from apiserver.flowcontrol.limiter import ApfLimiter
 from apiserver.flowcontrol.queues import PriorityLevel
-from apiserver.interfaces import Objects
+from apiserver.flowcontrol.seat_allocation import SeatLimits
+from apiserver.interfaces import InternalObjectClient
 from apiserver.request.exchange import HttpExchange
 from apiserver.storage.reflector import Reflector
 from component_base.clock import Clock
-from component_base.flags import Values
+from component_base.flags import FlagValues
 from component_base.metrics_text import MetricFamily, format_labels, register_collector
 from component_base.tasks import spawn
 
@@ -23,12 +23,18 @@ class FlowControl:
     """The components of API Priority and Fairness. `limiter` is None if it is disabled."""
 
     def __init__(
-        self, values: Values, seats: int, objects: Objects, reflector: Reflector, catalog: Catalog, clock: Clock
+        self,
+        values: FlagValues,
+        seats: int,
+        objects: InternalObjectClient,
+        reflector: Reflector,
+        catalog: Catalog,
+        clock: Clock,
     ) -> None:
         self.limiter: ApfLimiter | None = None
         if not values["enable-priority-and-fairness"]:
             return
-        configuration = Configuration(objects, seats, clock.monotonic)
+        configuration = ApfConfiguration(objects, seats, clock.monotonic)
         self._controller = ApfController(objects, configuration, clock)
         register_collector(lambda: _collect_metrics(configuration))
 
@@ -79,7 +85,7 @@ _CURRENT_GAUGES: dict[str, Callable[[PriorityLevel], int]] = {
 }
 
 
-def _collect_metrics(configuration: Configuration) -> Iterator[MetricFamily]:
+def _collect_metrics(configuration: ApfConfiguration) -> Iterator[MetricFamily]:
     for name, get_limit in _LIMITS.items():
         samples = [
             (f'priority_level="{level}"', get_limit(entry)) for level, entry in list(configuration.seats.items())

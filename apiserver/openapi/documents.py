@@ -63,7 +63,7 @@ def custom_resource_fragment(info: ResourceInfo) -> V2Fragment:
 def _build_fragment(all_operations: list[Operation], definitions: dict[str, Obj]) -> V2Fragment:
     shared: dict[str, Obj] = {}
     paths = {path: _path_item_v2(path_operations, shared) for path, path_operations in _by_path(all_operations)}
-    return V2Fragment(paths, schemas.reachable(definitions, _referenced_schemas(all_operations)), shared)
+    return V2Fragment(paths, schemas.reachable_schemas(definitions, _referenced_schemas(all_operations)), shared)
 
 
 def _referenced_schemas(all_operations: Iterable[Operation]) -> set[str]:
@@ -73,7 +73,7 @@ def _referenced_schemas(all_operations: Iterable[Operation]) -> set[str]:
 @cache
 def _shared_schemas(dialect: int) -> dict[str, Obj]:
     """The schemas that every custom resource refers to."""
-    return schemas.reachable(schemas.load(dialect), crd_schemas.SHARED)
+    return schemas.reachable_schemas(schemas.load(dialect), crd_schemas.SHARED)
 
 
 def _resource_operations(
@@ -82,7 +82,7 @@ def _resource_operations(
     """Adds the schemas of custom resources to `definitions`."""
     for info in resources:
         definitions |= crd_schemas.definitions(info, dialect)
-    names: Names = schemas.by_kind(definitions)
+    names: Names = schemas.schema_names_by_kind(definitions)
     for info in resources:
         yield from operations.ResourceOperations(info, names).operations()
 
@@ -177,7 +177,7 @@ def _schema(name: str, dialect: int) -> Obj:
 # -- Version 3
 
 
-def v3(resources: Sequence[ResourceInfo], group: str, version: str, server_version: str) -> Obj:
+def build_v3_document(resources: Sequence[ResourceInfo], group: str, version: str, server_version: str) -> Obj:
     """Builds the OpenAPI v3 document of one group version."""
     all_operations: list[Operation] = []
     if any(entry.custom is None for entry in resources):
@@ -195,7 +195,7 @@ def v3(resources: Sequence[ResourceInfo], group: str, version: str, server_versi
     return document
 
 
-def root_v3(path: str, server_version: str) -> Obj:
+def build_root_v3_document(path: str, server_version: str) -> Obj:
     """Builds the OpenAPI v3 document of a path in `ROOTS`, or of an API group such as `apis/apps`."""
     all_operations = [operation for operation in server_operations() if operation.path.strip("/") == path]
     return _document_v3(
@@ -204,7 +204,7 @@ def root_v3(path: str, server_version: str) -> Obj:
 
 
 def _document_v3(all_operations: list[Operation], definitions: Mapping[str, Obj], server_version: str) -> Obj:
-    spec = schemas.reachable(definitions, _referenced_schemas(all_operations))
+    spec = schemas.reachable_schemas(definitions, _referenced_schemas(all_operations))
     return {
         "openapi": "3.0.0",
         "info": info_block(server_version),

@@ -142,7 +142,7 @@ def convert(schema: Any, dialect: int) -> Any:
     return result
 
 
-def reachable(schemas: Mapping[str, Obj], roots: Iterable[str]) -> dict[str, Obj]:
+def reachable_schemas(schemas: Mapping[str, Obj], roots: Iterable[str]) -> dict[str, Obj]:
     """The schemas that `roots` refer to, directly or through others, and `roots` themselves."""
     result: dict[str, Obj] = {}
     pending = list(roots)
@@ -150,24 +150,24 @@ def reachable(schemas: Mapping[str, Obj], roots: Iterable[str]) -> dict[str, Obj
         name = pending.pop()
         if name in schemas and name not in result:
             result[name] = schemas[name]
-            pending += references(schemas[name])
+            pending += referenced_names(schemas[name])
     return result
 
 
-def references(value: Any, kind: str = "#/") -> Iterable[str]:
+def referenced_names(value: Any, kind: str = "#/") -> Iterable[str]:
     """Yields the target name of every `$ref` in an OpenAPI value that starts with `kind`, such as `#/parameters/`."""
     if isinstance(value, dict):
         for name, item in value.items():
             if name != "$ref" or not isinstance(item, str):  # JSONSchemaProps has a property with that name
-                yield from references(item, kind)
+                yield from referenced_names(item, kind)
             elif item.startswith(kind):
                 yield item.rpartition("/")[2]
     elif isinstance(value, list):
         for item in value:
-            yield from references(item, kind)
+            yield from referenced_names(item, kind)
 
 
-def by_kind(schemas: Mapping[str, Obj]) -> dict[tuple[str, str, str], str]:
+def schema_names_by_kind(schemas: Mapping[str, Obj]) -> dict[tuple[str, str, str], str]:
     """Maps each (group, version, kind) to the name of its schema."""
     result = {}
     for name, schema in schemas.items():

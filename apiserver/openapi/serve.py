@@ -49,7 +49,7 @@ class ExtensionOpenApi(Protocol):
         """Returns the extension API servers' OpenAPI v2 fragment. `known` maps local definition names to hashes."""
 
 
-class Document(NamedTuple):
+class CachedOpenApiDocument(NamedTuple):
     #: Compressed with gzip.
     data: bytes
     etag: str
@@ -58,13 +58,13 @@ class Document(NamedTuple):
     remote_hash: str
 
 
-class OpenApi:
+class OpenApiHandler:
     def __init__(self, catalog: Catalog, server_version: str, extensions: ExtensionOpenApi | None = None) -> None:
         self._catalog = catalog
         self._extensions = extensions
         self._version = server_version
         self._v2_documents = {"v2": V2Document(TEXT, server_version), "v2.pb": V2Document(BINARY, server_version)}
-        self._cache: dict[str, Document] = {}
+        self._cache: dict[str, CachedOpenApiDocument] = {}
         self._build_lock = asyncio.Lock()
         clear_when_idle(self._evict_when_idle)
         #: Why the last document could not be built.
@@ -115,7 +115,9 @@ class OpenApi:
 
     async def _serve_v3(self, exchange: HttpExchange, name: str) -> None:
         if name in self._roots():
-            document = await self._get(name, lambda _: _gzip_json(documents.root_v3(name, self._version)))
+            document = await self._get(
+                name, lambda _: _gzip_json(documents.build_root_v3_document(name, self._version))
+            )
         else:
             document = await self._group_version_document(name, *self._group_version(name))
         requested_hash = exchange.query.get("hash", "")
@@ -124,12 +126,14 @@ class OpenApi:
             return
         await self._send(exchange, document, JSON_TYPE, _IMMUTABLE if requested_hash else ())
 
-    async def _group_version_document(self, name: str, group: str, version: str) -> Document:
+    async def _group_version_document(self, name: str, group: str, version: str) -> CachedOpenApiDocument:
         if self._extensions is not None and self._extensions.serves(group, version):
             if not (document := await self._extensions.v3(group, version)):
                 raise errors.path_not_found()
             return await self._get(name, lambda _: gzip.compress(document, 1), {name: document})
-        return await self._get(name, lambda served: _gzip_json(documents.v3(served, group, version, self._version)))
+        return await self._get(
+            name, lambda served: _gzip_json(documents.build_v3_document(served, group, version, self._version))
+        )
 
     def _roots(self) -> list[str]:
         """The documents of paths that belong to no group version."""
@@ -169,7 +173,9 @@ class OpenApi:
         text = f"{definitions.VERSION} {self._version} {name} {served} {remote_hash}"
         return hashlib.sha512(text.encode()).hexdigest().upper()
 
-    async def _get(self, name: str, build: Build, remote_documents: Mapping[str, bytes] | None = None) -> Document:
+    async def _get(
+        self, name: str, build: Build, remote_documents: Mapping[str, bytes] | None = None
+    ) -> CachedOpenApiDocument:
         """The up-to-date document. Requests that arrive while it is built wait for the same result.
 
         The caller fetches `remote_documents` outside the lock, since extension API servers may hang.
@@ -187,7 +193,7 @@ class OpenApi:
             data = (
                 cached.data if cached is not None and cached.etag == etag else await self._build_in_thread(name, build)
             )
-            self._cache[name] = Document(data, etag, built_generation, remote_hash)
+            self._cache[name] = CachedOpenApiDocument(data, etag, built_generation, remote_hash)
             return self._cache[name]
 
     def _evict_obsolete(self) -> None:
@@ -216,7 +222,7 @@ class OpenApi:
 
     @staticmethod
     async def _send(
-        exchange: HttpExchange, document: Document, content_type: str, extra: Iterable[Header] = ()
+        exchange: HttpExchange, document: CachedOpenApiDocument, content_type: str, extra: Iterable[Header] = ()
     ) -> None:
         headers = [(b"etag", f'"{document.etag}"'.encode()), (b"vary", b"Accept-Encoding, Accept"), *extra]
         if document.etag in exchange.headers.get("if-none-match", ""):

@@ -10,8 +10,8 @@ from typing import Any
 import orjson
 
 from apimachinery import Obj
-from apimachinery.protobuf.wire import LENGTH, number_field
-from apimachinery.protobuf.wire import length_field as _block
+from apimachinery.protobuf.wire import LENGTH, encode_varint_field
+from apimachinery.protobuf.wire import encode_bytes_field as _block
 from component_base.varints import varint
 
 _METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "options": 6, "head": 7, "patch": 8}
@@ -51,7 +51,7 @@ def _string_field(number: int, value: str) -> bytes:
 
 
 def _bool_field(number: int, value: Any) -> bytes:
-    return number_field(number, 1) if value else b""
+    return encode_varint_field(number, 1) if value else b""
 
 
 def _repeated_string_field(number: int, values: Iterable[str]) -> bytes:

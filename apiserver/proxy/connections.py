@@ -11,8 +11,8 @@ from urllib.parse import urlencode
 from apimachinery import Obj, errors
 from apiserver.interfaces import Receive, Scope, Send, SubresourceRequest
 from apiserver.proxy.forward import forward, upgrade
-from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, Transport, choose_container
-from apiserver.request.request_info import is_true
+from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, ProxyTransport, choose_container
+from apiserver.request.request_info import parse_bool_parameter
 
 #: API option -> kubelet parameter
 STREAM_OPTIONS = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"))
@@ -21,7 +21,7 @@ MakePath = Callable[[SubresourceRequest, Obj], str]
 
 async def proxy_stream(
     resolver: ProxyTargetResolver,
-    transport: Transport,
+    transport: ProxyTransport,
     make_path: MakePath,
     call: SubresourceRequest,
     scope: Scope,
@@ -43,7 +43,9 @@ def container_path(call: SubresourceRequest, pod: Obj) -> str:
     """Returns the kubelet URL path and query for `exec` or `attach`; only `exec` has a command."""
     params = dict(reversed(call.query))
     container = choose_container(pod, params.get("container", ""))
-    query = [(kubelet_param, "1") for option, kubelet_param in STREAM_OPTIONS if is_true(params.get(option))]
+    query = [
+        (kubelet_param, "1") for option, kubelet_param in STREAM_OPTIONS if parse_bool_parameter(params.get(option))
+    ]
     query += [(key, value) for key, value in call.query if key == "command" and call.subresource == "exec"]
     return f"/{call.subresource}/{call.namespace}/{call.name}/{container}?{urlencode(query)}"
 
@@ -58,7 +60,7 @@ ResolveTarget = Callable[[SubresourceRequest], Awaitable[ProxyTarget]]
 
 
 async def proxy_subresource(
-    transport: Transport, find: ResolveTarget, call: SubresourceRequest, scope: Scope, receive: Receive, send: Send
+    transport: ProxyTransport, find: ResolveTarget, call: SubresourceRequest, scope: Scope, receive: Receive, send: Send
 ) -> None:
     """Handles the `proxy` subresource of a pod, Service or node; `find` resolves the target."""
     target = await find(call)

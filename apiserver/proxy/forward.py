@@ -13,16 +13,16 @@ from typing import Any
 from apimachinery import errors
 from apiserver.interfaces import Receive, Scope, Send
 from apiserver.proxy.link_rewriting import Decompressor, HtmlRewriter, UrlRewriter
-from apiserver.proxy.target import ProxyTarget, Transport
+from apiserver.proxy.target import ProxyTarget, ProxyTransport
 from apiserver.request.request_info import TOKEN_PROTOCOL, strip_headers
 from component_base.lazy_httpx import httpx
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from serving.byte_streams import BackendStream
 from serving.http_proxy import proxy_request
 
 
 async def forward(
-    transport: Transport, target: ProxyTarget, scope: Scope, receive: Receive, send: Send, prefix: str = ""
+    transport: ProxyTransport, target: ProxyTarget, scope: Scope, receive: Receive, send: Send, prefix: str = ""
 ) -> None:
     """Proxies an HTTP request, prefixing links in HTML with `prefix`. Raises StatusError only before responding."""
     client = await transport.client(target)
@@ -118,10 +118,10 @@ async def until_disconnect(receive: Receive, work: Coroutine[Any, Any, Any]) -> 
         while (await receive())["type"] != "http.disconnect":
             pass
 
-    return await first_of(work, wait_for_disconnect())
+    return await wait_for_first(work, wait_for_disconnect())
 
 
-async def upgrade(transport: Transport, target: ProxyTarget, scope: Scope) -> None:
+async def upgrade(transport: ProxyTransport, target: ProxyTarget, scope: Scope) -> None:
     """Proxies a connection upgrade request. Raises StatusError only before the response has started."""
     if scope.get("extensions", {}).get("skiff.upgrade") is None:
         raise errors.bad_request("Upgrade request required")

@@ -10,9 +10,9 @@ from apimachinery import errors, timestamps
 from apimachinery.fields import FieldError, Path, forbidden, invalid, not_supported
 from apiserver.interfaces import Receive, Scope, Send, SubresourceRequest
 from apiserver.proxy.forward import until_disconnect
-from apiserver.proxy.target import ProxyTargetResolver, Transport, choose_container
+from apiserver.proxy.target import ProxyTargetResolver, ProxyTransport, choose_container
 from apiserver.request.query_parameters import parse_int64
-from apiserver.request.request_info import is_true
+from apiserver.request.request_info import parse_bool_parameter
 from apiserver.websocket_response import BASE64, BINARY, WebSocketResponse, is_websocket_request
 from component_base.lazy_httpx import httpx
 
@@ -22,7 +22,7 @@ MAX_ERROR_BYTES = 50_000
 
 async def serve_logs(
     resolver: ProxyTargetResolver,
-    transport: Transport,
+    transport: ProxyTransport,
     call: SubresourceRequest,
     scope: Scope,
     receive: Receive,
@@ -44,7 +44,7 @@ async def serve_logs(
         await send({"type": "http.response.body", "body": b""})
         return
     target = await resolver.kubelet(node)
-    if is_true(params.get("insecureSkipTLSVerifyBackend")):
+    if parse_bool_parameter(params.get("insecureSkipTLSVerifyBackend")):
         target = replace(target, verify=False)
     path = f"/containerLogs/{call.namespace}/{call.name}/{container}"
     client = await transport.client(target)
@@ -107,7 +107,7 @@ async def kubelet_error(response: httpx.Response, name: str) -> errors.StatusErr
 def kubelet_query(name: str, pairs: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
     """PodLogOptions as the kubelet's query. Raises StatusError 400 for unreadable options, 422 for invalid ones."""
     params = dict(reversed(pairs))
-    query = [(key, "true") for key in ("follow", "previous", "timestamps") if is_true(params.get(key))]
+    query = [(key, "true") for key in ("follow", "previous", "timestamps") if parse_bool_parameter(params.get(key))]
     field_errors: list[FieldError] = []
     for key, minimum in (("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)):
         if not params.get(key):

@@ -3,11 +3,11 @@
 from functools import partial
 from typing import NamedTuple
 
-from apiserver.interfaces import Connector, Objects
+from apiserver.interfaces import Connector, InternalObjectClient
 from apiserver.proxy import logs
 from apiserver.proxy.connections import container_path, port_forward_path, proxy_stream, proxy_subresource
-from apiserver.proxy.target import ProxyTargetResolver, Transport
-from component_base.flags import FlagSet, Values
+from apiserver.proxy.target import ProxyTargetResolver, ProxyTransport
+from component_base.flags import FlagSet, FlagValues
 from component_base.rng import Rng, system_rng
 
 
@@ -20,16 +20,16 @@ def add_flags(flags: FlagSet) -> None:
     flags.strings("kubelet-preferred-address-types", types, "which of a node's addresses to use, in this order")
 
 
-class Proxies(NamedTuple):
+class ProxyHandlers(NamedTuple):
     #: By (plural, subresource).
     connectors: dict[tuple[str, str], Connector]
-    transport: Transport
+    transport: ProxyTransport
 
 
-def build(values: Values, objects: Objects, rng: Rng | None = None) -> Proxies:
+def build(values: FlagValues, objects: InternalObjectClient, rng: Rng | None = None) -> ProxyHandlers:
     """Builds the proxy handlers. Raises FileNotFoundError or ssl.SSLError for a missing or mismatched key pair."""
     names = "kubelet-client-certificate", "kubelet-client-key", "kubelet-certificate-authority"
-    transport = Transport(*(values[name] for name in names))
+    transport = ProxyTransport(*(values[name] for name in names))
     resolver = ProxyTargetResolver(
         objects, values["kubelet-preferred-address-types"], values["kubelet-port"], rng or system_rng()
     )
@@ -46,4 +46,4 @@ def build(values: Values, objects: Objects, rng: Rng | None = None) -> Proxies:
         ),
         ("nodes", "proxy"): partial(proxy_subresource, transport, lambda call: resolver.node(call.name)),
     }
-    return Proxies(connectors, transport)
+    return ProxyHandlers(connectors, transport)

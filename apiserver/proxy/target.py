@@ -12,7 +12,7 @@ from pathlib import Path
 from apimachinery import Obj, errors
 from apimachinery.integers import parse_int64, parse_unsigned
 from apiserver import proxy_address_check
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.webhooks.service_resolver import Address, describe_dial_error, port_name
 from component_base import server_trust, tls_contexts
 from component_base.lazy_httpx import httpx
@@ -39,7 +39,9 @@ class ProxyTarget(Address):
 class ProxyTargetResolver:
     """Resolves nodes, pods and Services to proxy targets. Raises StatusError if the target cannot be used."""
 
-    def __init__(self, objects: Objects, address_types: Sequence[str], kubelet_port: int, rng: Rng) -> None:
+    def __init__(
+        self, objects: InternalObjectClient, address_types: Sequence[str], kubelet_port: int, rng: Rng
+    ) -> None:
         """Sets up the resolver. `address_types` lists Node address types in order of preference.
 
         `kubelet_port` is used for nodes whose status reports no port.
@@ -61,7 +63,7 @@ class ProxyTargetResolver:
 
     async def node(self, identifier: str) -> ProxyTarget:
         """Finds the node for `name`, `name:port` or `scheme:name:port`."""
-        scheme, name, port = split_identifier(identifier, "node")
+        scheme, name, port = split_scheme_name_port(identifier, "node")
         kubelet = await self.kubelet(name)
         await proxy_address_check.require_proxyable_host(kubelet.host)
         if not port or port == str(kubelet.port):
@@ -69,7 +71,7 @@ class ProxyTargetResolver:
         return ProxyTarget(kubelet.host, port_number(port), scheme or "http", verify=False)
 
     async def pod_port(self, namespace: str, identifier: str) -> ProxyTarget:
-        scheme, name, port = split_identifier(identifier, "pod")
+        scheme, name, port = split_scheme_name_port(identifier, "pod")
         pod = await self.pod(namespace, name)
         if not port:
             containers = pod["spec"].get("containers") or ()
@@ -83,7 +85,7 @@ class ProxyTargetResolver:
         return ProxyTarget(address, port_number(port) if port else default, scheme or "http", verify=False)
 
     async def service_port(self, namespace: str, identifier: str) -> ProxyTarget:
-        scheme, name, port = split_identifier(identifier, "service")
+        scheme, name, port = split_scheme_name_port(identifier, "service")
         if (number := parse_int64(port)) is not None:
             port = port_name(
                 await self._objects.get_or_raise(require("v1", "services"), namespace, name, bypass_cache=True), number
@@ -150,7 +152,7 @@ def preferred_address(addresses: Sequence[Obj], types: Sequence[str]) -> str:
     raise errors.StatusError(500, "", f"no preferred addresses found; known addresses: [{known}]")
 
 
-def split_identifier(identifier: str, kind: str) -> tuple[str, str, str]:
+def split_scheme_name_port(identifier: str, kind: str) -> tuple[str, str, str]:
     """Splits a proxy target (`name`, `name:port` or `scheme:name:port`) into (scheme, name, port).
 
     Raises StatusError 400 if it is malformed.
@@ -174,7 +176,7 @@ def port_number(text: str) -> int:
 DIAL_TIMEOUT_SECONDS = 10.0
 
 
-class TlsClients:
+class TlsClientCache:
     """A cache of HTTP clients with their TLS contexts, rebuilt once changed certificate `files` load successfully."""
 
     def __init__(self, files: Iterable[str], idle_seconds: float) -> None:
@@ -219,7 +221,7 @@ class TlsClients:
             await client.aclose()
 
 
-class Transport(TlsClients):
+class ProxyTransport(TlsClientCache):
     def __init__(self, certificate: str = "", key: str = "", ca_file: str = "") -> None:
         """Takes the paths of the kubelet client key pair and CA. As upstream, kubelets are not verified without a CA.
 

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj, errors
 from apimachinery.fields import FieldError, Path, forbidden
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.registry.writer import WriteHook
 from kinds import validation
 from kinds.resources import require
@@ -15,7 +15,7 @@ _RESULTS = Path("status").child("allocation", "devices", "results")
 class AdminAccess(WriteHook):
     """Checks adminAccess when a ResourceClaim or ResourceClaimTemplate is created; the spec is immutable afterwards."""
 
-    def __init__(self, objects: Objects, plural: str) -> None:
+    def __init__(self, objects: InternalObjectClient, plural: str) -> None:
         self._objects = objects
         self._info = require("resource.k8s.io/v1", plural)
 
@@ -28,7 +28,7 @@ class AdminAccess(WriteHook):
                 raise errors.invalid(self._info.group, self._info.kind, metadata.get("name") or "", field_errors)
 
 
-async def validate_status_update(objects: Objects, namespace: str, new: Obj, old: Obj) -> list[FieldError]:
+async def validate_status_update(objects: InternalObjectClient, namespace: str, new: Obj, old: Obj) -> list[FieldError]:
     """Returns field errors if a ResourceClaim is newly allocated with adminAccess in a namespace without the label."""
     path = _admin_allocation_path(new)
     return (
@@ -38,7 +38,7 @@ async def validate_status_update(objects: Objects, namespace: str, new: Obj, old
     )
 
 
-async def _check_namespace_label(objects: Objects, name: str, path: Path) -> list[FieldError]:
+async def _check_namespace_label(objects: InternalObjectClient, name: str, path: Path) -> list[FieldError]:
     namespace = await objects.find(require("v1", "namespaces"), "", name) or {}
     if ((namespace.get("metadata") or {}).get("labels") or {}).get(LABEL) == "true":
         return []

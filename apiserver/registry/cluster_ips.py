@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from apimachinery import Obj
 from apimachinery.conditions import find_condition
 from apimachinery.errors import tolerate
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from component_base.rng import Rng
-from kinds.networking.service_ranges import Network, has_address, parse_cidrs
+from kinds.networking.service_ranges import Network, is_allocatable_service_ip, parse_cidrs
 from kinds.resources import require
 
 FAMILIES = {4: "IPv4", 6: "IPv6"}
@@ -23,7 +23,7 @@ class IPAllocationError(Exception):
 
 
 class ClusterIPAllocator:
-    def __init__(self, objects: Objects, networks: Sequence[Network], rng: Rng) -> None:
+    def __init__(self, objects: InternalObjectClient, networks: Sequence[Network], rng: Rng) -> None:
         """`networks` are those of the flag; the ServiceCIDRs add theirs."""
         self._objects = objects
         self._cidrs = ServiceCIDRs(objects, networks)
@@ -40,7 +40,7 @@ class ClusterIPAllocator:
         Service CIDRs.
         """
         parsed = ipaddress.ip_address(address)
-        if not any(has_address(network, parsed) for network in self._cidrs.ready):
+        if not any(is_allocatable_service_ip(network, parsed) for network in self._cidrs.ready):
             raise IPAllocationError("the provided network does not match the current range")
         if not await self._try_allocate(address, namespace, name, dry_run):
             raise IPAllocationError("provided IP is already allocated")
@@ -105,7 +105,7 @@ _MIN_IPV6_PREFIX_LENGTH = 64
 class ServiceCIDRs:
     """Tracks the Service CIDRs: those of `--service-cluster-ip-range` first, then the rest by ServiceCIDR name."""
 
-    def __init__(self, objects: Objects, configured: Sequence[Network]) -> None:
+    def __init__(self, objects: InternalObjectClient, configured: Sequence[Network]) -> None:
         self.configured = tuple(configured)
         self._by_name: dict[str, Obj] = {}
         #: The CIDRs that existing cluster IPs may belong to.

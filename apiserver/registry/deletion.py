@@ -19,7 +19,7 @@ NAMED_BY_PLURAL = ("namespaces", _CRDS)
 CRD_CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 
-class Options(Struct, frozen=True):
+class DeleteOptions(Struct, frozen=True):
     grace: int | None = None
     policy: str = ""
     #: Preconditions. An empty value matches no object: the client has failed to fill it in.
@@ -35,7 +35,7 @@ class DeletionDecision(Struct, frozen=True):
     changed: Obj | None = None
 
 
-def parse_options(body: Obj) -> Options:
+def parse_options(body: Obj) -> DeleteOptions:
     """Validates a decoded DeleteOptions. Raises StatusError 422."""
     policy = body.get("propagationPolicy")
     orphan = body.get("orphanDependents")
@@ -60,7 +60,7 @@ def parse_options(body: Obj) -> Options:
         raise errors.invalid("meta.k8s.io", "DeleteOptions", "", field_errors)
     grace = body.get("gracePeriodSeconds")
     preconditions = body.get("preconditions") or {}
-    return Options(
+    return DeleteOptions(
         int(grace) if grace is not None else None,
         policy or "",
         preconditions.get("uid"),
@@ -69,7 +69,7 @@ def parse_options(body: Obj) -> Options:
     )
 
 
-def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> DeletionDecision:
+def decide(info: ResourceInfo, obj: Obj, options: DeleteOptions, now: float) -> DeletionDecision:
     """Decides whether a DELETE removes the object or marks it for deletion. Does not modify `obj`."""
     is_namespace = info.group_resource == "namespaces"
     new = copy.copy(obj)
@@ -135,7 +135,7 @@ def _shorten_grace_period(metadata: Obj, grace: int, now: float) -> None:
     metadata["deletionGracePeriodSeconds"] = grace
 
 
-def admission_options(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
+def admission_options(info: ResourceInfo, obj: Obj, options: DeleteOptions) -> Obj:
     """Returns the DeleteOptions overrides for admission: a pod's effective grace period, even if the
     client sent none.
     """
@@ -145,7 +145,7 @@ def admission_options(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
     return {"gracePeriodSeconds": current_grace} if current_grace and options.grace is None else {}
 
 
-def _grace_period(info: ResourceInfo, obj: Obj, options: Options) -> int:
+def _grace_period(info: ResourceInfo, obj: Obj, options: DeleteOptions) -> int:
     """Returns the grace period in seconds; 0 for anything but a scheduled, non-terminal pod."""
     if info.group_resource != "pods" or not (obj.get("spec") or {}).get("nodeName") or is_terminal_pod(obj):
         return 0
@@ -158,7 +158,7 @@ def is_terminal_pod(pod: Obj) -> bool:
     return (pod.get("status") or {}).get("phase") in ("Failed", "Succeeded")
 
 
-def _finalizers_for_policy(info: ResourceInfo, metadata: Obj, options: Options) -> list[str]:
+def _finalizers_for_policy(info: ResourceInfo, metadata: Obj, options: DeleteOptions) -> list[str]:
     """The finalizers that make the garbage collector follow the propagation policy."""
     existing: list[str] = list(metadata.get("finalizers") or ())
     if info.strategy.expires:  # an Event owns no objects

@@ -68,7 +68,7 @@ def _used_and_free(
 _WATCH = ("verb", "group", "version", "resource", "subresource", "scope", "component")
 
 
-def families(catalog: Catalog, reflector: Reflector) -> Iterator[MetricFamily]:
+def collect_resource_metrics(catalog: Catalog, reflector: Reflector) -> Iterator[MetricFamily]:
     objects = MetricFamily("apiserver_resource_objects", "gauge", "Stored objects")
     legacy = MetricFamily("apiserver_storage_objects", "gauge", "Stored objects (deprecated)")
     watches = MetricFamily("apiserver_longrunning_requests", "gauge", "Active long-running requests")

@@ -1,4 +1,4 @@
-"""Implements `apiserver.interfaces.Objects` with the caches and the writer."""
+"""Implements `apiserver.interfaces.InternalObjectClient` with the caches and the writer."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -9,12 +9,12 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
 from apimachinery.patch import managed_fields
 from apimachinery.resources import ResourceInfo
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.registry import deletion, versions
-from apiserver.registry.writer import WriteContext, Writer
+from apiserver.registry.writer import ObjectWriter, WriteContext
 from apiserver.storage.reflector import Reflector
 from apiserver.storage.store import translate_etcd_errors
-from apiserver.storage.watch_cache import DELETED, Change
+from apiserver.storage.watch_cache import DELETED, WatchCacheEvent
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 
@@ -22,8 +22,8 @@ from component_base.error_isolation import ErrorIsolator
 MANAGER = "kube-apiserver"
 
 
-class StoredObjects(Objects):
-    def __init__(self, reflector: Reflector, writer: Writer, clock: Clock) -> None:
+class StoredObjects(InternalObjectClient):
+    def __init__(self, reflector: Reflector, writer: ObjectWriter, clock: Clock) -> None:
         self._reflector = reflector
         self._writer = writer
         self._clock = clock
@@ -99,7 +99,7 @@ class StoredObjects(Objects):
 
     async def delete(self, info: ResourceInfo, namespace: str, name: str) -> None:
         with tolerate(404), translate_etcd_errors():
-            await self._writer.delete(info, namespace, name, deletion.Options(grace=0), WriteContext(admit=False))
+            await self._writer.delete(info, namespace, name, deletion.DeleteOptions(grace=0), WriteContext(admit=False))
 
     def on_change(self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None]) -> None:
         """Calls `callback(old, new)` for every existing object and every later change.
@@ -113,7 +113,7 @@ class StoredObjects(Objects):
             with isolator.isolate(entry.key):
                 callback(None, entry.peek())
 
-        def on_event(change: Change) -> None:
+        def on_event(change: WatchCacheEvent) -> None:
             old = change.previous.peek() if change.previous is not None else None
             with isolator.isolate(change.entry.key):
                 callback(old, None if change.type == DELETED else change.entry.peek())

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from apimachinery import Obj, errors, names
 from apimachinery.fields import SPEC, FieldError, invalid
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.registry import node_ports
 from apiserver.registry.cluster_ips import FAMILIES, ClusterIPAllocator, IPAllocationError
 from apiserver.registry.node_ports import NodePortAllocator
@@ -28,7 +28,7 @@ class _Allocations:
 
 class ServiceAllocators(WriteHook):
     def __init__(
-        self, objects: Objects, store: ObjectStore, networks: Sequence[Network], ports: range, rng: Rng
+        self, objects: InternalObjectClient, store: ObjectStore, networks: Sequence[Network], ports: range, rng: Rng
     ) -> None:
         self._families = [FAMILIES[network.version] for network in networks]
         self.addresses = ClusterIPAllocator(objects, networks, rng)

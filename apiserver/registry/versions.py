@@ -68,7 +68,7 @@ async def encode_for_storage(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes
             return encoding.for_storage(stored), encoding.for_storage(cached)
         if obj["apiVersion"] != version.api_version:
             value = encoding.for_storage(version.convert_without_webhook(obj))
-            return value, prepare(version, value)
+            return value, default_and_prune_stored(version, value)
         stored = obj
     value = encoding.for_storage(stored)
     return value, value
@@ -107,7 +107,7 @@ def removed_version_marker(kind: CustomKind, obj: Obj) -> bytes:
     return b"" if is_known else UNREADABLE + f"{REMOVED_VERSION_ERROR}{version}".encode()
 
 
-def prepare(kind: CustomKind, value: bytes) -> bytes:
+def default_and_prune_stored(kind: CustomKind, value: bytes) -> bytes:
     """Returns a stored custom resource, defaulted and pruned by the current schema of its version."""
     stored = orjson.loads(value)
     if marker := removed_version_marker(kind, stored):

@@ -113,7 +113,7 @@ class WriteHook:
         """
 
 
-class Writer:
+class ObjectWriter:
     def __init__(self, reflector: Reflector, store: ObjectStore, clock: Clock, rng: Rng, event_ttl: int = 3600) -> None:
         self._reflector = reflector
         self._store = store
@@ -397,7 +397,7 @@ class Writer:
     # -- Delete
 
     async def delete(
-        self, info: ResourceInfo, namespace: str, name: str, options: deletion.Options, write: WriteContext
+        self, info: ResourceInfo, namespace: str, name: str, options: deletion.DeleteOptions, write: WriteContext
     ) -> WriteResult:
         async def attempt(entry: CacheEntry | None) -> WriteResult | None:
             if entry is None:
@@ -420,7 +420,7 @@ class Writer:
             raise errors.modified(info.plural, info.group, name)
 
     async def _try_delete(
-        self, info: ResourceInfo, entry: CacheEntry, options: deletion.Options, write: WriteContext
+        self, info: ResourceInfo, entry: CacheEntry, options: deletion.DeleteOptions, write: WriteContext
     ) -> WriteResult | None:
         old = entry.shared()
         by_kind = info.group_resource not in deletion.NAMED_BY_PLURAL
@@ -561,7 +561,7 @@ def _finalize(info: ResourceInfo, obj: Obj, request: AdmissionRequest, is_new: b
     """Finalizes a validated object for storage, pruning fields that webhooks added to a custom resource against its
     schema.
     """
-    write_strategy.finish(info, obj, is_new)
+    write_strategy.finalize_for_storage(info, obj, is_new)
     return info.custom.prune(obj) if request.changed and info.custom is not None else obj
 
 

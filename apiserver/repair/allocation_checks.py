@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.registry.cluster_ips import ALLOCATOR, FAMILIES, MANAGED_BY, ip_address
 from apiserver.registry.services import cluster_ips_of
 from component_base.clock import Clock
@@ -31,7 +31,7 @@ class RepairAction(Enum):
     DELETE = "delete the IPAddress"
 
 
-class Finding(Struct, frozen=True):
+class AllocationProblem(Struct, frozen=True):
     #: The Service or IPAddress that the event is about.
     regarding: Obj
     #: The reason of the event that reports the finding; if empty, there is no event.
@@ -54,7 +54,7 @@ AddressOf = Callable[[str], Obj | None]
 
 def check_service(
     service: Obj, address_of: AddressOf, service_of: ServiceOf, networks: Sequence[Network]
-) -> Iterator[Finding]:
+) -> Iterator[AllocationProblem]:
     """Yields a finding for each cluster IP that is out of range, or whose IPAddress is missing or wrong."""
     metadata = service["metadata"]
     service_key = (metadata["namespace"], metadata["name"])
@@ -63,8 +63,8 @@ def check_service(
 
         def finding(
             reason: str, note: str, repair: RepairAction = RepairAction.NOTHING, address: str = address
-        ) -> Finding:
-            return Finding(service, reason, "ClusterIPAllocation", note, repair, address)
+        ) -> AllocationProblem:
+            return AllocationProblem(service, reason, "ClusterIPAllocation", note, repair, address)
 
         if not is_in_range(address, networks):
             note = (
@@ -79,7 +79,7 @@ def check_service(
             continue
         owner_key = parent_service(ip_object)
         if owner_key == service_key:
-            if not has_labels(ip_object):
+            if not has_allocator_labels(ip_object):
                 yield finding("", "", RepairAction.REPLACE)
             continue
         other = service_of(owner_key) if owner_key is not None else None
@@ -92,7 +92,7 @@ def check_service(
         yield finding("ClusterIPNotAllocated", note, RepairAction.REPLACE)
 
 
-def check_ip_address(address: Obj, service: Obj | None, now: float) -> Finding | float | None:
+def check_ip_address(address: Obj, service: Obj | None, now: float) -> AllocationProblem | float | None:
     """Checks an IPAddress for leaks: returns a finding, the seconds after which to recheck, or None if it is fine.
 
     `service` is the Service that it references. IPAddresses that the allocator does not manage are skipped.
@@ -127,8 +127,10 @@ def check_ip_address(address: Obj, service: Obj | None, now: float) -> Finding |
     return grace_seconds - age if age < grace_seconds else _delete_finding(address, "IPAddressWrongReference", note)
 
 
-def _delete_finding(address: Obj, reason: str, note: str) -> Finding:
-    return Finding(address, reason, "IPAddressAllocation", note, RepairAction.DELETE, address["metadata"]["name"])
+def _delete_finding(address: Obj, reason: str, note: str) -> AllocationProblem:
+    return AllocationProblem(
+        address, reason, "IPAddressAllocation", note, RepairAction.DELETE, address["metadata"]["name"]
+    )
 
 
 def is_in_range(address: str, networks: Sequence[Network]) -> bool:
@@ -136,7 +138,7 @@ def is_in_range(address: str, networks: Sequence[Network]) -> bool:
     return any(parsed in network for network in networks)
 
 
-def has_labels(address: Obj) -> bool:
+def has_allocator_labels(address: Obj) -> bool:
     """Whether the IPAddress has the labels that the allocator sets."""
     metadata = address["metadata"]
     labels, expected = metadata.get("labels") or {}, ip_address(metadata["name"], "", "")["metadata"]["labels"]
@@ -159,7 +161,7 @@ class PortCheckResult(Struct, frozen=True):
     allocated: frozenset[int]
     #: Taken ports without a Service -> for how many more passes they stay taken.
     leaks: Mapping[int, int]
-    findings: tuple[Finding, ...]
+    findings: tuple[AllocationProblem, ...]
 
 
 def check_node_ports(
@@ -167,18 +169,18 @@ def check_node_ports(
 ) -> PortCheckResult:
     """Compares Services' node ports with `stored`, the ports allocated in etcd (None if there is no valid bitmap)."""
     in_use: set[int] = set()
-    findings: list[Finding] = []
+    findings: list[AllocationProblem] = []
     for service in services:
         for port in _service_node_ports(service):
             if port not in ports:
                 note = f"Port {port} is not within the port range {ports[0]}-{ports[-1]}; please recreate service"
-                findings.append(Finding(service, "PortOutOfRange", "PortAllocation", note))
+                findings.append(AllocationProblem(service, "PortOutOfRange", "PortAllocation", note))
             elif port in in_use:
                 note = f"Port {port} was assigned to multiple services; please recreate service"
-                findings.append(Finding(service, "PortAlreadyAllocated", "PortAllocation", note))
+                findings.append(AllocationProblem(service, "PortAlreadyAllocated", "PortAllocation", note))
             elif stored is not None and port not in stored:
                 note = f"Port {port} is not allocated; repairing"
-                findings.append(Finding(service, "PortNotAllocated", "PortAllocation", note))
+                findings.append(AllocationProblem(service, "PortNotAllocated", "PortAllocation", note))
             in_use.add(port)
     remaining_leaks = {port: leaks.get(port, LEAK_PASSES) - 1 for port in (stored or set()) - in_use}
     remaining_leaks = {port: passes for port, passes in remaining_leaks.items() if passes > 0}
@@ -209,14 +211,14 @@ _REPORTER = "ipallocator-repair-controller"
 
 
 class RepairEventRecorder:
-    def __init__(self, objects: Objects, clock: Clock, hostname: str) -> None:
+    def __init__(self, objects: InternalObjectClient, clock: Clock, hostname: str) -> None:
         self._objects = objects
         self._clock = clock
         self._hostname = hostname
         #: (uid, reason, note) -> namespace and name of the Event.
         self._recorded: OrderedDict[tuple[str, str, str], tuple[str, str]] = OrderedDict()
 
-    async def record(self, finding: Finding) -> None:
+    async def record(self, finding: AllocationProblem) -> None:
         """Records a Warning Event for a finding. A failure to write it is only logged."""
         log.warning("%s", finding.note)
         key = (finding.regarding["metadata"].get("uid") or "", finding.reason, finding.note)
@@ -245,7 +247,7 @@ class RepairEventRecorder:
             return True
         return False
 
-    def _event(self, finding: Finding) -> Obj:
+    def _event(self, finding: AllocationProblem) -> Obj:
         metadata = finding.regarding["metadata"]
         now = self._clock.now()
         namespace = metadata.get("namespace") or "default"

@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping, Set
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from apiserver.registry.cluster_ips import ip_address
 from apiserver.registry.services import ServiceAllocators, cluster_ips_of
 from apiserver.repair import allocation_checks as findings
-from apiserver.repair.allocation_checks import ADDRESSES, SERVICES, Finding, RepairAction, RepairEventRecorder
+from apiserver.repair.allocation_checks import ADDRESSES, SERVICES, AllocationProblem, RepairAction, RepairEventRecorder
 from apiserver.storage.store import translate_etcd_errors
 from component_base.clock import Clock
 from kubeclient.workqueue import WorkQueue
@@ -28,8 +28,8 @@ _SETTLED_SECONDS = 1.0
 Key = tuple[str, str]
 
 
-class RepairController:
-    def __init__(self, objects: Objects, services: ServiceAllocators, clock: Clock, hostname: str) -> None:
+class ServiceAllocationRepairer:
+    def __init__(self, objects: InternalObjectClient, services: ServiceAllocators, clock: Clock, hostname: str) -> None:
         self._objects = objects
         self._services = services
         self._clock = clock
@@ -64,7 +64,7 @@ class RepairController:
     def _on_address_change(self, old: Obj | None, new: Obj | None) -> None:
         obj = new or old or {}
         name, owner = obj["metadata"]["name"], findings.parent_service(obj)
-        if new is not None and owner is not None and findings.has_labels(new):
+        if new is not None and owner is not None and findings.has_allocator_labels(new):
             self._owners[name] = owner
         else:
             self._owners.pop(name, None)
@@ -117,12 +117,12 @@ class RepairController:
         owner = findings.parent_service(address)
         service = await self._objects.get_latest(SERVICES, *owner) if owner is not None else None
         result = findings.check_ip_address(address, service, self._clock.now())
-        if isinstance(result, Finding):
+        if isinstance(result, AllocationProblem):
             await self._apply_repairs([result])
         elif result is not None:
             self._queue.add_after(("", name), result)
 
-    async def _apply_repairs(self, findings: Iterable[Finding]) -> None:
+    async def _apply_repairs(self, findings: Iterable[AllocationProblem]) -> None:
         for finding in findings:
             if finding.reason:
                 await self._events.record(finding)

@@ -12,7 +12,7 @@ import orjson
 from apimachinery import errors, protobuf
 from apimachinery.errors import StatusError
 from apiserver.interfaces import ANONYMOUS, Receive, Scope, Send, User
-from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, Representation, RequestHead, takes_gzip
+from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, RequestHead, ResponseFormat, takes_gzip
 from component_base.rng import uuid4
 from component_base.time_slicing import next_time_slice
 
@@ -50,7 +50,7 @@ class HttpExchange:
         #: The verb that allowed its sender to act as `user`, if it is one for constrained impersonation.
         self.impersonation_constraint = ""
         self.warnings: list[str] = []
-        self.representation: Representation = PLAIN
+        self.representation: ResponseFormat = PLAIN
         #: False for subresources that no table can show.
         self.has_tables = True
         self.status = 0
@@ -68,7 +68,7 @@ class HttpExchange:
         #: The connection itself, for code that sends often and checks `is_paused`; None for responses in another form.
         self.sink: Any = scope["extensions"].get("skiff.response") if "extensions" in scope else None
 
-    def negotiate(self, watch: bool = False, tables: bool = True, is_collection: bool = False) -> Representation:
+    def negotiate(self, watch: bool = False, tables: bool = True, is_collection: bool = False) -> ResponseFormat:
         """Negotiates the response format from the Accept header. Raises StatusError 406."""
         self.representation = self.request_head.representation(watch, tables and self.has_tables, is_collection)
         return self.representation
@@ -238,7 +238,7 @@ class HttpExchange:
                 self.warnings.clear()
             self.representation = PLAIN
         if self.representation is PLAIN:  # rejected before content negotiation
-            self.representation = Representation(pretty=self.request_head.wants_pretty)
+            self.representation = ResponseFormat(pretty=self.request_head.wants_pretty)
         extra: list[Header] = []
         if error.retry_after:
             extra.append((b"retry-after", b"%d" % error.retry_after))

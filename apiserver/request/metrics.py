@@ -10,7 +10,7 @@ from apiserver.interfaces import ANONYMOUS
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import RequestHead
 from apiserver.storage.store import LATENCY_BUCKETS
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.metrics_text import MetricFamily, format_labels, register_collector
 
 #: Upstream's histogram for service levels has no buckets below 50 ms, so it starts at this index.
@@ -41,30 +41,33 @@ def record_wait_time(seconds: float) -> None:
     WAITED.set(WAITED.get() + seconds)
 
 
-class Series:
+class RequestMetricSeries:
     """The metrics of all requests that share their labels, apart from the status code."""
 
     __slots__ = ("codes", "excluding_waits", "including_waits", "is_read", "latency", "sizes")
 
     def __init__(self, verb: str = "") -> None:
         self.codes: dict[int, int] = {}
-        self.latency = Distribution(LATENCY_BUCKETS)
+        self.latency = HistogramBuckets(LATENCY_BUCKETS)
         self.is_read = verb in ("GET", "LIST")
         #: Sizes of the responses to reads, or of the bodies of writes.
         self.sizes = (
-            Distribution(RESPONSE_SIZE_BUCKETS)
+            HistogramBuckets(RESPONSE_SIZE_BUCKETS)
             if self.is_read
-            else Distribution(BODY_SIZE_BUCKETS)
+            else HistogramBuckets(BODY_SIZE_BUCKETS)
             if verb in _WRITES
             else None
         )
-        self.including_waits: Distribution | None = None
+        self.including_waits: HistogramBuckets | None = None
         #: Only for requests that waited for others: their total duration, and the duration without waiting.
-        self.excluding_waits: Distribution | None = None
+        self.excluding_waits: HistogramBuckets | None = None
 
     def exclude_wait_time(self, seconds: float, waited: float) -> None:
         if self.including_waits is None or self.excluding_waits is None:
-            self.including_waits, self.excluding_waits = Distribution(LATENCY_BUCKETS), Distribution(LATENCY_BUCKETS)
+            self.including_waits, self.excluding_waits = (
+                HistogramBuckets(LATENCY_BUCKETS),
+                HistogramBuckets(LATENCY_BUCKETS),
+            )
         self.including_waits.observe(seconds)
         self.excluding_waits.observe(max(0.0, seconds - waited))
 
@@ -86,7 +89,7 @@ class Series:
 
 
 #: By labels and by the dry-run option.
-_series: dict[tuple[Key, str], Series] = {}
+_series: dict[tuple[Key, str], RequestMetricSeries] = {}
 _terminations: dict[tuple[Key, int], int] = {}
 #: Group, version, resource and subresource of deprecated APIs that clients have used.
 deprecated: set[tuple[str, str, str, str]] = set()
@@ -98,7 +101,7 @@ def record(exchange: HttpExchange, seconds: float) -> None:
     if series is None:
         # Find or create the series, unless the client may have invented the resource name.
         dry_run = exchange.request_head.query.get("dryRun", "")
-        key = (key_of(exchange.request_head), dry_run if dry_run in ("", "All") else "invalid")
+        key = (metric_labels_key(exchange.request_head), dry_run if dry_run in ("", "All") else "invalid")
         series = _series.get(key)
         if (
             series is None
@@ -106,7 +109,7 @@ def record(exchange: HttpExchange, seconds: float) -> None:
             and _may_add_labels(exchange, status)
             and len(_series) < MAX_KEYS
         ):
-            series = _series[key] = Series(key[0][0])
+            series = _series[key] = RequestMetricSeries(key[0][0])
         if series is None:
             return
         exchange.request_head.series = series
@@ -123,7 +126,7 @@ def _may_add_labels(exchange: HttpExchange, status: int) -> bool:
     return exchange.user is not ANONYMOUS or not exchange.target.resource or 0 < status < 400
 
 
-def key_of(head: RequestHead) -> Key:
+def metric_labels_key(head: RequestHead) -> Key:
     target = head.target
     verb = _VERBS.get(target.verb, "other")
     if not target.resource:
@@ -141,7 +144,7 @@ def key_of(head: RequestHead) -> Key:
 
 def record_termination(exchange: HttpExchange, code: int) -> None:
     """Counts a request that the server ended to protect itself: too many requests, or one that took too long."""
-    key = (key_of(exchange.request_head), code)
+    key = (metric_labels_key(exchange.request_head), code)
     if key in _terminations or (_may_add_labels(exchange, code) and len(_terminations) < MAX_KEYS):
         _terminations[key] = _terminations.get(key, 0) + 1
 
@@ -152,7 +155,7 @@ def collect_metrics() -> Iterator[MetricFamily]:
     duration = MetricFamily("apiserver_request_duration_seconds", "histogram", "Response latency in seconds")
     sli = MetricFamily("apiserver_request_sli_duration_seconds", "histogram", "Latency excluding webhooks and queues")
     sizes = MetricFamily("apiserver_response_sizes", "histogram", "Response sizes of reads in bytes")
-    bodies: dict[tuple[str, str, str], Distribution] = {}
+    bodies: dict[tuple[str, str, str], HistogramBuckets] = {}
     for (key, dry_run), series in list(_series.items()):
         labels = format_labels(LABELS, key)
         all_labels = f'{labels},dry_run="{dry_run}"'
@@ -160,7 +163,7 @@ def collect_metrics() -> Iterator[MetricFamily]:
             total.add(f'{all_labels},code="{status}"', count)
         duration.add_distribution(all_labels, series.latency)
         if series.sizes is not None and not series.is_read and key[3]:
-            bodies.setdefault((key[1], key[3], _WRITES[key[0]]), Distribution(BODY_SIZE_BUCKETS)).add(series.sizes)
+            bodies.setdefault((key[1], key[3], _WRITES[key[0]]), HistogramBuckets(BODY_SIZE_BUCKETS)).add(series.sizes)
         if dry_run:
             continue
         sli.add_histogram(labels, *series.sli_latency())

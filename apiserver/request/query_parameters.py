@@ -13,7 +13,7 @@ from apimachinery import errors, fields, revisions
 from apimachinery.fields import FieldError, Path
 from apimachinery.selectors import FieldSelector, Selector, parse_fields, parse_labels
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.request_info import is_true
+from apiserver.request.request_info import parse_bool_parameter
 from apiserver.storage.listing import EXACT, NOT_OLDER_THAN
 from component_base import durations
 
@@ -58,7 +58,7 @@ def request_timeout(exchange: HttpExchange) -> float:
 # -- Writes
 
 
-def check_write(exchange: HttpExchange) -> None:
+def validate_write_options(exchange: HttpExchange) -> None:
     """Checks fieldManager, dryRun and fieldValidation of a create, an update or a patch. Raises StatusError 422."""
     query = exchange.query
     if not ("fieldManager" in query or "dryRun" in query or "fieldValidation" in query):
@@ -114,7 +114,7 @@ def list_options(exchange: HttpExchange, select: Callable[[], object], watch: bo
         return _DEFAULT_LIST_OPTIONS
     match = query.get("resourceVersionMatch", "")
     continue_token = query.get("continue", "")
-    send_initial_events = is_true(query["sendInitialEvents"]) if "sendInitialEvents" in query else None
+    send_initial_events = parse_bool_parameter(query["sendInitialEvents"]) if "sendInitialEvents" in query else None
     limit = int_parameter(exchange, "limit") or 0
     timeout = int_parameter(exchange, "timeoutSeconds") or 0
     version = query.get("resourceVersion", "")
@@ -127,13 +127,13 @@ def list_options(exchange: HttpExchange, select: Callable[[], object], watch: bo
         read_selectors(query)
     raise_if_invalid("ListOptions", field_errors)
     try:
-        revision = revision_of(exchange, is_list=not watch)
+        revision = resource_version_parameter(exchange, is_list=not watch)
     except errors.StatusError:
         select()
         raise
     if not watch and continue_token and version not in ("", "0"):
         raise errors.bad_request("specifying resource version is not allowed when using continue")
-    bookmarks = is_true(query.get("allowWatchBookmarks"))
+    bookmarks = parse_bool_parameter(query.get("allowWatchBookmarks"))
     return ListOptions(revision, match, max(0, limit), continue_token, send_initial_events, timeout, bookmarks)
 
 
@@ -187,7 +187,7 @@ def _validate_watch_options(match: str, continue_token: str, send_initial_events
     return field_errors
 
 
-def revision_of(exchange: HttpExchange, is_list: bool = False) -> int | None:
+def resource_version_parameter(exchange: HttpExchange, is_list: bool = False) -> int | None:
     """Parses the resourceVersion parameter; None if absent. Raises StatusError 400, worded differently for lists."""
     text = exchange.query.get("resourceVersion", "")
     if not text:

@@ -1,6 +1,6 @@
 """Parses the request line and headers: verb and resource, credentials and the negotiated response format.
 
-Identical heads from a client are parsed only once: `serving/protocol.py` returns the cached result.
+Identical heads from a client are parsed only once: `serving/http1_protocol.py` returns the cached result.
 """
 
 from base64 import b64decode
@@ -15,11 +15,11 @@ from apimachinery.patch import managed_fields
 from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import parse_fields
 from apiserver.interfaces import Credentials, Scope
-from component_base.listening.heads import join_fields
+from component_base.listening.request_headers import join_header_fields
 from component_base.string_cache import cached_if_short
 
 if TYPE_CHECKING:
-    from apiserver.request.metrics import Series
+    from apiserver.request.metrics import RequestMetricSeries
 
 #: Browsers send their token as a WebSocket subprotocol with this prefix, since they cannot set headers.
 TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io."
@@ -29,7 +29,7 @@ class RequestHead:
     """The parsed request line and headers. Shared by all identical requests, so never modify it."""
 
     def __init__(self, scope: Scope) -> None:
-        headers = join_fields(scope["headers"], "\n")
+        headers = join_header_fields(scope["headers"], "\n")
         headers.pop("content-length", None)  # each request has its own
         #: Lower-case names; values of repeated headers are joined by line breaks, which no value can contain.
         self.headers = headers
@@ -47,7 +47,7 @@ class RequestHead:
         self.impersonates = any(name.startswith("impersonate-") for name in headers)
         #: The media type of the body, "" if the header is missing.
         self.media_type = headers.get("content-type", "").split(";")[0].strip().lower()
-        self._representations: dict[tuple[bool, ...], Representation] = {}
+        self._representations: dict[tuple[bool, ...], ResponseFormat] = {}
         #: The field manager that managedFields records for this request.
         self.manager = self.query.get("fieldManager", "") or managed_fields.default_manager(
             headers.get("user-agent", "")
@@ -55,7 +55,7 @@ class RequestHead:
         #: The cached handler for this request head, set by the first request.
         self.route: Route | None = None
         #: Where such requests are counted; set by the first one.
-        self.series: Series | None = None
+        self.series: RequestMetricSeries | None = None
 
     @staticmethod
     def of(scope: Scope) -> "RequestHead":
@@ -74,7 +74,7 @@ class RequestHead:
             return pretty in ("1", "t", "T", "true", "TRUE", "True")
         return self.headers.get("user-agent", "").startswith(("curl", "Wget", "Mozilla/5.0"))
 
-    def representation(self, watch: bool, tables: bool, is_collection: bool) -> "Representation":
+    def representation(self, watch: bool, tables: bool, is_collection: bool) -> "ResponseFormat":
         """Returns the response format negotiated from the Accept header. Raises StatusError 406."""
         representation = self._representations.get((watch, tables, is_collection))
         if representation is None:
@@ -86,7 +86,7 @@ class RequestHead:
         return representation
 
 
-def uri_of(scope: Scope) -> str:
+def raw_request_uri(scope: Scope) -> str:
     """Returns the path and query string of an ASGI request exactly as the client sent them."""
     raw: bytes = scope.get("raw_path") or scope["path"].encode()
     query: bytes = scope.get("query_string", b"")
@@ -186,7 +186,7 @@ def _parse_resource_path(
     target.subresource = parts[2] if len(parts) > 2 else ""
     target.rest = "/".join(parts[3:])
     if not target.name and target.verb == "get":
-        target.verb = "watch" if is_true(query.get("watch")) else "list"
+        target.verb = "watch" if parse_bool_parameter(query.get("watch")) else "list"
     elif not target.name and target.verb == "delete":
         target.verb = "deletecollection"
     if target.verb in ("list", "watch") and not target.name:
@@ -217,7 +217,7 @@ def selected_name(field_selector: str) -> str:
     return "" if name in (".", "..") or "/" in name or "%" in name else name
 
 
-def is_true(text: str | None) -> bool:
+def parse_bool_parameter(text: str | None) -> bool:
     """Parses a boolean query parameter: true if it is present and neither "false" nor "0"."""
     return text is not None and text.lower() not in ("false", "0")
 
@@ -230,7 +230,7 @@ _STREAMS = (f"{JSON};stream=watch", f"{PROTOBUF};stream=watch")
 _TRANSFORMS = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 
-class Representation(Struct, frozen=True):
+class ResponseFormat(Struct, frozen=True):
     """A negotiated response format. `transform` is the `meta.k8s.io` kind, such as Table, to send instead of the
     object.
     """
@@ -243,35 +243,35 @@ class Representation(Struct, frozen=True):
     is_second_choice: bool = False
 
 
-PLAIN = Representation()
+PLAIN = ResponseFormat()
 
 
 @cached_if_short(256)
 def negotiate(
     accept: str, *, watch: bool = False, pretty: bool = False, tables: bool = True, is_collection: bool = False
-) -> Representation:
+) -> ResponseFormat:
     """Picks the response format for an Accept header. Raises StatusError 406 if none is supported.
 
     `tables` is False for virtual resources (reviews, tokens), which have no columns. `is_collection` marks list
     paths, which also serve watches.
     """
     if not accept:
-        return Representation(pretty=pretty)
+        return ResponseFormat(pretty=pretty)
     accepted = parse_accept(accept)
     for media, _, parameters in accepted:
         if media in ("*/*", "application/*"):
-            return Representation(pretty=pretty)
+            return ResponseFormat(pretty=pretty)
         if media not in (JSON, YAML) or (watch and media == YAML):
             continue
         transform = parameters.get("as", "")
         if _is_supported_transform(transform, parameters) and (transform != "Table" or tables):
             is_second = bool(transform) and accepted[0][0] == PROTOBUF
-            return Representation(media, transform, parameters["v"] if transform else "v1", pretty, is_second)
+            return ResponseFormat(media, transform, parameters["v"] if transform else "v1", pretty, is_second)
     for media, _, parameters in accepted:  # objects are kept as JSON: prefer it if the client accepts it, too
         transform = parameters.get("as", "")
         if media != PROTOBUF or transform == "Table" or not _is_supported_transform(transform, parameters):
             continue
-        return Representation(PROTOBUF, transform, parameters["v"] if transform else "v1")
+        return ResponseFormat(PROTOBUF, transform, parameters["v"] if transform else "v1")
     if not any(media in _SUPPORTED for media, _, _ in accepted):
         raise errors.no_acceptable_route((*_SUPPORTED, *(_STREAMS if is_collection else ())))
     wants_yaml = any(media == YAML for media, _, _ in accepted)

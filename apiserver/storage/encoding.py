@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from apimachinery import Obj
 from apimachinery.content_cache import json_equal
-from apimachinery.selectable import Metadata, MetadataView, Selectable, field_value_text, no_fields
+from apimachinery.selectable import Metadata, MetadataView, SelectableFields, field_value_text, no_fields
 from component_base.free_memory import clear_when_idle
 
 _HEAD = re.compile(
@@ -114,7 +114,7 @@ def compress(data: bytes, dictionary: bytes) -> bytes | CompressedObject:
 MAX_INTERNED = 1000
 Labels = Mapping[str, str]
 NO_LABELS: Labels = {}
-BY_NAME = Selectable()
+BY_NAME = SelectableFields()
 
 
 Fields = dict[str, str]
@@ -140,7 +140,7 @@ class Indexer:
     Equal dicts are shared between results, so never modify one.
     """
 
-    def __init__(self, kind: Selectable = BY_NAME, extra: tuple[str, ...] = ()) -> None:
+    def __init__(self, kind: SelectableFields = BY_NAME, extra: tuple[str, ...] = ()) -> None:
         view = kind.view
         self._read = kind.read
         if extra:

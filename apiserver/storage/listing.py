@@ -11,8 +11,8 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import errors
-from apiserver.storage.reflector import Reflector, too_large
-from apiserver.storage.watch_cache import CacheEntry, Change, IndexHint, ResourceCache, total_size
+from apiserver.storage.reflector import Reflector, resource_version_too_large
+from apiserver.storage.watch_cache import CacheEntry, IndexHint, ResourceCache, WatchCacheEvent, total_size
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import EtcdClient, prefix_end
 
@@ -39,7 +39,7 @@ class ContinueToken(NamedTuple):
         return base64.urlsafe_b64encode(body).rstrip(b"=").decode()
 
 
-def parse_token(text: str) -> ContinueToken:
+def parse_continue_token(text: str) -> ContinueToken:
     """Decodes a continue token. Raises StatusError 400 if it is invalid."""
     valid_length = len(text) - len(text.lstrip(f"{string.ascii_letters}{string.digits}-_"))
     if valid_length < len(text) or len(text) % 4 == 1:
@@ -172,7 +172,7 @@ class Lister:
 
 
 def page_from_cache(
-    cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[Change] = ()
+    cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[WatchCacheEvent] = ()
 ) -> ListPage:
     """Returns one page of a list from the watch cache, starting after the key `after`.
 
@@ -234,7 +234,7 @@ def _revision_error(error: RpcError, query: ListQuery, revision: int, current: i
     if error.code is not Code.OUT_OF_RANGE:
         return error
     if "future" in error.message:
-        return too_large(revision, current)
+        return resource_version_too_large(revision, current)
     if query.token is None:
         return errors.expired(_COMPACTED)
     return ContinueTokenExpiredError(ContinueToken(-1, query.token.start))

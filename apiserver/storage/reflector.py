@@ -16,8 +16,8 @@ from apimachinery import errors
 from apimachinery.resources import ResourceInfo
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.store import ROOT, EtcdMetrics
-from apiserver.storage.watch_cache import CacheEntry, Item, ResourceCache, forget_decoded, initializing_error
-from apiserver.storage.watchers import FlushTimer, WatchHub
+from apiserver.storage.watch_cache import CacheEntry, Item, ResourceCache, drop_decoded_objects, initializing_error
+from apiserver.storage.watchers import FlushTimer, WatchDispatcher
 from component_base.clock import Clock
 from component_base.rpc import Code, RpcError
 from component_base.tasks import spawn
@@ -58,7 +58,7 @@ class Reflector:
         #: The timer that all watches share.
         self.flush_timer = FlushTimer()
         self._caches: dict[str, ResourceCache] = {}
-        self._hubs: dict[str, WatchHub] = {}
+        self._hubs: dict[str, WatchDispatcher] = {}
         #: By storage prefix. For custom resources with a conversion webhook, every version in use has a cache of its
         #: own.
         self._routes: dict[str, tuple[ResourceCache, ...]] = {}
@@ -101,11 +101,11 @@ class Reflector:
     def _add(self, key: str, cache: ResourceCache) -> None:
         self._caches[key] = cache
         self._routes[cache.prefix] = (*self._routes.get(cache.prefix, ()), cache)
-        self._hubs[key] = WatchHub(cache)
+        self._hubs[key] = WatchDispatcher(cache)
         if self.ready.is_set():
             self._loading[key] = spawn(self._load_one(cache), f"load {key}")
 
-    def hub(self, info: ResourceInfo) -> WatchHub:
+    def hub(self, info: ResourceInfo) -> WatchDispatcher:
         return self._hubs[_cache_key(info)]
 
     def register_custom_resource(self, info: ResourceInfo, view: str, factory: MakeCache) -> None:
@@ -208,7 +208,7 @@ class Reflector:
                 cache.trim_history(now)
                 for _ in cache.compress_idle():
                     await asyncio.sleep(0)
-            forget_decoded()
+            drop_decoded_objects()
             self.relist_undecryptable()
 
     def relist_undecryptable(self) -> None:
@@ -365,7 +365,7 @@ class Reflector:
             async with asyncio.timeout(FRESHNESS_TIMEOUT_SECONDS):
                 await future
         except TimeoutError:
-            raise too_large(revision, self.revision) from None
+            raise resource_version_too_large(revision, self.revision) from None
         finally:
             if future.cancelled() and item in self._waiting:  # a revision that never comes would keep it for ever
                 self._waiting.remove(item)
@@ -401,7 +401,7 @@ class Reflector:
             self._fetching_revision = False
 
 
-def too_large(requested: int, current: int) -> errors.StatusError:
+def resource_version_too_large(requested: int, current: int) -> errors.StatusError:
     """Returns the "Too large resource version" error for a future revision; clients recognise it and retry."""
     cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
     return errors.StatusError(

@@ -12,7 +12,7 @@ from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apiserver.encryption.store import EncryptedStore
 from component_base.clock import Clock
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.metrics_text import MetricFamily, format_labels
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import KeyValue
@@ -131,7 +131,7 @@ class EtcdMetrics:
     def __init__(self, clock: Clock) -> None:
         self.now = clock.monotonic
         #: By operation and by the common prefix of a resource's keys.
-        self.latencies: dict[tuple[str, str], Distribution] = {}
+        self.latencies: dict[tuple[str, str], HistogramBuckets] = {}
         self.errors: dict[tuple[str, str], int] = {}
         #: Number of events, by the prefix of their keys.
         self.received: dict[str, int] = {}
@@ -192,15 +192,15 @@ class EtcdRequestTimer:
         key = self._key
         series = self._operation, key[: key.find("/", _FIRST)]  # the prefix of most keys
         if series not in metrics.latencies:
-            series = self._operation, prefix_of(key)
+            series = self._operation, etcd_resource_prefix(key)
             if series not in metrics.latencies:
-                metrics.latencies[series] = Distribution(LATENCY_BUCKETS)
+                metrics.latencies[series] = HistogramBuckets(LATENCY_BUCKETS)
         metrics.latencies[series].observe(metrics.now() - self._start)
         if exception_type is not None:
             metrics.errors[series] = metrics.errors.get(series, 0) + 1
 
 
-def prefix_of(key: str) -> str:
+def etcd_resource_prefix(key: str) -> str:
     """Returns the resource prefix of an etcd key.
 
     Examples: `/registry/pods`, `/registry/services/specs`, `/registry/stable.example.com/crontabs`.

@@ -131,11 +131,11 @@ class CacheEntry(Struct, gc=False, eq=False):
         return CacheEntry(self.key, encoding.replace_revision(self.data, revision), revision, self.summary)
 
 
-#: The entries whose object was decoded since the last `forget_decoded`.
+#: The entries whose object was decoded since the last `drop_decoded_objects`.
 _decoded: list[CacheEntry] = []
 
 
-def forget_decoded() -> None:
+def drop_decoded_objects() -> None:
     """Frees the decoded objects that watch cache entries keep next to their JSON. Call it periodically.
 
     Otherwise every node to which a pod was ever bound, and every pod that counts for a quota, would stay decoded, at
@@ -146,7 +146,7 @@ def forget_decoded() -> None:
     _decoded.clear()
 
 
-class Change(Struct, gc=False, eq=False):
+class WatchCacheEvent(Struct, gc=False, eq=False):
     """The addition, modification or deletion of one object in the watch cache.
 
     For a deletion, `entry` is the object's last state with the revision of the deletion.
@@ -161,7 +161,7 @@ class Change(Struct, gc=False, eq=False):
 
 #: Key, value, mod revision, lease.
 Item = tuple[str, bytes, int, int]
-Listener = Callable[[Change], None]
+Listener = Callable[[WatchCacheEvent], None]
 #: ("label" or "field", its name, values, …): a selector demands one of these different values. A field has only one.
 IndexHint = tuple[str, ...]
 #: At this many indexes, additional labels are not indexed and their selectors scan all entries. Fields are always
@@ -223,7 +223,7 @@ class ResourceCache:
         self._prepare = prepare
         self.indexer = indexer
         self.entries: SortedDict[str, CacheEntry] = SortedDict()
-        self.changes: deque[Change] = deque()
+        self.changes: deque[WatchCacheEvent] = deque()
         self._window_bytes = 0
         #: All changes after this revision are still kept.
         self.oldest_revision = 0
@@ -328,10 +328,10 @@ class ResourceCache:
         for key, entry in fresh.items():
             previous = old.get(key)
             if previous is None or (previous is not entry and previous.data != entry.data):
-                self._notify(Change(MODIFIED if previous else ADDED, entry, previous, entry.revision, now))
+                self._notify(WatchCacheEvent(MODIFIED if previous else ADDED, entry, previous, entry.revision, now))
         for key, previous in old.items():
             if key not in fresh:
-                self._notify(Change(DELETED, previous, previous, revision, now))
+                self._notify(WatchCacheEvent(DELETED, previous, previous, revision, now))
 
     def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
         """Applies one etcd watch event; `value` is None for a deletion."""
@@ -359,10 +359,10 @@ class ResourceCache:
             if previous is None:
                 return
             del self.entries[key]
-            change = Change(DELETED, previous.with_revision(revision), previous, revision, now)
+            change = WatchCacheEvent(DELETED, previous.with_revision(revision), previous, revision, now)
         else:
             self.entries[key] = entry
-            change = Change(MODIFIED if previous else ADDED, entry, previous, revision, now)
+            change = WatchCacheEvent(MODIFIED if previous else ADDED, entry, previous, revision, now)
         for lookup in self._indexes.values():
             lookup.move(key, previous, entry)
         self.revision = revision
@@ -427,7 +427,7 @@ class ResourceCache:
                     dictionary = data if entry.payload is data else dictionary  # the first one of another workload
             yield
 
-    def _notify(self, change: Change) -> None:
+    def _notify(self, change: WatchCacheEvent) -> None:
         for listener in list(self._listeners):
             listener(change)
 
@@ -549,7 +549,7 @@ class ResourceCache:
             self._indexes[kind, name] = SelectorIndex(kind, name, self.entries.values())
         return self._indexes[kind, name]
 
-    def changes_since(self, revision: int) -> list[Change] | None:
+    def changes_since(self, revision: int) -> list[WatchCacheEvent] | None:
         """Returns the watch events after `revision`, oldest first, or None if the cache's history no longer reaches
         that far back.
         """

@@ -14,10 +14,10 @@ from apiserver.storage.watch_cache import (
     DELETED,
     MODIFIED,
     CacheEntry,
-    Change,
     IndexHint,
     Projection,
     ResourceCache,
+    WatchCacheEvent,
 )
 
 log = logging.getLogger(__name__)
@@ -30,7 +30,7 @@ Render = Callable[[str, CacheEntry, bool], bytes]
 Matches = Callable[[CacheEntry], bool]
 
 
-class Sink(Protocol):
+class WatchConnection(Protocol):
     """The client connection of a watch, to which events can be written without blocking unless `is_paused`."""
 
     @property
@@ -46,7 +46,7 @@ class Watcher:
     has not been sent the state with which its watch begins, they wait for the coroutine in `verbs/watch.py`.
     """
 
-    def __init__(self, timer: FlushTimer | None = None, sink: Sink | None = None) -> None:
+    def __init__(self, timer: FlushTimer | None = None, sink: WatchConnection | None = None) -> None:
         self._timer = timer or FlushTimer()
         self._sink = sink
         self._throttle = FlushThrottle()
@@ -161,7 +161,7 @@ class WatchGroup:
         self._matches_all = matches_all and projection is None
         self._after = after
 
-    def dispatch(self, change: Change) -> None:
+    def dispatch(self, change: WatchCacheEvent) -> None:
         """Filters a change, encodes it once and queues it on every watch of the group."""
         kind, entry = (change.type, change.entry) if self._matches_all else self._filter_event(change)
         if not kind or change.revision <= self._after:
@@ -178,7 +178,7 @@ class WatchGroup:
                 log.exception("closing watch: failed to encode %s", entry.key)
                 watcher.close()
 
-    def _filter_event(self, change: Change) -> tuple[str, CacheEntry]:
+    def _filter_event(self, change: WatchCacheEvent) -> tuple[str, CacheEntry]:
         """The type of the event in this view, "" if there is none, and its object."""
         matches_now = change.type != DELETED and self._matches(change.entry)
         previous = change.previous
@@ -197,7 +197,7 @@ class WatchGroup:
         )  # it has left the view: the event has its last state there
 
     def initial_events(
-        self, watcher: Watcher, entries: Iterable[CacheEntry], changes: Iterable[Change] = ()
+        self, watcher: Watcher, entries: Iterable[CacheEntry], changes: Iterable[WatchCacheEvent] = ()
     ) -> Iterable[bytes]:
         """Yields the encoded events with which a new watch starts: ADDED for each object in `entries`, then the past
         `changes`.
@@ -212,7 +212,7 @@ class WatchGroup:
                 yield self._render(kind, entry, first)
 
 
-class WatchHub:
+class WatchDispatcher:
     """Dispatches the changes of one resource to its watches, which are grouped by selectors and response format.
 
     A group that selects on an indexed label or field gets only the objects that have or had the selected value.
@@ -256,7 +256,7 @@ class WatchHub:
         watcher.group = group.watchers
         return group
 
-    def _dispatch(self, change: Change) -> None:
+    def _dispatch(self, change: WatchCacheEvent) -> None:
         for group in self._unindexed:
             group.dispatch(change)
         entry = change.entry

@@ -10,12 +10,12 @@ from apimachinery import Obj, errors
 from apiserver.authn.chain import RequestAuthenticator
 from apiserver.authn.options import audiences
 from apiserver.authz.modes import UnionAuthorizer
-from apiserver.interfaces import Admission, Objects, SubresourceRequest, VirtualResourceHandler
+from apiserver.interfaces import Admission, InternalObjectClient, SubresourceRequest, VirtualResourceHandler
 from apiserver.tokens import reviews
-from apiserver.tokens.request import Issuer, TokenRequests
+from apiserver.tokens.request import TokenIssuerConfig, TokenRequestHandler
 from component_base import jwt
 from component_base.clock import Clock
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from component_base.jwt import VerificationKey
 from component_base.rng import Rng
 
@@ -35,8 +35,8 @@ class TokenEndpoints(Struct, frozen=True):
 
 
 def build(
-    values: Values,
-    objects: Objects,
+    values: FlagValues,
+    objects: InternalObjectClient,
     authenticator: RequestAuthenticator,
     authorizer: UnionAuthorizer,
     clock: Clock,
@@ -56,25 +56,25 @@ def build(
         ("localsubjectaccessreviews", ""): partial(reviews.access_review, authorizer, reviews.LOCAL),
         ("selfsubjectaccessreviews", ""): partial(reviews.access_review, authorizer, reviews.SELF),
         ("selfsubjectrulesreviews", ""): partial(reviews.self_subject_rules_review, authorizer),
-        ("serviceaccounts", "token"): no_signing_key,
+        ("serviceaccounts", "token"): reject_token_request,
     }
     if values["service-account-signing-key-file"]:
         if not issuers:
             raise ValueError("--service-account-signing-key-file needs --service-account-issuer")
-        issuer = Issuer(
+        issuer = TokenIssuerConfig(
             issuers[0],
             jwt.load_private_key(values["service-account-signing-key-file"]),
             audiences(values),
             int(values["service-account-max-token-expiration"]),
             values["service-account-extend-token-expiration"],
         )
-        handlers["serviceaccounts", "token"] = TokenRequests(issuer, objects, clock, rng, admission)
+        handlers["serviceaccounts", "token"] = TokenRequestHandler(issuer, objects, clock, rng, admission)
     keys = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
     uri = values["service-account-jwks-uri"] or f"https://{external_address}{JWKS_PATH}"
     return TokenEndpoints(handlers, oidc_documents(issuers[0], uri, keys) if issuers else {})
 
 
-async def no_signing_key(call: SubresourceRequest, body: Obj) -> Obj:
+async def reject_token_request(call: SubresourceRequest, body: Obj) -> Obj:
     """Rejects a TokenRequest with 404; used if no signing key is configured."""
     raise errors.not_found("serviceaccounts/token", "", call.name)
 

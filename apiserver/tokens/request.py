@@ -9,7 +9,7 @@ from msgspec import Struct
 from apimachinery import Obj, errors, timestamps
 from apimachinery.fields import SPEC, Path, invalid
 from apiserver.authn.service_account import username
-from apiserver.interfaces import Admission, AdmissionRequest, Objects, Operation, SubresourceRequest
+from apiserver.interfaces import Admission, AdmissionRequest, InternalObjectClient, Operation, SubresourceRequest
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.rng import Rng
@@ -26,7 +26,7 @@ EXTENDED_SECONDS = 365 * 24 * 3600
 _OPTIONS = ("dryRun", "fieldManager", "fieldValidation")
 
 
-class Issuer(Struct, frozen=True):
+class TokenIssuerConfig(Struct, frozen=True):
     """The settings for issuing tokens. `max_expiration` is in seconds; 0 means no limit."""
 
     name: str
@@ -36,10 +36,12 @@ class Issuer(Struct, frozen=True):
     extend: bool = True
 
 
-class TokenRequests:
+class TokenRequestHandler:
     """Issues ServiceAccount tokens. Each TokenRequest passes `admission`, which restricts nodes in particular."""
 
-    def __init__(self, issuer: Issuer, objects: Objects, clock: Clock, rng: Rng, admission: Admission) -> None:
+    def __init__(
+        self, issuer: TokenIssuerConfig, objects: InternalObjectClient, clock: Clock, rng: Rng, admission: Admission
+    ) -> None:
         self._issuer = issuer
         self._admission = admission
         self._objects = objects
@@ -99,8 +101,8 @@ class TokenRequests:
         metadata = account["metadata"]
         lifetime = spec["expirationSeconds"]
         private: dict[str, Any] = {"namespace": metadata["namespace"]}
-        private |= {kind: reference(bound[kind]) for kind in sorted(bound)}
-        private["serviceaccount"] = reference(account)
+        private |= {kind: name_and_uid(bound[kind]) for kind in sorted(bound)}
+        private["serviceaccount"] = name_and_uid(account)
         is_api_audience = set(spec["audiences"]) <= set(self._issuer.audiences)
         if self._issuer.extend and "pod" in bound and lifetime == INJECTED_SECONDS and is_api_audience:
             # The client should have reloaded the token by `warnafter`; later uses are reported.
@@ -163,6 +165,6 @@ def _validate_spec(spec: Obj) -> None:
         raise errors.invalid(GROUP, "TokenRequest", "", field_errors)
 
 
-def reference(obj: Obj) -> dict[str, str]:
+def name_and_uid(obj: Obj) -> dict[str, str]:
     metadata = obj["metadata"]
     return {key: metadata[key] for key in ("name", "uid") if metadata.get(key)}

@@ -7,7 +7,14 @@ from apimachinery import Obj, errors, selectors, timestamps
 from apimachinery.fields import SPEC, FieldError, Path, aggregate, invalid, required
 from apiserver.authn.chain import InvalidTokenError, TokenAuthenticator
 from apiserver.authz.modes import UnionAuthorizer
-from apiserver.interfaces import RESOURCE_FIELDS, AccessDecision, Attributes, AuthorizerError, SubresourceRequest, User
+from apiserver.interfaces import (
+    RESOURCE_FIELDS,
+    AccessDecision,
+    AuthorizationAttributes,
+    AuthorizerError,
+    SubresourceRequest,
+    User,
+)
 from component_base.clock import Clock
 from kinds.parts.metadata import validate_selector_requirement
 
@@ -23,7 +30,7 @@ async def access_review(authorizer: UnionAuthorizer, kind: str, call: Subresourc
     """
     spec = body.get("spec") or {}
     metadata = dict(body.get("metadata") or {})
-    field_errors = [*check_spec(spec)]
+    field_errors = [*validate_access_review_spec(spec)]
     if kind != SELF and not spec.get("user") and not spec.get("groups"):
         field_errors.append(invalid(SPEC.child("user"), "", "at least one of user or group must be specified"))
     if kind == LOCAL:
@@ -61,7 +68,7 @@ async def self_subject_rules_review(authorizer: UnionAuthorizer, call: Subresour
     return _review_response("SelfSubjectRulesReview", GROUP, body, metadata={}, spec={}, status=status)
 
 
-def check_spec(spec: Mapping[str, Any]) -> Iterator[FieldError]:
+def validate_access_review_spec(spec: Mapping[str, Any]) -> Iterator[FieldError]:
     resource = spec.get("resourceAttributes")
     path = spec.get("nonResourceAttributes")
     if resource is not None and path is not None:
@@ -95,13 +102,13 @@ def _validate_requirement(selector: str, requirement: Mapping[str, Any], path: P
     return [*field_errors, *validate_selector_requirement({**requirement, "key": "any"}, path, True, any_operator=True)]
 
 
-def review_attributes(user: User, spec: Mapping[str, Any]) -> Attributes:
+def review_attributes(user: User, spec: Mapping[str, Any]) -> AuthorizationAttributes:
     path = spec.get("nonResourceAttributes")
     if path is not None:
-        return Attributes(user, path.get("verb") or "", path=path.get("path") or "")
+        return AuthorizationAttributes(user, path.get("verb") or "", path=path.get("path") or "")
     attributes = spec["resourceAttributes"]
     given_fields = {field: attributes[field] for field in RESOURCE_FIELDS if attributes.get(field)}
-    return Attributes(
+    return AuthorizationAttributes(
         user,
         **{"verb": "", "version": ALL_VERSIONS, **given_fields},
         field_selector=_field_selector(attributes.get("fieldSelector") or {}),
@@ -109,7 +116,9 @@ def review_attributes(user: User, spec: Mapping[str, Any]) -> Attributes:
     )
 
 
-async def evaluate_review(authorizer: UnionAuthorizer, kind: str, body: Obj, attributes: Attributes) -> Obj:
+async def evaluate_review(
+    authorizer: UnionAuthorizer, kind: str, body: Obj, attributes: AuthorizationAttributes
+) -> Obj:
     failure = ""
     try:
         decision, reason = await authorizer.authorize(attributes)

@@ -12,9 +12,9 @@ from apiserver.storage.listing import ListPage
 from apiserver.storage.watch_cache import CacheEntry
 from apiserver.verbs.handler_context import HandlerContext
 from apiserver.verbs.list import send_page
-from apiserver.verbs.render import virtual_entry
+from apiserver.verbs.render import entry_for_unstored_object
 from component_base.lazy_httpx import httpx
-from component_base.size_limits import TooLarge, limited_client
+from component_base.size_limits import SizeLimitExceededError, limited_client
 
 #: Returns "" for a healthy component, otherwise an error message.
 Probe = Callable[[], Awaitable[str]]
@@ -33,7 +33,7 @@ def https_probe(port: int) -> Probe:
                 response = await client.get(f"https://127.0.0.1:{port}/healthz")
         except httpx.ConnectError:
             return f'Get "https://127.0.0.1:{port}/healthz": dial tcp 127.0.0.1:{port}: connect: connection refused'
-        except (httpx.HTTPError, TooLarge) as error:
+        except (httpx.HTTPError, SizeLimitExceededError) as error:
             return f'Get "https://127.0.0.1:{port}/healthz": {error}'
         return "" if response.status_code == 200 else response.text[:200]
 
@@ -70,4 +70,4 @@ async def _entry(info: ResourceInfo, name: str, probe: Probe) -> CacheEntry:
     failure = await probe()
     condition = {"type": "Healthy", "status": "False" if failure else "True", "message": failure or "ok"}
     obj = {"kind": info.kind, "apiVersion": info.api_version, "metadata": {"name": name}, "conditions": [condition]}
-    return virtual_entry(obj)
+    return entry_for_unstored_object(obj)

@@ -12,7 +12,7 @@ from apimachinery.selectable import CLIENT_IP
 from apiserver.interfaces import Admission, AdmissionRequest, Operation, SubresourceRequest
 from apiserver.registry.writer import SYSTEM_FIELDS, admission_request
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.request_info import is_true
+from apiserver.request.request_info import parse_bool_parameter
 from apiserver.verbs import decode, managed_fields
 from apiserver.verbs.handler_context import HandlerContext, require_permission, write_context
 from kinds import write_strategy
@@ -47,7 +47,7 @@ async def create_virtual_resource(context: HandlerContext, exchange: HttpExchang
     kind = info
     subresource = exchange.target.subresource
     if subresource_info := info.subresource(subresource):
-        kind = decode.as_resource(context.catalog, subresource_info.api_version, subresource_info.kind)
+        kind = decode.resource_info_for_kind(context.catalog, subresource_info.api_version, subresource_info.kind)
     body = await decode.read_object(exchange, kind)
     if not subresource:  # a TokenRequest's UID identifies its ServiceAccount
         for field in SYSTEM_FIELDS:
@@ -59,7 +59,7 @@ async def create_virtual_resource(context: HandlerContext, exchange: HttpExchang
         await context.writer.admission.mutate(request)
         await context.writer.admission.validate(request)
     if kind.kind not in _SELF_REVIEWS:
-        managed_fields.recorder(exchange, context.clock)(kind, body, None, subresource)
+        managed_fields.make_managed_fields_recorder(exchange, context.clock)(kind, body, None, subresource)
     result = await context.virtual_handlers[info.plural, subresource](subresource_request(exchange, info), body)
     if kind.kind == "SelfSubjectReview" and CLIENT_IP in exchange.query and (client := exchange.scope.get("client")):
         result["metadata"]["annotations"] = {CLIENT_IP: str(client[0])}  # `skiff join` detects NAT with it
@@ -89,7 +89,7 @@ def connect_options(kind: str, pairs: Sequence[tuple[str, str]], rest: str) -> d
     options: dict[str, Any] = {}
     for name, value in pairs:
         if name in _FLAGS:
-            options[name] = is_true(value)
+            options[name] = parse_bool_parameter(value)
         elif name == "container":
             options[name] = value
         elif name == "command" and kind == "PodExecOptions":

@@ -15,6 +15,6 @@ async def create(context: HandlerContext, exchange: HttpExchange, info: Resource
     if info.namespaced and not exchange.target.namespace:
         raise errors.bad_request("an empty namespace may not be set during creation")
     write.size = exchange.body_size
-    write.update_managed_fields = managed_fields.recorder(exchange, context.clock)
+    write.update_managed_fields = managed_fields.make_managed_fields_recorder(exchange, context.clock)
     entry = await context.writer.create(info, obj, write)
     await exchange.respond_json(201, context.render(exchange, info, entry))

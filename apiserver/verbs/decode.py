@@ -28,7 +28,7 @@ async def read_object(exchange: HttpExchange, info: ResourceInfo) -> Obj:
     return obj
 
 
-def apply_field_validation(exchange: HttpExchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
+def apply_field_validation(exchange: HttpExchange, info: ResourceInfo, decoded: decode.DecodedObject, mode: str) -> Obj:
     """Applies fieldValidation and returns the object. Unknown or duplicate fields warn or raise,
     according to `mode`.
     """
@@ -60,7 +60,7 @@ def format_yaml_duplicates(lines: list[str]) -> str:
     return "\n  ".join(["yaml: unmarshal errors:", *lines])
 
 
-def as_resource(catalog: Catalog, api_version: str, kind: str) -> ResourceInfo:
+def resource_info_for_kind(catalog: Catalog, api_version: str, kind: str) -> ResourceInfo:
     """Describes a kind that is not a resource, so that its body can be decoded: Scale, Eviction, TokenRequest."""
     group, version = split_api_version(api_version)
     info = catalog.find_kind(group, version, kind) or resources.find_kind(group, version, kind)
@@ -91,7 +91,7 @@ def require_name(obj: Obj, name: str) -> None:
         )
 
 
-def require_version(info: ResourceInfo, obj: Obj) -> None:
+def require_resource_version(info: ResourceInfo, obj: Obj) -> None:
     """Raises StatusError 422 if an updated object has no resourceVersion and its kind forbids unconditional updates."""
     if parse_resource_version(obj["metadata"]) or not info.strategy.requires_resource_version:
         return

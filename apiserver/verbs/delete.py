@@ -10,7 +10,7 @@ from apiserver.registry.writer import WriteContext
 from apiserver.request import body
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.query_parameters import int_parameter
-from apiserver.request.request_info import is_true
+from apiserver.request.request_info import parse_bool_parameter
 from apiserver.verbs.handler_context import HandlerContext, require_permission, write_context
 from apiserver.verbs.list import read_page, send_page
 
@@ -50,13 +50,13 @@ async def _respond_success(exchange: HttpExchange, info: ResourceInfo, **extra_d
     await exchange.respond_object(200, success)
 
 
-def warn_about_orphans(exchange: HttpExchange, info: ResourceInfo, options: deletion.Options) -> None:
+def warn_about_orphans(exchange: HttpExchange, info: ResourceInfo, options: deletion.DeleteOptions) -> None:
     """Warns if a Job is deleted without a propagation policy, since its pods then stay."""
     if info.group_resource == "jobs.batch" and not options.policy and options.orphan_dependents is None:
         exchange.warnings.append(_ORPHANED_PODS_WARNING)
 
 
-async def read_options(exchange: HttpExchange, write: WriteContext) -> deletion.Options:
+async def read_options(exchange: HttpExchange, write: WriteContext) -> deletion.DeleteOptions:
     """DeleteOptions from the body, or from the query if there is no body. Raises StatusError 400 and 422."""
     data = await body.read(exchange, MAX_OPTIONS_BYTES)
     raw_options: Obj = {}
@@ -71,8 +71,8 @@ async def read_options(exchange: HttpExchange, write: WriteContext) -> deletion.
         if "propagationPolicy" in query:
             raw_options["propagationPolicy"] = query["propagationPolicy"]
         if "orphanDependents" in query:
-            raw_options["orphanDependents"] = is_true(query["orphanDependents"])
-        if is_true(query.get(deletion.UNSAFE_DELETE_OPTION, "false")):
+            raw_options["orphanDependents"] = parse_bool_parameter(query["orphanDependents"])
+        if parse_bool_parameter(query.get(deletion.UNSAFE_DELETE_OPTION, "false")):
             raw_options[deletion.UNSAFE_DELETE_OPTION] = True
         preconditions = {name: query[name] for name in ("uid", "resourceVersion") if query.get(name)}
         if preconditions:

@@ -35,7 +35,7 @@ async def evict(
     exchange.negotiate(tables=False)
     write = write_context(exchange)
     body = await decode.read_object(
-        exchange, decode.as_resource(context.catalog, subresource.api_version, subresource.kind)
+        exchange, decode.resource_info_for_kind(context.catalog, subresource.api_version, subresource.kind)
     )
     decode.match_url_names(exchange, info, body)
     target = exchange.target
@@ -60,7 +60,7 @@ async def evict_pod(
     info: ResourceInfo,
     namespace: str,
     name: str,
-    requested: deletion.Options,
+    requested: deletion.DeleteOptions,
     write: WriteContext,
 ) -> None:
     """Deletes a pod if its PodDisruptionBudget allows it.
@@ -201,7 +201,7 @@ def _causes(message: str) -> list[Obj]:
 
 
 async def _set_disruption_target(
-    context: HandlerContext, info: ResourceInfo, pod: Obj, options: deletion.Options, write: WriteContext
+    context: HandlerContext, info: ResourceInfo, pod: Obj, options: deletion.DeleteOptions, write: WriteContext
 ) -> int:
     """Writes the reason into the pod's status; returns its new revision. Raises StatusError 409 for another pod."""
     metadata = pod["metadata"]

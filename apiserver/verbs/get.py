@@ -3,7 +3,7 @@
 from apimachinery import errors
 from apimachinery.resources import ResourceInfo
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.query_parameters import revision_of
+from apiserver.request.query_parameters import resource_version_parameter
 from apiserver.storage.watch_cache import CacheEntry
 from apiserver.verbs.handler_context import HandlerContext
 
@@ -20,7 +20,9 @@ async def read(context: HandlerContext, exchange: HttpExchange, info: ResourceIn
     Raises StatusError 404 if it does not exist.
     """
     target = exchange.target
-    revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from etcd, too
+    revision = resource_version_parameter(
+        exchange, is_list=info.strategy.expires
+    )  # upstream reads Events from etcd, too
     cache = context.reflector.cache(info)
     if revision != 0 and cache.loaded:
         await (

@@ -17,7 +17,7 @@ from apiserver.authz.denial import forbidden
 from apiserver.catalog import POD_ADDRESSES, Catalog
 from apiserver.interfaces import (
     AccessDecision,
-    Attributes,
+    AuthorizationAttributes,
     Authorizer,
     Connector,
     User,
@@ -25,11 +25,11 @@ from apiserver.interfaces import (
     authorize_or_deny,
 )
 from apiserver.registry.versions import to_response_json
-from apiserver.registry.writer import WriteContext, Writer
+from apiserver.registry.writer import ObjectWriter, WriteContext
 from apiserver.request import query_parameters
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import JSON, selected_name
-from apiserver.request.traffic import TrafficRecorder
+from apiserver.request.traffic_recorder import TrafficRecorder
 from apiserver.storage.encoding import NAMES, Indexer
 from apiserver.storage.listing import Lister
 from apiserver.storage.reflector import Reflector
@@ -48,7 +48,7 @@ class HandlerContext:
     catalog: Catalog
     reflector: Reflector
     lister: Lister
-    writer: Writer
+    writer: ObjectWriter
     authorizer: Authorizer
     clock: Clock
     rng: Rng
@@ -96,7 +96,7 @@ def write_context(exchange: HttpExchange) -> WriteContext:
     )
     if not exchange.query:
         return write
-    query_parameters.check_write(exchange)
+    query_parameters.validate_write_options(exchange)
     query = exchange.query
     options: dict[str, Any] = {k: query[k] for k in ("fieldManager", "fieldValidation") if k in query}
     if "dryRun" in query:
@@ -111,12 +111,12 @@ _SELECTING = frozenset(("list", "watch", "deletecollection"))
 _NO_SELECTORS: dict[str, str] = {}
 
 
-def authorization_attributes(user: User, exchange: HttpExchange) -> Attributes:
+def authorization_attributes(user: User, exchange: HttpExchange) -> AuthorizationAttributes:
     target = exchange.target
     if not target.resource:
-        return Attributes(user, target.verb, target.path)
+        return AuthorizationAttributes(user, target.verb, target.path)
     selectors = exchange.query if target.verb in _SELECTING else _NO_SELECTORS
-    return Attributes(
+    return AuthorizationAttributes(
         user,
         target.verb,
         target.path,
@@ -144,7 +144,7 @@ def field_validation(exchange: HttpExchange) -> str:
     return exchange.query.get("fieldValidation", "") or "Warn"
 
 
-class Selection(Struct, frozen=True):
+class CompiledSelectors(Struct, frozen=True):
     """Compiled label and field selectors: a predicate (None matches all), their canonical text and an index hint."""
 
     matches: Matches | None = None
@@ -152,10 +152,10 @@ class Selection(Struct, frozen=True):
     hint: IndexHint | None = None
 
 
-EVERYTHING = Selection()
+EVERYTHING = CompiledSelectors()
 
 
-def compile_selectors(exchange: HttpExchange, info: ResourceInfo, indexer: Indexer) -> Selection:
+def compile_selectors(exchange: HttpExchange, info: ResourceInfo, indexer: Indexer) -> CompiledSelectors:
     """Compiles the request's label and field selectors. Raises StatusError 400 for bad syntax or unknown fields."""
     query = exchange.query
     label_text = query.get("labelSelector", "")
@@ -167,7 +167,7 @@ def compile_selectors(exchange: HttpExchange, info: ResourceInfo, indexer: Index
         raise errors.bad_request("fieldSelector metadata.name doesn't match requested name")
     labels, fields = query_parameters.read_selectors(query)
     field_terms = [
-        (stored_field(info, indexer, term.field), term.operator in ("=", "=="), term.value)
+        (resolve_selector_field(info, indexer, term.field), term.operator in ("=", "=="), term.value)
         for term in fields.requirements
         if term.field or term.value
     ]
@@ -177,17 +177,17 @@ def compile_selectors(exchange: HttpExchange, info: ResourceInfo, indexer: Index
     texts = (str(labels), ",".join(f"{field}{'=' if equal else '!='}{value}" for field, equal, value in field_terms))
     hint = _index_hint(labels, field_terms)
     if not field_terms:
-        return Selection(None if by_label is None else (lambda entry: by_label(entry.labels)), texts, hint)
+        return CompiledSelectors(None if by_label is None else (lambda entry: by_label(entry.labels)), texts, hint)
     if len(field_terms) == 1 and field_terms[0][1] and by_label is None:
         only_field, _, exact = field_terms[0]
-        return Selection(lambda entry: entry.field(only_field) == exact, texts, hint)
+        return CompiledSelectors(lambda entry: entry.field(only_field) == exact, texts, hint)
 
     def matches(entry: CacheEntry) -> bool:
         if by_label is not None and not by_label(entry.labels):
             return False
         return all((entry.field(field) == value) is equal for field, equal, value in field_terms)
 
-    return Selection(matches, texts, hint)
+    return CompiledSelectors(matches, texts, hint)
 
 
 def _index_hint(labels: Selector, field_terms: list[tuple[str, bool, str]]) -> IndexHint | None:
@@ -206,7 +206,7 @@ def _index_hint(labels: Selector, field_terms: list[tuple[str, bool, str]]) -> I
 _NAME, _NAMESPACE = NAMES
 
 
-def stored_field(info: ResourceInfo, indexer: Indexer, name: str) -> str:
+def resolve_selector_field(info: ResourceInfo, indexer: Indexer, name: str) -> str:
     """Maps a field selector key to its name in the storage version.
 
     Raises StatusError 400 if the field is not selectable.

@@ -7,7 +7,7 @@ from apimachinery.resources import ResourceInfo
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.query_parameters import list_options
 from apiserver.request.request_info import JSON, PROTOBUF, YAML, prefers_protobuf
-from apiserver.storage.listing import ListPage, ListQuery, parse_token
+from apiserver.storage.listing import ListPage, ListQuery, parse_continue_token
 from apiserver.verbs.handler_context import HandlerContext, compile_selectors
 
 
@@ -47,7 +47,7 @@ async def read_page(context: HandlerContext, exchange: HttpExchange, info: Resou
     # Informers begin with a list at revision 0: as upstream, we send all of it from memory.
     limit = 0 if options.revision == 0 else options.limit
     selected = select()
-    token = parse_token(options.continue_token) if options.continue_token else None
+    token = parse_continue_token(options.continue_token) if options.continue_token else None
     namespace = exchange.target.namespace if info.namespaced else ""
     name_is_unique = bool(namespace) or not info.namespaced
     query = ListQuery(

@@ -11,7 +11,7 @@ from apimachinery.schema.nodes import DecodeReport, path_steps
 from apiserver.registry import versions
 from apiserver.request import body
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.request_info import is_true
+from apiserver.request.request_info import parse_bool_parameter
 from apiserver.verbs import decode
 from component_base.clock import Clock
 
@@ -19,7 +19,7 @@ _ABSENT = object()
 Record = Callable[[ResourceInfo, Obj, Obj | None, str], None]
 
 
-def recorder(exchange: HttpExchange, clock: Clock) -> Record:
+def make_managed_fields_recorder(exchange: HttpExchange, clock: Clock) -> Record:
     """Returns a function that records in managedFields what a create, an update or a patch has written."""
     name = exchange.request_head.manager
     now = timestamps.format(clock.now())
@@ -58,7 +58,7 @@ def _parent_of(obj: Obj, steps: list[str | int]) -> Obj:
     return node if isinstance(node, dict) else {}
 
 
-async def applier(
+async def prepare_server_side_apply(
     exchange: HttpExchange, info: ResourceInfo, data: bytes, mode: str, clock: Clock
 ) -> Callable[[Obj], Awaitable[Obj]]:
     """Parses a server-side apply request, and returns an async function that applies it to the live object.
@@ -72,7 +72,7 @@ async def applier(
     config, duplicates = await body.run_decoder(lambda: apply.decode(info, data), data)
     if isinstance(config.get("metadata") or {}, dict):  # if not, the configuration is rejected below
         exchange.audit_object(config)
-    force = is_true(exchange.query.get("force"))
+    force = parse_bool_parameter(exchange.query.get("force"))
     now = timestamps.format(clock.now())
     subresource = exchange.target.subresource
     warning_count = len(exchange.warnings)
@@ -105,7 +105,7 @@ async def applier(
         else:
             new = decode_patched.decode_patched_object(info, applied, lambda: applied).obj
         if live is not None:
-            decode.require_version(info, new)
+            decode.require_resource_version(info, new)
         return new
 
     return change

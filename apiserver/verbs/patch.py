@@ -42,7 +42,7 @@ async def patch(context: HandlerContext, exchange: HttpExchange, info: ResourceI
     write.size = len(data)
     write.patched = True
     if media == APPLY:
-        change = await managed_fields.applier(exchange, info, data, mode, context.clock)
+        change = await managed_fields.prepare_server_side_apply(exchange, info, data, mode, context.clock)
     else:
         exchange.audit_patch(data)
         merge = parse_patch(media, data, info)
@@ -53,10 +53,10 @@ async def patch(context: HandlerContext, exchange: HttpExchange, info: ResourceI
             obj = apply_patch(exchange, info, merge, old, mode)
             decode.match_url_names(exchange, info, obj, target.name)
             if target.subresource in ("", "status"):
-                decode.require_version(info, obj)
+                decode.require_resource_version(info, obj)
             return obj
 
-        write.update_managed_fields = managed_fields.recorder(exchange, context.clock)
+        write.update_managed_fields = managed_fields.make_managed_fields_recorder(exchange, context.clock)
     create = (
         partial(require_permission, context, exchange, "create") if media == APPLY and not target.subresource else None
     )

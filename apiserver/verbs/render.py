@@ -13,7 +13,7 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.schema import type_of
 from apiserver.registry import versions
 from apiserver.registry.versions import is_cached_version
-from apiserver.request.request_info import JSON, PROTOBUF, Representation
+from apiserver.request.request_info import JSON, PROTOBUF, ResponseFormat
 from apiserver.storage import encoding
 from apiserver.storage.encoding import IndexedFields
 from apiserver.storage.listing import ListPage
@@ -46,7 +46,7 @@ class Renderer:
     def __init__(
         self,
         info: ResourceInfo,
-        representation: Representation,
+        representation: ResponseFormat,
         include_object: str,
         clock: Clock,
         projection: Projection | None = None,
@@ -141,7 +141,7 @@ class Renderer:
             return protobuf.encode_message(orjson.loads(render(entry)))
 
         items: list[bytes] = []
-        for batch in batches(page.entries):
+        for batch in batch_by_size(page.entries):
             items += [cache.message(api_version, entry, encode) if cache else encode(entry) for entry in batch]
             await next_time_slice()
         head, _, _ = self._list_form(page)
@@ -167,7 +167,7 @@ class Renderer:
         match self._representation.transform:
             case "Table":
                 head = self._table_head({"resourceVersion": str(revision)}, first)
-                obj = {**head, "rows": self._rows([virtual_entry(obj)])}
+                obj = {**head, "rows": self._rows([entry_for_unstored_object(obj)])}
             case "PartialObjectMetadata" | "PartialObjectMetadataList":
                 obj["kind"] = "PartialObjectMetadata"
                 obj["apiVersion"] = self._meta
@@ -214,7 +214,7 @@ class Renderer:
         return rows
 
 
-def batches(
+def batch_by_size(
     items: Iterable[T], max_size: int = BATCH_BYTES, size_of: Callable[[Any], int] = lambda entry: len(entry.payload)
 ) -> Iterator[list[T]]:
     batch = []
@@ -231,7 +231,7 @@ def batches(
 
 def _stored_chunks(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: bool) -> Iterator[bytes]:
     """Joins larger batches, since nothing is decoded; each byte is copied once. See `_join_items` for `is_typed`."""
-    for batch in batches(entries, STORED_BATCH_BYTES):
+    for batch in batch_by_size(entries, STORED_BATCH_BYTES):
         members = [memoryview(data := entry.data)[1 if is_typed else data.index(b'"metadata"') :] for entry in batch]
         members[0] = memoryview((opening if batch[0] is entries[0] else b",") + b"{" + members[0])
         if batch[-1] is entries[-1]:
@@ -243,7 +243,7 @@ def _stored_chunks(opening: bytes, entries: list[CacheEntry], end: bytes, is_typ
 
 def _rendered_chunks(opening: bytes, entries: list[CacheEntry], render: RenderItems, end: bytes) -> Iterator[bytes]:
     prefix = opening
-    for batch in batches(entries):
+    for batch in batch_by_size(entries):
         yield prefix + render(batch)
         prefix = b","
     yield end if entries else opening + end
@@ -252,14 +252,14 @@ def _rendered_chunks(opening: bytes, entries: list[CacheEntry], render: RenderIt
 def _indented_chunks(head: Obj, field: bytes, entries: list[CacheEntry], render: RenderItems) -> Iterator[bytes]:
     """Indented as orjson would do it, but without the whole list in memory."""
     prefix = b'%b,\n  "%b": [' % (orjson.dumps(head, option=orjson.OPT_INDENT_2)[:-2], field)
-    for batch in batches(entries):
+    for batch in batch_by_size(entries):
         items = orjson.dumps(orjson.loads(b"[%b]" % render(batch)), option=orjson.OPT_INDENT_2)
         yield prefix + items[1:-2].replace(b"\n", b"\n  ")
         prefix = b","
     yield b"\n  ]\n}" if entries else prefix + b"]\n}"
 
 
-def virtual_entry(obj: Obj) -> CacheEntry:
+def entry_for_unstored_object(obj: Obj) -> CacheEntry:
     """Wraps an object that is not stored, so that it can be rendered."""
     metadata = obj["metadata"]
     name = metadata.get("name", "")

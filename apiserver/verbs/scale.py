@@ -18,7 +18,7 @@ from apiserver.request.exchange import HttpExchange
 from apiserver.verbs import decode, managed_fields, patch
 from apiserver.verbs.get import read
 from apiserver.verbs.handler_context import HandlerContext, field_validation, write_context
-from apiserver.verbs.render import virtual_entry
+from apiserver.verbs.render import entry_for_unstored_object
 from kinds.core.namespace import validate_kube_finalizer
 from kinds.parts.metadata import METADATA, validate_object_meta
 
@@ -30,7 +30,7 @@ async def handle(context: HandlerContext, exchange: HttpExchange, info: Resource
     exchange.negotiate()
     # Scale as if it were a resource of its own, in a namespace or not as the scaled one.
     kind = dataclasses.replace(
-        decode.as_resource(context.catalog, "autoscaling/v1", "Scale"), namespaced=info.namespaced
+        decode.resource_info_for_kind(context.catalog, "autoscaling/v1", "Scale"), namespaced=info.namespaced
     )
     match exchange.target.verb:
         case "get":
@@ -38,9 +38,9 @@ async def handle(context: HandlerContext, exchange: HttpExchange, info: Resource
             paths = info.custom.scale if info.custom is not None else None
             if paths is not None and paths.replicas(obj) is None:
                 raise errors.internal(f"the spec replicas field {quote(paths.spec)} does not exist")
-            scale = scale_of(info, obj)
+            scale = build_scale_object(info, obj)
             if exchange.representation.transform:
-                await exchange.respond_json(200, context.render(exchange, kind, virtual_entry(scale)))
+                await exchange.respond_json(200, context.render(exchange, kind, entry_for_unstored_object(scale)))
             else:
                 await exchange.respond_object(200, scale)
         case "update":
@@ -62,7 +62,9 @@ async def handle(context: HandlerContext, exchange: HttpExchange, info: Resource
             write = write_context(exchange)
             mode = field_validation(exchange)
             if media == patch.APPLY:
-                apply = await managed_fields.applier(exchange, kind, await body.read(exchange), mode, context.clock)
+                apply = await managed_fields.prepare_server_side_apply(
+                    exchange, kind, await body.read(exchange), mode, context.clock
+                )
                 await _write(context, exchange, info, kind, write, apply, is_applied=True)
                 return
             merge = patch.parse_patch(media, await body.read(exchange), kind)
@@ -89,10 +91,10 @@ async def _write(
     Ownership of `replicas` is computed on the Scale, then copied to the object.
     """
     target = exchange.target
-    record = managed_fields.recorder(exchange, context.clock)
+    record = managed_fields.make_managed_fields_recorder(exchange, context.clock)
 
     async def change(old: Obj) -> Obj:
-        live = scale_of(info, old)
+        live = build_scale_object(info, old)
         live["metadata"]["managedFields"] = scale_fields.to_subresource(info, old)
         result = transform(deepcopy(live))
         scale = await result if inspect.isawaitable(result) else result
@@ -111,11 +113,11 @@ async def _write(
         set_replicas(info, obj, (scale.get("spec") or {}).get("replicas") or 0)
 
     write.subresource_view = SubresourceView(
-        "scale", ("autoscaling", "v1", "Scale"), functools.partial(scale_of, info), copy_replicas
+        "scale", ("autoscaling", "v1", "Scale"), functools.partial(build_scale_object, info), copy_replicas
     )
     result = await context.writer.update(info, target.namespace, target.name, change, write)
     exchange.check_single()
-    await exchange.respond_object(200, scale_of(info, result.entry.shared()))
+    await exchange.respond_object(200, build_scale_object(info, result.entry.shared()))
 
 
 def validate_scale(info: ResourceInfo, old: Obj, scale: Obj, replicas: int) -> None:
@@ -141,7 +143,7 @@ def set_replicas(info: ResourceInfo, obj: Obj, replicas: int) -> None:
         obj["spec"] = {**obj["spec"], "replicas": replicas}
 
 
-def scale_of(info: ResourceInfo, obj: Obj) -> Obj:
+def build_scale_object(info: ResourceInfo, obj: Obj) -> Obj:
     if info.custom is not None and info.custom.scale is not None:
         paths = info.custom.scale
         desired = paths.replicas(obj)

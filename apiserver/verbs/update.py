@@ -26,12 +26,12 @@ async def update(context: HandlerContext, exchange: HttpExchange, info: Resource
         # If the uid is wrong, the writer rejects the update. That error comes before the one about the resourceVersion.
         uid_differs = old and (body["metadata"].get("uid") or old["metadata"].get("uid")) != old["metadata"].get("uid")
         if old and not uid_differs and target.subresource in ("", "status"):
-            decode.require_version(info, body)
+            decode.require_resource_version(info, body)
         return body
 
     write.size = exchange.body_size
     write.replaces = True
-    write.update_managed_fields = managed_fields.recorder(exchange, context.clock)
+    write.update_managed_fields = managed_fields.make_managed_fields_recorder(exchange, context.clock)
     creates = info.strategy.allow_create_on_update and not target.subresource
     create = partial(require_permission, context, exchange, "create") if creates else None
     result = await context.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)

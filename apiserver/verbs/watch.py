@@ -12,10 +12,10 @@ from apiserver.openapi.v2_document import GzipStream
 from apiserver.request.exchange import GZIP_HEADERS, HttpExchange
 from apiserver.request.query_parameters import list_options
 from apiserver.request.request_info import JSON, PROTOBUF
-from apiserver.storage.watch_cache import CacheEntry, Change, ResourceCache
+from apiserver.storage.watch_cache import CacheEntry, ResourceCache, WatchCacheEvent
 from apiserver.storage.watchers import Watcher, WatchGroup
 from apiserver.verbs.handler_context import HandlerContext, compile_selectors
-from apiserver.verbs.render import Renderer, batches
+from apiserver.verbs.render import Renderer, batch_by_size
 from apiserver.websocket_response import WebSocketResponse, is_websocket_request, split_frames, split_lines
 from component_base.tasks import spawn
 
@@ -87,7 +87,7 @@ async def watch(context: HandlerContext, exchange: HttpExchange, info: ResourceI
     context.traffic.watch_opened(watcher, exchange)
     try:
         initial_chunks: Iterator[bytes] = map(
-            b"".join, batches(group.initial_events(watcher, entries, changes), CHUNK_BYTES, len)
+            b"".join, batch_by_size(group.initial_events(watcher, entries, changes), CHUNK_BYTES, len)
         )
         initial_chunks = itertools.chain(
             [next(initial_chunks, b"")], initial_chunks
@@ -108,7 +108,7 @@ async def send_headers(exchange: HttpExchange, media_type: str, is_gzipped: bool
 
 async def changes_since(
     context: HandlerContext, info: ResourceInfo, cache: ResourceCache, revision: int | None, initial: bool
-) -> list[Change]:
+) -> list[WatchCacheEvent]:
     """Waits until the cache has reached `revision`, and returns the changes since then.
 
     Raises StatusError 410 if they are no longer kept, and 504 if an initial state is requested at a revision that does

@@ -11,7 +11,7 @@ from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema.nodes import BytesNode, DecodeError, DecodeReport, TypeMismatchError
 from apiserver.interfaces import AdmissionRequest
-from apiserver.webhooks.matching import Invocation
+from apiserver.webhooks.matching import WebhookInvocation
 
 GROUP = "admission.k8s.io"
 VERSIONS = ("v1", "v1beta1")
@@ -23,7 +23,7 @@ class InvalidReviewError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Review:
+class AdmissionReview:
     uid: str
     version: str
     body: Obj
@@ -39,14 +39,18 @@ class AdmissionResponse:
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-def build_review(request: AdmissionRequest, invocation: Invocation, obj: Obj | None, old: Obj | None) -> Review:
+def build_review(
+    request: AdmissionRequest, invocation: WebhookInvocation, obj: Obj | None, old: Obj | None
+) -> AdmissionReview:
     """Builds an AdmissionReview. `obj` and `old` are already in the webhook's version. Raises `InvalidReviewError`."""
     version = next((candidate for candidate in invocation.hook.versions if candidate in VERSIONS), None)
     if version is None:
         raise InvalidReviewError("webhook does not accept known AdmissionReview versions (v1, v1beta1)")
     uid = str(uuid.uuid4())
     body = {**request_fields(request, invocation.info), "uid": uid, "object": obj, "oldObject": old}
-    return Review(uid, version, {"kind": "AdmissionReview", "apiVersion": f"{GROUP}/{version}", "request": body})
+    return AdmissionReview(
+        uid, version, {"kind": "AdmissionReview", "apiVersion": f"{GROUP}/{version}", "request": body}
+    )
 
 
 def request_fields(request: AdmissionRequest, resource: ResourceInfo) -> Obj:
@@ -58,7 +62,7 @@ def request_fields(request: AdmissionRequest, resource: ResourceInfo) -> Obj:
         body["subResource"] = body["requestSubResource"] = request.subresource
     if request.name:
         body["name"] = request.name
-    if namespace := namespace_of(request):
+    if namespace := admission_namespace(request):
         body["namespace"] = namespace
     kind = _OPTIONS.get(request.operation.value)
     return body | {
@@ -71,7 +75,7 @@ def request_fields(request: AdmissionRequest, resource: ResourceInfo) -> Obj:
     }
 
 
-def namespace_of(request: AdmissionRequest) -> str:
+def admission_namespace(request: AdmissionRequest) -> str:
     """Returns the request's namespace for admission; for a Namespace object, its own name."""
     return request.name if request.info.group_resource == "namespaces" else request.namespace
 
@@ -85,7 +89,7 @@ def _resource(info: ResourceInfo) -> Obj:
     return {"group": info.group, "version": info.version, "resource": info.plural}
 
 
-def parse_response(review: Review, body: Obj, mutating: bool) -> AdmissionResponse:
+def parse_response(review: AdmissionReview, body: Obj, mutating: bool) -> AdmissionResponse:
     """Validates and parses a webhook's AdmissionReview response. Raises `InvalidReviewError`.
 
     As in upstream, v1beta1 responses are checked less strictly, since old webhooks rely on that.
@@ -116,7 +120,7 @@ def parse_response(review: Review, body: Obj, mutating: bool) -> AdmissionRespon
 
 
 def _verify_v1_response(
-    review: Review, body: Obj, response: Obj, patch: bytes, patch_type: Any, mutating: bool
+    review: AdmissionReview, body: Obj, response: Obj, patch: bytes, patch_type: Any, mutating: bool
 ) -> None:
     if response.get("uid") != review.uid:
         raise InvalidReviewError(f'expected response.uid="{review.uid}", got "{response.get("uid") or ""}"')
@@ -137,7 +141,7 @@ def _verify_v1_response(
         raise InvalidReviewError('webhook returned invalid response.patchType of ""')
 
 
-def denial(name: str, result: Obj | None) -> StatusError:
+def webhook_denial_error(name: str, result: Obj | None) -> StatusError:
     """Builds the "admission webhook denied the request" error from the webhook's Status, with a code of
     at least 400.
     """

@@ -23,7 +23,7 @@ from apimachinery.errors import StatusError
 from apiserver.webhooks.service_resolver import DEADLINE_EXCEEDED, Address, ServiceResolver, describe_dial_error
 from component_base import server_trust
 from component_base.lazy_httpx import httpx
-from component_base.size_limits import TooLarge, iter_chunks, read_limited
+from component_base.size_limits import SizeLimitExceededError, iter_chunks, read_limited
 from kubeclient.connection_pool import ConnectionPool, request_target
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 
@@ -128,7 +128,7 @@ class WebhookClient:
                         break
         except TimeoutError:
             raise WebhookError(f'Post "{url}": {DEADLINE_EXCEEDED}') from None
-        except TooLarge as error:
+        except SizeLimitExceededError as error:
             raise WebhookError(str(error)) from None
         except (httpx.TransportError, OSError) as error:
             raise WebhookError(

@@ -14,7 +14,7 @@ from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import EVERYTHING, Selector, from_label_selector
 from apiserver.catalog import Catalog
-from apiserver.interfaces import AdmissionRequest, Objects, Operation
+from apiserver.interfaces import AdmissionRequest, InternalObjectClient, Operation
 from kinds.rbac.rules import contains_or_wildcard
 from kinds.resources import require
 
@@ -39,8 +39,8 @@ class Webhook:
         #: Unique among all webhooks.
         self.key = configuration, self.name, index
         self.rules: tuple[Obj, ...] = tuple(hook.get("rules") or ())
-        self.namespace_selector = selector_of(hook.get("namespaceSelector"))
-        self.object_selector = selector_of(hook.get("objectSelector"))
+        self.namespace_selector = parse_admission_selector(hook.get("namespaceSelector"))
+        self.object_selector = parse_admission_selector(hook.get("objectSelector"))
         self.client_config: Obj = hook["clientConfig"]
         self.conditions: tuple[Obj, ...] = tuple(hook.get("matchConditions") or ())
         self.ignore_failures = hook.get("failurePolicy") == "Ignore"
@@ -58,7 +58,7 @@ class Webhook:
         return MatchConditions(self.conditions)
 
 
-class Invocation(Struct, frozen=True):
+class WebhookInvocation(Struct, frozen=True):
     """An admission webhook that matches a request, and the API version of the resource that it must be sent."""
 
     hook: Webhook
@@ -79,7 +79,7 @@ def rule_attributes(request: AdmissionRequest) -> RuleAttributes:
     return RuleAttributes(request.requested or request.info, request.subresource, request.operation, namespaced)
 
 
-def rank(obj: Obj) -> tuple[bool, str]:
+def admission_config_sort_key(obj: Obj) -> tuple[bool, str]:
     """Returns the key that orders webhook configurations and admission policies.
 
     Those from static manifests, which have no UID, come before those from the API; each group is sorted by name.
@@ -88,21 +88,22 @@ def rank(obj: Obj) -> tuple[bool, str]:
 
 
 class WebhookIndex:
-    """All mutating or all validating webhooks, ordered by their configuration's `rank` and their index in it.
+    """All mutating or all validating webhooks, ordered by their configuration's `admission_config_sort_key` and their
+    index in it.
 
     `listeners`, keyed by resource plural, receive configurations from static manifests.
     """
 
-    def __init__(self, objects: Objects, plural: str, catalog: Catalog) -> None:
+    def __init__(self, objects: InternalObjectClient, plural: str, catalog: Catalog) -> None:
         self._catalog = catalog
         self._configurations: dict[tuple[bool, str], tuple[Webhook, ...]] = {}
-        self._candidate_cache: dict[tuple[object, ...], tuple[Invocation, ...]] = {}
+        self._candidate_cache: dict[tuple[object, ...], tuple[WebhookInvocation, ...]] = {}
         self._generation = -1
         self.listeners = {plural: self._on_change}
         objects.on_change(require(f"{REGISTRATION}/v1", plural), self._on_change)
 
     def _on_change(self, old: Obj | None, new: Obj | None) -> None:
-        key = rank(new or old or {})
+        key = admission_config_sort_key(new or old or {})
         self._candidate_cache.clear()
         if new is None:
             self._configurations.pop(key, None)
@@ -111,7 +112,7 @@ class WebhookIndex:
             hooks = new.get("webhooks") or ()
             self._configurations[key] = tuple(Webhook(name, index, hook) for index, hook in enumerate(hooks))
 
-    def candidates(self, attributes: RuleAttributes) -> tuple[Invocation, ...]:
+    def candidates(self, attributes: RuleAttributes) -> tuple[WebhookInvocation, ...]:
         """The webhooks whose rules match, in calling order."""
         if not self._configurations:
             return ()
@@ -132,26 +133,26 @@ class WebhookIndex:
             invocations = self._candidate_cache[key] = tuple(self._match(attributes))
         return invocations
 
-    def _match(self, attributes: RuleAttributes) -> Iterable[Invocation]:
-        equivalent_resources = equivalents(attributes, self._catalog)
+    def _match(self, attributes: RuleAttributes) -> Iterable[WebhookInvocation]:
+        equivalent_resources = find_equivalent_resources(attributes, self._catalog)
         for key in sorted(self._configurations):
             if key[0] and attributes.info.group == REGISTRATION and attributes.info.kind in EXEMPT_KINDS:
                 return
             for hook in self._configurations[key]:
-                if any(matches(rule, attributes, attributes.info) for rule in hook.rules):
-                    yield Invocation(hook, attributes.info)
+                if any(admission_rule_matches(rule, attributes, attributes.info) for rule in hook.rules):
+                    yield WebhookInvocation(hook, attributes.info)
                 elif hook.match_equivalent:
                     matched = [
                         resource
                         for rule in hook.rules
                         for resource in equivalent_resources
-                        if matches(rule, attributes, resource)
+                        if admission_rule_matches(rule, attributes, resource)
                     ]
                     if matched:
-                        yield Invocation(hook, matched[0])
+                        yield WebhookInvocation(hook, matched[0])
 
 
-def equivalents(attributes: RuleAttributes, served: Iterable[ResourceInfo]) -> list[ResourceInfo]:
+def find_equivalent_resources(attributes: RuleAttributes, served: Iterable[ResourceInfo]) -> list[ResourceInfo]:
     """Returns the resource's other groups and versions for matchPolicy Equivalent, including a CRD's
     unserved versions.
     """
@@ -166,12 +167,12 @@ def equivalents(attributes: RuleAttributes, served: Iterable[ResourceInfo]) -> l
     ]
 
 
-def selector_of(selector: Obj | None) -> Selector:
+def parse_admission_selector(selector: Obj | None) -> Selector:
     """Parses a namespaceSelector or objectSelector. A missing one matches everything, like the empty default."""
     return from_label_selector(selector) if selector else EVERYTHING
 
 
-def matches(rule: Obj, attributes: RuleAttributes, info: ResourceInfo) -> bool:
+def admission_rule_matches(rule: Obj, attributes: RuleAttributes, info: ResourceInfo) -> bool:
     """Returns whether an admission rule matches a request, taking `info` as the request's group, version and
     resource.
     """

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from apimachinery import Obj, errors
 from apiserver import proxy_address_check
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from component_base import hosts
 from component_base.rng import Rng
 from kinds.resources import require
@@ -35,7 +35,10 @@ class ServiceResolver:
     """Resolves a Service to a random ready endpoint, among the addresses that pass the proxy address check."""
 
     def __init__(
-        self, objects: Objects, rng: Rng, is_allowed: Callable[[str], bool] = proxy_address_check.is_proxyable_ip
+        self,
+        objects: InternalObjectClient,
+        rng: Rng,
+        is_allowed: Callable[[str], bool] = proxy_address_check.is_proxyable_ip,
     ) -> None:
         self._objects = objects
         self._rng = rng

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from google.protobuf.descriptor import MethodDescriptor
 
 from component_base import rpc
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.http2.headers import Headers
 from component_base.http2.stream import Http2Stream
 from component_base.rpc import Code
@@ -40,7 +40,7 @@ class HostedMethod:
         self.started = self.received = self.sent = 0
         self.handled: dict[Code, int] = {Code.OK: 0}
         #: Call durations in seconds; None unless the metric is enabled.
-        self.durations: Distribution | None = None
+        self.durations: HistogramBuckets | None = None
 
     def count_handled(self, code: Code) -> None:
         self.handled[code] = self.handled.get(code, 0) + 1

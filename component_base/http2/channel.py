@@ -17,7 +17,7 @@ from urllib.parse import unquote
 from google.protobuf.descriptor import ServiceDescriptor
 
 from component_base import linux, rpc
-from component_base.deadlines import Deadlines
+from component_base.deadlines import TimeoutTracker
 from component_base.http2 import headers as hpack
 from component_base.http2.connection import (
     CANCEL,
@@ -33,7 +33,7 @@ from component_base.http2.connection import (
     encode_frame,
 )
 from component_base.http2.headers import Headers
-from component_base.http2.pings import Keepalive
+from component_base.http2.pings import KeepaliveSettings
 from component_base.http2.stream import Http2Stream
 from component_base.http2.streaming import ReadMessage, iter_responses
 from component_base.portability import keepalive_options
@@ -124,9 +124,9 @@ class _Method(NamedTuple):
 
 class _ClientConnection(Http2Connection):
     def __init__(self, keepalive_seconds: float, max_message_bytes: int = PLUGIN_MESSAGE_BYTES) -> None:
-        super().__init__(max_message_bytes, Keepalive(keepalive_seconds, ping_when_idle=False))
+        super().__init__(max_message_bytes, KeepaliveSettings(keepalive_seconds, ping_when_idle=False))
         self._next_id = 1
-        self._deadlines: dict[float, Deadlines[_Call]] = {}
+        self._deadlines: dict[float, TimeoutTracker[_Call]] = {}
         self.is_draining = False
         #: The number of unary calls that await a response.
         self.pending_unary = 0
@@ -147,7 +147,7 @@ class _ClientConnection(Http2Connection):
         self._next_id += 2
         return call, encode_frame(HEADERS, END_HEADERS, call.id, header_block)
 
-    def start_deadline(self, call: _Call, timeout: float | None) -> Deadlines[_Call] | None:
+    def start_deadline(self, call: _Call, timeout: float | None) -> TimeoutTracker[_Call] | None:
         """Starts the call's timeout and returns the queue shared by all calls with the same timeout."""
         if timeout is None:
             return None
@@ -155,7 +155,7 @@ class _ClientConnection(Http2Connection):
         if deadlines is None:
             if len(self._deadlines) >= _MAX_DEADLINE_QUEUES:
                 self._deadlines.clear()  # running calls keep the old ones, new calls get new ones
-            deadlines = self._deadlines[timeout] = Deadlines(timeout, self._expire)
+            deadlines = self._deadlines[timeout] = TimeoutTracker(timeout, self._expire)
         deadlines.begin(call)
         return deadlines
 
@@ -181,7 +181,9 @@ class _ClientConnection(Http2Connection):
         self.replenish_window(call)
         return decode(message)
 
-    def cancel_stream(self, call: _Call, sender: asyncio.Task[None] | None, deadlines: Deadlines[_Call] | None) -> None:
+    def cancel_stream(
+        self, call: _Call, sender: asyncio.Task[None] | None, deadlines: TimeoutTracker[_Call] | None
+    ) -> None:
         """Cancels a streaming call if it is not over."""
         if sender is not None:
             sender.cancel()

@@ -8,8 +8,8 @@ import logging
 import struct
 from typing import Any, Final, cast
 
-from component_base.http2.headers import HeaderDecoder, HeaderError, Headers
-from component_base.http2.pings import Keepalive, Pings
+from component_base.http2.headers import HeaderDecoder, Headers, HpackDecodingError
+from component_base.http2.pings import KeepaliveSettings, KeepaliveState
 from component_base.http2.stream import Http2Stream
 
 log = logging.getLogger(__name__)
@@ -84,7 +84,7 @@ class Http2Connection(asyncio.Protocol):
     def __init__(
         self,
         max_message_bytes: int,
-        keepalive: Keepalive,
+        keepalive: KeepaliveSettings,
         window: int = _STREAM_WINDOW,
         decoder: HeaderDecoder | None = None,
     ) -> None:
@@ -96,7 +96,7 @@ class Http2Connection(asyncio.Protocol):
         self.settings: dict[int, int] = {}
         #: The peer's SETTINGS_MAX_CONCURRENT_STREAMS.
         self.max_streams = MAX_STREAM_ID
-        self.pings = Pings(keepalive, self._loop)
+        self.pings = KeepaliveState(keepalive, self._loop)
         self.transport: asyncio.Transport
         self.streams: dict[int, Any] = {}
         self.is_closed = False
@@ -197,7 +197,7 @@ class Http2Connection(asyncio.Protocol):
         except Http2ProtocolError as protocol_error:
             self.fail(protocol_error)
             return
-        except HeaderError as error:
+        except HpackDecodingError as error:
             self.fail(Http2ProtocolError(COMPRESSION_ERROR, str(error)))
             return
         self._buffer = buffer[position:] if position < end else b""

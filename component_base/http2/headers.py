@@ -12,7 +12,7 @@ from hpack.hpack import encode_integer
 from hpack.table import HeaderTable
 
 from component_base.http2 import huffman
-from component_base.listening.heads import MAX_FIELDS
+from component_base.listening.request_headers import MAX_FIELDS
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -40,7 +40,7 @@ _TRUNCATED_VALUE_LENGTH: Final = 1024
 TRUNCATED: Final = ("", "")
 
 
-class HeaderError(Exception):
+class HpackDecodingError(Exception):
     """An HPACK decoding error. The connection must close, since its header table is out of sync with the peer's."""
 
 
@@ -63,7 +63,7 @@ class HeaderDecoder:
         try:
             headers = self._decode(block)
         except (IndexError, ValueError, HPACKError) as error:
-            raise HeaderError(f"malformed header block: {error}") from None
+            raise HpackDecodingError(f"malformed header block: {error}") from None
         is_small = len(block) <= _CACHED_BYTES and len(headers) <= _CACHED_FIELDS
         if self._cached_blocks and is_small and not self._changes and headers[-1:] != (TRUNCATED,):
             if len(self._cache) >= self._cached_blocks:
@@ -174,7 +174,7 @@ def _encode_field(name: bytes, value: bytes) -> bytes:
     return b"".join((b"\0", _encode_length(len(name)), name, _encode_length(len(value)), value))
 
 
-def encode_head(fields: list[tuple[bytes, bytes]]) -> bytes:
+def encode_header_block(fields: list[tuple[bytes, bytes]]) -> bytes:
     """Encodes a header block, omitting HTTP/1.1-only fields. Raises ValueError for a line break in a value."""
     parts = [b"\x20"]  # table size update to 0: some peers allow no dynamic table
     for name, value in fields:

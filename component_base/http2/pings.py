@@ -20,7 +20,7 @@ _MAX_DELAYED_ACK_BYTES: Final = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Keepalive:
+class KeepaliveSettings:
     """How a side checks whether its peer is alive, and how often the peer may ping (gRFC A8 and A9).
 
     A peer gets a strike if it pings again within `min_ping_seconds`, or within two hours while it has no calls. Data
@@ -37,7 +37,7 @@ class Keepalive:
     min_ping_seconds: float = 0.0
 
 
-class Pings:
+class KeepaliveState:
     """The keepalive state of one connection, driven by its `has_received` and `has_sent_data` flags.
 
     The connection is passed to each method. A reference cycle would keep a closed connection and its TLS state in
@@ -46,7 +46,7 @@ class Pings:
 
     __slots__ = ("_is_waiting", "_keepalive", "_loop", "_pinged_at", "_strikes", "_timer", "pongs")
 
-    def __init__(self, keepalive: Keepalive, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, keepalive: KeepaliveSettings, loop: asyncio.AbstractEventLoop) -> None:
         self._keepalive = keepalive
         self._loop = loop
         self._timer: asyncio.TimerHandle | None = None

@@ -1,7 +1,7 @@
 """Requests that are not gRPC calls, on a gRPC host's port: over HTTP/1.1, and over HTTP/2 as curl sends them with TLS.
 
 A request is read completely before it is served; the response may be a stream. A body may be twice as large as a gRPC
-message, since text takes more room. `Http1` is the HTTP/1.1 side of one connection.
+message, since text takes more room. `Http1ConnectionHandler` is the HTTP/1.1 side of one connection.
 """
 
 import asyncio
@@ -19,7 +19,14 @@ from component_base.http2 import headers as hpack
 from component_base.http2.headers import Headers
 from component_base.http2.stream import Http2Stream
 from component_base.http2.streaming import iter_body_chunks
-from component_base.listening.heads import MAX_FIELDS, Field, HeadError, head_memory, too_many_fields, validate_head
+from component_base.listening.request_headers import (
+    MAX_FIELDS,
+    Field,
+    InvalidRequestHeadError,
+    estimate_header_memory,
+    too_many_headers_error,
+    validate_request_head,
+)
 from component_base.tasks import spawn
 
 if TYPE_CHECKING:
@@ -35,7 +42,7 @@ _PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 
 
 @dataclass(frozen=True, slots=True)
-class PlainRequest:
+class NonGrpcRequest:
     """A non-gRPC HTTP request received on a gRPC port."""
 
     method: str
@@ -50,11 +57,11 @@ class PlainRequest:
     def memory(self) -> int:
         """Estimates the bytes that the request holds."""
         fields = sum([len(name) + len(value) for name, value in self.headers.items()])
-        return head_memory(len(self.path) + len(self.query) + fields, len(self.headers)) + len(self.body)
+        return estimate_header_memory(len(self.path) + len(self.query) + fields, len(self.headers)) + len(self.body)
 
 
 @dataclass(frozen=True, slots=True)
-class PlainResponse:
+class NonGrpcResponse:
     """The response to a non-gRPC request; the body may be streamed."""
 
     status: int
@@ -63,22 +70,24 @@ class PlainResponse:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-PlainHandler = Callable[[PlainRequest], Awaitable[PlainResponse]]
+PlainHandler = Callable[[NonGrpcRequest], Awaitable[NonGrpcResponse]]
 
 
-async def not_found(request: PlainRequest) -> PlainResponse:
-    return PlainResponse(404, TEXT, b"404 page not found\n")
+async def not_found(request: NonGrpcRequest) -> NonGrpcResponse:
+    return NonGrpcResponse(404, TEXT, b"404 page not found\n")
 
 
 def _build_request(
     connection: "ServerConnection", method: str, target: str, headers: Mapping[str, str], body: bytes
-) -> PlainRequest:
+) -> NonGrpcRequest:
     path, _, query = target.partition("?")
     is_tls = connection.transport.get_extra_info("ssl_object") is not None
-    return PlainRequest(method, path, query, headers, body, is_tls, connection.peer_certificate)
+    return NonGrpcRequest(method, path, query, headers, body, is_tls, connection.peer_certificate)
 
 
-async def _call_handler(connection: "ServerConnection", serve: PlainHandler, request: PlainRequest) -> PlainResponse:
+async def _call_handler(
+    connection: "ServerConnection", serve: PlainHandler, request: NonGrpcRequest
+) -> NonGrpcResponse:
     try:
         if connection.guard is not None:
             size = request.memory()
@@ -86,10 +95,10 @@ async def _call_handler(connection: "ServerConnection", serve: PlainHandler, req
         return await serve(request)
     except Exception:  # the request boundary
         log.exception("%s %s failed", request.method, request.path)
-        return PlainResponse(500, TEXT, b"internal server error; see the server log\n")
+        return NonGrpcResponse(500, TEXT, b"internal server error; see the server log\n")
 
 
-class Exchange(Http2Stream):
+class NonGrpcHttp2Stream(Http2Stream):
     """An HTTP/2 stream that carries a non-gRPC request to a gRPC server.
 
     The connection tracks it alongside its gRPC calls.
@@ -131,7 +140,7 @@ class Exchange(Http2Stream):
         connection.streams.pop(self.id, None)
 
 
-class Http1:
+class Http1ConnectionHandler:
     """Parses and serves, one at a time, the HTTP/1.1 requests on one connection to a gRPC server's port."""
 
     def __init__(self, connection: "ServerConnection", serve: PlainHandler, max_body: int) -> None:
@@ -149,7 +158,7 @@ class Http1:
         self._head_bytes = 0
         self._is_in_head = True
         self._is_rejected = False
-        self._requests: asyncio.Queue[tuple[PlainRequest, bool]] = asyncio.Queue()
+        self._requests: asyncio.Queue[tuple[NonGrpcRequest, bool]] = asyncio.Queue()
         self._task: asyncio.Task[None] | None = spawn(self._serve_requests(), "HTTP/1 requests")
 
     def data_received(self, data: bytes) -> None:
@@ -162,7 +171,7 @@ class Http1:
             self._reject(400, b"protocol upgrade is not supported\n")
         except httptools.HttpParserError as error:
             cause = error.__context__
-            if isinstance(cause, HeadError):
+            if isinstance(cause, InvalidRequestHeadError):
                 self._reject(cause.status, f"{cause}\n".encode())
             else:
                 self._reject(400, b"malformed HTTP request\n")
@@ -172,7 +181,7 @@ class Http1:
     def memory(self) -> int:
         """Estimates the bytes that incomplete and queued requests hold."""
         head = self._head_bytes + len(self._target) + sum([len(name) + len(value) for name, value in self._fields])
-        return head_memory(head, len(self._fields)) + len(self._body) + self._queued_bytes
+        return estimate_header_memory(head, len(self._fields)) + len(self._body) + self._queued_bytes
 
     def close(self) -> None:
         """Cancels the running HTTP/1.1 request and breaks reference cycles, so that the connection's memory is freed at
@@ -191,12 +200,12 @@ class Http1:
         if self._is_in_head:  # trailers come here, too
             self._fields.append((name.lower(), value))
             if len(self._fields) > MAX_FIELDS:
-                raise too_many_fields()
+                raise too_many_headers_error()
 
     def on_headers_complete(self) -> None:
         self._is_in_head = False
         self._head_bytes = 0
-        validate_head(self._target, self._fields)
+        validate_request_head(self._target, self._fields)
         self._headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in self._fields}
         if self._parser is not None and self._parser.get_method() == b"POST":  # a call in JSON
             self._connection.check_credentials(self._headers)
@@ -207,13 +216,13 @@ class Http1:
         self._head_bytes = 0
         self._body += body
         if len(self._body) > self._max_body:
-            raise HeadError(413, "the request is too large")
+            raise InvalidRequestHeadError(413, "the request is too large")
 
     def on_message_complete(self) -> None:
         self._is_in_head = True
         assert self._parser is not None, "only the parser calls this"
         if self._requests.qsize() >= _MAX_PIPELINED_REQUESTS or self._queued_bytes > self._max_body:
-            raise HeadError(503, "too many pipelined requests")
+            raise InvalidRequestHeadError(503, "too many pipelined requests")
         method = self._parser.get_method().decode("latin-1")
         target = self._target.decode("latin-1")
         request = _build_request(self._connection, method, target, self._headers, bytes(self._body))
@@ -230,7 +239,7 @@ class Http1:
         self._is_rejected = True
         if self._task is not None:
             self._task.cancel()
-        self._write_head(PlainResponse(status, TEXT, reason), f"Content-Length: {len(reason)}", False)
+        self._write_head(NonGrpcResponse(status, TEXT, reason), f"Content-Length: {len(reason)}", False)
         transport = self._connection.transport
         transport.write(reason)
         if transport.can_write_eof():
@@ -263,7 +272,7 @@ class Http1:
         self._connection.transport.write(b"0\r\n\r\n")
         return keep_alive
 
-    def _write_head(self, response: PlainResponse, length: str, keep_alive: bool) -> None:
+    def _write_head(self, response: NonGrpcResponse, length: str, keep_alive: bool) -> None:
         lines = [f"HTTP/1.1 {response.status} {_PHRASES.get(response.status, '')}"]
         lines += [f"{name}: {value}" for name, value in response.headers]
         lines += [f"Content-Type: {response.content_type}", length]

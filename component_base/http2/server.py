@@ -36,12 +36,12 @@ from component_base.http2.connection import (
     encode_frame,
 )
 from component_base.http2.headers import TRUNCATED, Headers
-from component_base.http2.pings import Keepalive
-from component_base.http2.plain import Exchange, Http1, PlainHandler, not_found
+from component_base.http2.pings import KeepaliveSettings
+from component_base.http2.plain import Http1ConnectionHandler, NonGrpcHttp2Stream, PlainHandler, not_found
 from component_base.http2.streaming import iter_messages
-from component_base.listening.guard import Guard, guard_of
-from component_base.listening.heads import head_memory
+from component_base.listening.connection_guard import ConnectionGuard, get_connection_guard
 from component_base.listening.listener import BACKLOG, Listener
+from component_base.listening.request_headers import estimate_header_memory
 from component_base.listening.tls import TlsConnection
 from component_base.rpc import Code, RpcError, RpcService, ServerTls
 from component_base.tasks import spawn
@@ -71,12 +71,12 @@ class ServerConnection(Http2Connection):
         self._server = server
         self._has_preface = False
         self._preface_buffer = b""
-        self._http1: Http1 | None = None
+        self._http1: Http1ConnectionHandler | None = None
         self._last_headers: Headers = ()
         self._last_header_values = ("", "", "", "")
         self.peer_certificate: bytes | None = None
         #: None once the client has authenticated.
-        self.guard: Guard | None = None
+        self.guard: ConnectionGuard | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         tls = transport.get_extra_info("ssl_object")
@@ -87,7 +87,7 @@ class ServerConnection(Http2Connection):
                 peer = f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix:"
                 log.warning("rejected connection from %s: client certificate is not allowed", peer)
                 cast(asyncio.Transport, transport).abort()
-        guard = guard_of(transport)
+        guard = get_connection_guard(transport)
         if guard is not None and self.peer_certificate is not None:  # TLS has verified it
             guard.authenticate()
         elif guard is not None:
@@ -150,7 +150,7 @@ class ServerConnection(Http2Connection):
         elif not PREFACE.startswith(self._preface_buffer):
             self._write_queue.clear()
             self.pings.stop()
-            self._http1 = Http1(self, self._server.http_handler, 2 * self._max_message)
+            self._http1 = Http1ConnectionHandler(self, self._server.http_handler, 2 * self._max_message)
             first = self._preface_buffer
             self._preface_buffer = b""
             self._http1.data_received(first)
@@ -176,7 +176,9 @@ class ServerConnection(Http2Connection):
         if stream is None:
             self.count_reset()
         else:
-            stream.head_memory += head_memory(sum([len(name) + len(value) for name, value in headers]), len(headers))
+            stream.head_memory += estimate_header_memory(
+                sum([len(name) + len(value) for name, value in headers]), len(headers)
+            )
 
     def _on_headers(self, stream_id: int, headers: Headers, end_stream: bool) -> None:
         call = self.streams.get(stream_id)
@@ -205,7 +207,7 @@ class ServerConnection(Http2Connection):
             )
         path, timeout, content_type, encoding = self._last_header_values
         if not content_type.startswith("application/grpc"):
-            exchange = self.streams[stream_id] = Exchange(stream_id, self.initial_window, headers)
+            exchange = self.streams[stream_id] = NonGrpcHttp2Stream(stream_id, self.initial_window, headers)
             if end_stream:
                 exchange.begin(self, self._server.http_handler)
             return
@@ -233,10 +235,10 @@ class ServerConnection(Http2Connection):
         elif end_stream:
             self.on_message(call)
 
-    def on_message(self, call: ServerCall | Exchange) -> None:
+    def on_message(self, call: ServerCall | NonGrpcHttp2Stream) -> None:
         if call.task is not None:
             call.wake_reader()
-        elif isinstance(call, Exchange):
+        elif isinstance(call, NonGrpcHttp2Stream):
             if call.ended:
                 call.begin(self, self._server.http_handler)
         elif call.on_request is not None:
@@ -257,7 +259,7 @@ class ServerConnection(Http2Connection):
         elif call.ended:
             self.finish(call, Code.INTERNAL, "the request is missing")
 
-    def on_bytes(self, exchange: Exchange, payload: bytes) -> None:
+    def on_bytes(self, exchange: NonGrpcHttp2Stream, payload: bytes) -> None:
         exchange.read_buffer += payload
         if len(exchange.read_buffer) > 2 * self._max_message:
             self.reset(exchange, ENHANCE_YOUR_CALM)
@@ -307,7 +309,7 @@ class ServerConnection(Http2Connection):
             return None
         return decompressed
 
-    def on_reset(self, call: ServerCall | Exchange, code: int) -> None:
+    def on_reset(self, call: ServerCall | NonGrpcHttp2Stream, code: int) -> None:
         if isinstance(call, ServerCall):
             call.method.count_handled(Code.CANCELLED)
         self._cancel_call(call)
@@ -319,7 +321,7 @@ class ServerConnection(Http2Connection):
     def time_out(self, call: ServerCall) -> None:
         self.finish(call, Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 
-    def _cancel_call(self, call: ServerCall | Exchange) -> None:
+    def _cancel_call(self, call: ServerCall | NonGrpcHttp2Stream) -> None:
         if call.timer is not None:
             call.timer.cancel()
         if call.task is not None:
@@ -443,13 +445,13 @@ class GrpcServer:
         self,
         services: Sequence[RpcService],
         max_message_bytes: int = rpc.MAX_MESSAGE_BYTES,
-        keepalive: Keepalive | None = None,
+        keepalive: KeepaliveSettings | None = None,
         http_handler: PlainHandler = not_found,
         is_peer_allowed: Callable[[bytes | None], bool] | None = None,
     ) -> None:
         """`is_peer_allowed` checks the verified certificate (DER) of each TLS connection."""
         self.max_message_bytes = max_message_bytes
-        self.keepalive = keepalive or Keepalive()
+        self.keepalive = keepalive or KeepaliveSettings()
         self.http_handler = http_handler
         self.is_peer_allowed = is_peer_allowed
         #: Whether the headers of a call have valid credentials, or need none. It only decides about budgets.

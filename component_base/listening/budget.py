@@ -32,7 +32,7 @@ EVICTIONS = Counter(
 Job = Callable[[], None]
 
 
-class Client(Protocol):
+class UnauthenticatedConnection(Protocol):
     """An unauthenticated connection. `accepted_at` is in the event loop's time."""
 
     address: str
@@ -53,7 +53,7 @@ class Client(Protocol):
         """
 
 
-class CpuBucket:
+class CpuTokenBucket:
     """A token bucket of CPU seconds. Work is charged after it has run, so the balance can be negative."""
 
     __slots__ = ("_at", "_balance", "_share")
@@ -74,18 +74,18 @@ class CpuBucket:
         return max(0.0, -self._balance / self._share)
 
 
-class Budget:
+class UnauthenticatedBudget:
     """The resource budget of all unauthenticated clients on one event loop. Get it with `current_budget`."""
 
     def __init__(self, now: float) -> None:
-        self._cpu = CpuBucket(CPU_SHARE, now)
+        self._cpu = CpuTokenBucket(CPU_SHARE, now)
         #: The last known memory of each client, oldest client first.
-        self._held: dict[Client, int] = {}
+        self._held: dict[UnauthenticatedConnection, int] = {}
         self._total = 0
         #: Addresses that lost a connection for having too many, and have not authenticated one since.
         self.flooding: set[str] = set()
         #: A heap of waiting jobs for each source address. The first address is served next.
-        self._queues: dict[str, list[tuple[float, int, Client, Job]]] = {}
+        self._queues: dict[str, list[tuple[float, int, UnauthenticatedConnection, Job]]] = {}
         self._sequence = itertools.count()
         self._is_scheduled = False
         self._iteration_jobs = 0
@@ -97,19 +97,19 @@ class Budget:
     def is_full(self) -> bool:
         return len(self._held) >= MAX_CONNECTIONS
 
-    def next_to_evict(self) -> Client:
+    def next_to_evict(self) -> UnauthenticatedConnection:
         """Returns the connection to evict: the oldest from the source address with the most unauthenticated
         connections.
         """
         return max(self._by_address(), key=len)[0]
 
-    def _by_address(self) -> list[list[Client]]:
-        groups: dict[str, list[Client]] = {}
+    def _by_address(self) -> list[list[UnauthenticatedConnection]]:
+        groups: dict[str, list[UnauthenticatedConnection]] = {}
         for client in self._held:
             groups.setdefault(client.address, []).append(client)
         return list(groups.values())
 
-    def update_usage(self, client: Client, size: int) -> None:
+    def update_usage(self, client: UnauthenticatedConnection, size: int) -> None:
         """Records that an unauthenticated connection uses `size` bytes of memory.
 
         Then evicts connections, possibly this one, until the shared connection and memory limits are met.
@@ -130,7 +130,7 @@ class Budget:
             group = max(self._by_address(), key=lambda clients: sum(held[other] for other in clients))
             max(group, key=held.__getitem__).evict("memory")
 
-    def release(self, client: Client) -> None:
+    def release(self, client: UnauthenticatedConnection) -> None:
         """Removes a connection from the accounting for unauthenticated clients, and drops its work that is queued for
         CPU time.
         """
@@ -162,7 +162,7 @@ class Budget:
         self._iteration_jobs += 1
         return True
 
-    def enqueue(self, client: Client, job: Job, rank: float) -> None:
+    def enqueue(self, client: UnauthenticatedConnection, job: Job, rank: float) -> None:
         """Queues an unauthenticated client's `job` until CPU time is available.
 
         Among the jobs of one source address, the lowest `rank` runs first.
@@ -203,12 +203,12 @@ class Budget:
                 self._schedule(self._cpu.delay(now))
 
 
-_budgets: WeakKeyDictionary[asyncio.AbstractEventLoop, Budget] = WeakKeyDictionary()
+_budgets: WeakKeyDictionary[asyncio.AbstractEventLoop, UnauthenticatedBudget] = WeakKeyDictionary()
 
 
-def current_budget() -> Budget:
+def current_budget() -> UnauthenticatedBudget:
     """Returns the connection, memory and CPU budget that unauthenticated clients share on the running event loop."""
     loop = asyncio.get_running_loop()
     if loop not in _budgets:
-        _budgets[loop] = Budget(loop.time())
+        _budgets[loop] = UnauthenticatedBudget(loop.time())
     return _budgets[loop]

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 
 from component_base.listening.budget import current_budget
-from component_base.listening.guard import Guard, guard_of
+from component_base.listening.connection_guard import ConnectionGuard, get_connection_guard
 from component_base.tasks import spawn
 
 log = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ BACKLOG = 1024
 GRACE_SECONDS = 3.0
 #: Without TLS, so many are accepted at once during a flood: the kernel's queue is not fair, but the budget is.
 _FLOOD_BATCH = 16
-StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter, Guard], Awaitable[None]]
+StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter, ConnectionGuard], Awaitable[None]]
 
 
 def listen(address: str, port: int) -> socket.socket:
@@ -128,7 +128,9 @@ class Listener:
 
     async def _connect(self, connection: socket.socket, address: str) -> None:
         with suppress(OSError):
-            await self._loop.connect_accepted_socket(lambda: Guard(self._protocol_factory(), address), connection)
+            await self._loop.connect_accepted_socket(
+                lambda: ConnectionGuard(self._protocol_factory(), address), connection
+            )
 
 
 def start_stream_server(handle: StreamHandler, address: str, port: int, limit: int = 1 << 16) -> Listener:
@@ -139,7 +141,7 @@ def start_stream_server(handle: StreamHandler, address: str, port: int, limit: i
     """
 
     def on_connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        guard = guard_of(writer.transport)
+        guard = get_connection_guard(writer.transport)
         assert guard is not None
         task = spawn(guard.run(partial(handle, reader, writer, guard), lambda: 0), "serve a connection")
         task.add_done_callback(lambda _: writer.close())

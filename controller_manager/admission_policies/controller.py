@@ -9,10 +9,10 @@ import json
 
 from apimachinery import Obj
 from apimachinery.errors import tolerate
-from controller_manager.views import AnyObject
+from controller_manager.views import MetadataOnlyObject
+from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import InformerFactory
 from kubeclient.rest import APPLY_PATCH, RestClient
-from kubeclient.runner import ImperativeController
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 FIELD_MANAGER = "validatingadmissionpolicy-status"
@@ -25,7 +25,7 @@ class PolicyStatusController(ImperativeController):
 
     def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._client = client
-        self.primary_informer = self._policies = informers.informer_for(POLICIES, AnyObject)
+        self.primary_informer = self._policies = informers.informer_for(POLICIES, MetadataOnlyObject)
 
     async def sync(self, key: str, now: float) -> float | None:
         if self._policies.get(key) is None:

@@ -13,9 +13,9 @@ from apimachinery.names import dns1123_subdomain
 from controller_manager.certificates import subjects
 from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, Service
 from kubeclient.contracts.bootstrap_tokens import node_group
+from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import InformerFactory
 from kubeclient.rest import RestClient
-from kubeclient.runner import ImperativeController
 from kubeclient.views import Meta
 
 log = logging.getLogger(__name__)
@@ -55,16 +55,18 @@ def approval_subresources(csr: CertificateSigningRequest) -> list[tuple[str, str
     candidates = []
     template = "Auto approving {} certificate after SubjectAccessReview."
     is_self_request = spec.username == subject.name
-    if spec.signerName == KUBELET_CLIENT_SIGNER and subjects.is_node_client(spec.usages, subject):
+    if spec.signerName == KUBELET_CLIENT_SIGNER and subjects.is_node_client_csr(spec.usages, subject):
         if is_self_request:
             candidates.append(("selfnodeclient", template.format("self kubelet client")))
         candidates.append(("nodeclient", template.format("kubelet client")))
-    elif spec.signerName == CLIENT_SIGNER and subjects.is_node_agent(spec.usages, subject):
+    elif spec.signerName == CLIENT_SIGNER and subjects.is_node_agent_csr(spec.usages, subject):
         if spec.username == subjects.NODE_PREFIX + subject.node_name:
             candidates.append(("selfnodeagent", template.format("self node agent")))
         candidates.append(("nodeagent", template.format("node agent")))
     elif (
-        spec.signerName == KUBELET_SERVING_SIGNER and is_self_request and subjects.is_node_serving(spec.usages, subject)
+        spec.signerName == KUBELET_SERVING_SIGNER
+        and is_self_request
+        and subjects.is_node_serving_csr(spec.usages, subject)
     ):
         candidates.append((SELF_SERVING, template.format("self kubelet serving")))
     return candidates
@@ -140,7 +142,7 @@ class ApprovalController(ImperativeController):
         review = await self._client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
         return bool((review.get("status") or {}).get("allowed"))
 
-    async def _validate_serving_sans(self, subject: subjects.Subject, name: str) -> str:
+    async def _validate_serving_sans(self, subject: subjects.CsrSubject, name: str) -> str:
         """Returns why a serving CSR cannot be auto-approved, or "" if the node requests only its own SANs."""
         node = await self._client.find(f"/api/v1/nodes/{name}")
         return self._san_validator.denial_reason(subject, node) if node is not None else f"node {name} not found"
@@ -159,7 +161,7 @@ class ServingSanValidator:
         self._services = informers.informer_for("/api/v1/services", Service)
         self._endpoints = informers.informer_for("/api/v1/endpoints", Endpoints)
 
-    def denial_reason(self, subject: subjects.Subject, node: Obj) -> str:
+    def denial_reason(self, subject: subjects.CsrSubject, node: Obj) -> str:
         """Returns why the node may not have this certificate, or "". `node` is the live object from the apiserver."""
         name = str(node["metadata"]["name"])
         node_ips = {

@@ -8,10 +8,10 @@ import hashlib
 from collections.abc import Callable
 
 from controller_manager.views import ConfigMap, Namespace
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Create, Delete, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Delete, Patch, Plan
 from kubeclient.rest import MERGE_PATCH
-from kubeclient.runner import Controller
 from kubeclient.views import TrustBundle
 
 BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"

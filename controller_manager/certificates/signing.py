@@ -15,18 +15,18 @@ from controller_manager.certificates import approval
 from controller_manager.certificates.approval import COLLECTION, add_condition
 from controller_manager.certificates.subjects import (
     INVALID_CSR_MESSAGE,
-    Subject,
-    is_node_client,
-    is_node_serving,
+    CsrSubject,
+    is_node_client_csr,
+    is_node_serving_csr,
     parse_subject,
 )
 from controller_manager.views import CertificateSigningRequest, ConfigMap
 from kubeclient.contracts import revocations
 from kubeclient.contracts.revocations import RevocationList
+from kubeclient.controller_runner import Controller, ImperativeController
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Delete, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Delete, Plan
 from kubeclient.rest import MERGE_PATCH, RestClient
-from kubeclient.runner import Controller, ImperativeController
 
 POD_CERTIFICATE_REQUESTS = "/apis/certificates.k8s.io/v1/podcertificaterequests"
 MIN_DURATION_SECONDS = 600
@@ -57,17 +57,17 @@ EXT_KEY_USAGES = {
 KEY_USAGES = {"signing": "digital_signature", "cert sign": "key_cert_sign"}
 
 
-def rejection_reason(csr: CertificateSigningRequest, subject: Subject) -> str:
+def rejection_reason(csr: CertificateSigningRequest, subject: CsrSubject) -> str:
     """Returns why the signer must reject the CSR, or "" if it is valid."""
     signer = csr.spec.signerName
     usages = csr.spec.usages
-    if signer == approval.KUBELET_CLIENT_SIGNER and not is_node_client(usages, subject):
+    if signer == approval.KUBELET_CLIENT_SIGNER and not is_node_client_csr(usages, subject):
         return "the request is not for a node's client certificate"
-    if signer == approval.KUBELET_SERVING_SIGNER and not is_node_serving(usages, subject):
+    if signer == approval.KUBELET_SERVING_SIGNER and not is_node_serving_csr(usages, subject):
         return "the request is not for a node's serving certificate"
     if signer == approval.CLIENT_SIGNER and set(usages) - {"key encipherment", "digital signature"} != {"client auth"}:
         return "invalid usages: only client auth is allowed"
-    if any(map(revocations.is_generation, subject.organizations)):
+    if any(map(revocations.is_certificate_generation_group, subject.organizations)):
         return "the signer sets the organization skiff:generation:N; leave it out of the request"
     return ""
 
@@ -114,7 +114,7 @@ class SigningController(ImperativeController):
         await self._client.patch(f"{COLLECTION}/{key}/status", body, MERGE_PATCH)
         return None
 
-    def _sign(self, csr: CertificateSigningRequest, subject: Subject, revoked: RevocationList) -> bytes:
+    def _sign(self, csr: CertificateSigningRequest, subject: CsrSubject, revoked: RevocationList) -> bytes:
         parsed = x509.load_pem_x509_csr(base64.b64decode(csr.spec.request))
         key = parsed.public_key()
         assert isinstance(key, PublicKey), type(key)  # guaranteed, since the request has a subject

@@ -23,7 +23,7 @@ INVALID_CSR_MESSAGE = (
 
 
 @dataclass(frozen=True, slots=True)
-class Subject:
+class CsrSubject:
     """The subject and SANs of a CSR.
 
     `name` is the only common name: CSRs with several are rejected, so that every reader sees the same name.
@@ -50,7 +50,7 @@ class Subject:
         return self.organizations == (NODES_GROUP,) and self.name.startswith(NODE_PREFIX)
 
 
-def parse_subject(request: str) -> Subject | None:
+def parse_subject(request: str) -> CsrSubject | None:
     """Parses the subject of a base64-encoded PEM CSR. Returns None if the CSR is invalid."""
     try:
         parsed = x509.load_pem_x509_csr(base64.b64decode(request))
@@ -65,24 +65,24 @@ def parse_subject(request: str) -> Subject | None:
     try:
         sans = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
-        return Subject(name, groups)
+        return CsrSubject(name, groups)
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
         return None
     dns = tuple(sans.get_values_for_type(x509.DNSName))
     ips = tuple(str(ip) for ip in sans.get_values_for_type(x509.IPAddress))
     other_sans = tuple(san for san in sans if not isinstance(san, x509.DNSName | x509.IPAddress))
-    return Subject(name, groups, dns, ips, other_sans) if "".join(dns).isascii() else None
+    return CsrSubject(name, groups, dns, ips, other_sans) if "".join(dns).isascii() else None
 
 
-def is_node_client(usages: list[str], subject: Subject) -> bool:
+def is_node_client_csr(usages: list[str], subject: CsrSubject) -> bool:
     return subject.is_node and not subject.has_sans and set(usages) in CLIENT_USAGES
 
 
-def is_node_serving(usages: list[str], subject: Subject) -> bool:
+def is_node_serving_csr(usages: list[str], subject: CsrSubject) -> bool:
     has_valid_sans = bool(subject.dns or subject.ips) and not subject.other_sans
     return subject.is_node and has_valid_sans and set(usages) in SERVING_USAGES
 
 
-def is_node_agent(usages: list[str], subject: Subject) -> bool:
+def is_node_agent_csr(usages: list[str], subject: CsrSubject) -> bool:
     has_name = subject.node_name not in ("", subject.name) and not subject.has_sans
     return subject.organizations in AGENT_PREFIXES and has_name and set(usages) in CLIENT_USAGES

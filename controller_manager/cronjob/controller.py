@@ -24,12 +24,12 @@ from controller_manager.cronjob.schedule import (
 )
 from controller_manager.job.views import COLLECTION as JOBS
 from controller_manager.job.views import Job
-from controller_manager.ownership import ControllerOwner, by_controller, controlled_by
+from controller_manager.ownership import ControllerOwner, controlled_by, index_by_controller
 from controller_manager.views import decode_raw
 from kinds.batch import cron
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Event, OutcomeEvents, Plan, merge_status
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Event, OutcomeEvents, Plan, merge_status
 
 COLLECTION = "/apis/batch/v1/cronjobs"
 UNSUPPORTED_SCHEDULE_MESSAGE = (
@@ -47,7 +47,7 @@ class CronJobController(Controller):
     def __init__(self, informers: InformerFactory) -> None:
         self._cronjobs = informers.informer_for(COLLECTION, CronJob)
         self._jobs = informers.informer_for(JOBS, Job)
-        self._jobs.add_index("controller", by_controller)
+        self._jobs.add_index("controller", index_by_controller)
         #: CronJobs whose schedule is the only change since their last sync.
         self._rescheduled: set[str] = set()
 

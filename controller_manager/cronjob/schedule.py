@@ -74,7 +74,7 @@ def get_time_zone(cronjob: CronJob) -> tzinfo:
         raise ValueError(f"unknown time zone {name}") from None
 
 
-def compute_due_run(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> DueRun:
+def compute_due_run(cronjob: CronJob, schedule: cron.CronSchedule, zone: tzinfo, now: float) -> DueRun:
     """Returns the run that is due at `now`, if any, and the delay until the next one."""
     created = timestamps.parse_or(cronjob.metadata.creationTimestamp, now)
     since = timestamps.parse_or(cronjob.status.lastScheduleTime, created)
@@ -93,7 +93,7 @@ def compute_due_run(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now
 
 
 def most_recent_schedule_time(
-    schedule: cron.Schedule, zone: tzinfo, since: float, now: float
+    schedule: cron.CronSchedule, zone: tzinfo, since: float, now: float
 ) -> tuple[float | None, int]:
     """Returns a cron schedule's latest time in (`since`, `now`], or None, and the approximate number of its times in
     that interval.

@@ -10,7 +10,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from controller_manager import conditions, history
+from controller_manager import conditions, controller_revisions
 from controller_manager.daemonset import placement
 from controller_manager.daemonset.placement import HASH_LABEL, DaemonSet, new_daemon_pod, target_node_name
 from controller_manager.daemonset.rollout import (
@@ -23,15 +23,15 @@ from controller_manager.daemonset.rollout import (
 )
 from controller_manager.ownership import (
     ControllerOwner,
-    by_controller,
     claim_objects,
     enqueue_owners,
+    index_by_controller,
     owned_and_orphans,
 )
 from controller_manager.views import Node, Pod, seconds_until_next_available
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Event, Patch, Plan, min_delay
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Event, Patch, Plan, min_delay
 
 COLLECTION, PODS = "/apis/apps/v1/daemonsets", "/api/v1/pods"
 #: The most creations or deletions in one plan, as in upstream.
@@ -49,9 +49,11 @@ class DaemonSetController(Controller):
         self._daemonsets = informers.informer_for(COLLECTION, DaemonSet)
         self._nodes = informers.informer_for("/api/v1/nodes", Node)
         self._pods = informers.informer_for(PODS, Pod)
-        self._revisions = informers.informer_for(history.COLLECTION, history.ControllerRevision)
-        self._pods.add_index("controller", by_controller)
-        self._revisions.add_index("controller", by_controller)
+        self._revisions = informers.informer_for(
+            controller_revisions.COLLECTION, controller_revisions.ControllerRevision
+        )
+        self._pods.add_index("controller", index_by_controller)
+        self._revisions.add_index("controller", index_by_controller)
         #: (DaemonSet UID, node) -> (when its failed pod may be deleted, the current backoff).
         self._failed_pod_backoff: dict[tuple[str, str], tuple[float, float]] = {}
 
@@ -85,12 +87,12 @@ class DaemonSetController(Controller):
         if daemonset.metadata.deletionTimestamp is not None:
             return Plan([pod_claims])
         revisions, revision_claims = claim_objects(
-            owner, selector, owned_and_orphans(self._revisions, daemonset.metadata), history.COLLECTION
+            owner, selector, owned_and_orphans(self._revisions, daemonset.metadata), controller_revisions.COLLECTION
         )
         if revision_claims:  # an adopted revision may be the current one
             return Plan([[*pod_claims, *revision_claims]])
         collisions = daemonset.status.collisionCount
-        revision_history = history.construct_history(
+        revision_history = controller_revisions.construct_history(
             owner, daemonset.spec.template, revisions, self._revisions, collisions, HASH_LABEL
         )
         # Relabel pods of duplicates of the current revision, so that they are kept when the duplicates are deleted.
@@ -114,7 +116,7 @@ class DaemonSetController(Controller):
             for revision in revision_history.old
             if revision.metadata.labels.get(HASH_LABEL) in live_hashes
         }
-        revision_deletions = history.truncate_history(
+        revision_deletions = controller_revisions.truncate_history(
             revision_history.old, live_revisions, daemonset.spec.revisionHistoryLimit
         )
         status_patch = conditions.plan_status_update(

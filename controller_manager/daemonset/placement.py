@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from apimachinery import Obj
 from controller_manager.ownership import ControllerOwner
-from controller_manager.views import Condition, Node, Pod, PodSpec, Strategy, decode_raw
+from controller_manager.views import Condition, Node, Pod, PodSpec, WorkloadUpdateStrategy, decode_raw
 from kinds.podspec.node_matching import NAME_FIELD, node_matches, tolerates
 from kubeclient.views import LabelSelector, Meta
 
@@ -21,7 +21,7 @@ class RollingUpdateDaemonSet(Struct, frozen=True):
 class DaemonSetSpec(Struct, frozen=True):
     selector: LabelSelector
     template: msgspec.Raw = msgspec.Raw(b"{}")
-    updateStrategy: Strategy[RollingUpdateDaemonSet] = Strategy()
+    updateStrategy: WorkloadUpdateStrategy[RollingUpdateDaemonSet] = WorkloadUpdateStrategy()
     minReadySeconds: int = 0
     revisionHistoryLimit: int | None = 10
 

@@ -21,17 +21,27 @@ from controller_manager import conditions
 from controller_manager.deployment import revisions, rollout, status
 from controller_manager.ownership import (
     ControllerOwner,
-    by_controller,
     claim_objects,
     controlled_by,
     enqueue_owners,
+    index_by_controller,
     owned_and_orphans,
 )
 from controller_manager.views import Deployment, Pod, ReplicaSet, find_condition
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Event, OutcomeEvents, Patch, Plan, merge_status
+from kubeclient.reconcile_plan import (
+    EMPTY_PLAN,
+    Action,
+    Create,
+    Delete,
+    Event,
+    OutcomeEvents,
+    Patch,
+    Plan,
+    merge_status,
+)
 from kubeclient.rest import MERGE_PATCH
-from kubeclient.runner import Controller
 
 COLLECTION, REPLICA_SETS = "/apis/apps/v1/deployments", "/apis/apps/v1/replicasets"
 
@@ -45,8 +55,8 @@ class DeploymentController(Controller):
         self._deployments = informers.informer_for(COLLECTION, Deployment)
         self._replica_sets = informers.informer_for(REPLICA_SETS, ReplicaSet)
         self._pods = informers.informer_for("/api/v1/pods", Pod)
-        self._replica_sets.add_index("controller", by_controller)
-        self._pods.add_index("controller", by_controller)
+        self._replica_sets.add_index("controller", index_by_controller)
+        self._pods.add_index("controller", index_by_controller)
         #: The API error of each Deployment's last plan.
         self._last_errors: dict[str, StatusError] = {}
 
@@ -91,7 +101,7 @@ class _Reconciliation:
         self.replica_sets, self.claims = claim_objects(
             self.owner, deployment.spec.selector, owned_and_orphans(replica_sets, meta), REPLICA_SETS
         )
-        self.current, self.old = revisions.find_new_and_old(deployment, self.replica_sets)
+        self.current, self.old = revisions.find_new_and_old_replica_sets(deployment, self.replica_sets)
         _, self.max_replicas = rollout.replica_bounds(deployment)
 
     def plan(self, last_error: StatusError | None) -> Plan:

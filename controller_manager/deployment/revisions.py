@@ -45,7 +45,7 @@ def revision_of(annotations: dict[str, str]) -> int:
     return int_annotation(annotations, REVISION_ANNOTATION)
 
 
-def find_new_and_old(
+def find_new_and_old_replica_sets(
     deployment: Deployment, replica_sets: Sequence[ReplicaSet]
 ) -> tuple[ReplicaSet | None, list[ReplicaSet]]:
     """Returns the (oldest) ReplicaSet with the current template, and all others, oldest first."""

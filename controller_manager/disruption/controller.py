@@ -25,12 +25,12 @@ from controller_manager.disruption.health import (
 )
 from controller_manager.statefulset.identity import StatefulSet
 from controller_manager.views import Condition, Deployment, Pod, ReplicaSet, ReplicationController, find_condition
+from kubeclient.controller_runner import Controller
 from kubeclient.discovery import DiscoveryCache
-from kubeclient.events import reference_to
+from kubeclient.events import build_object_reference
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Event, Patch, Plan, merge_status
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Event, Patch, Plan, merge_status
 from kubeclient.rest import RestClient
-from kubeclient.runner import Controller
 from kubeclient.views import OwnerReference
 
 COLLECTION = "/apis/policy/v1/poddisruptionbudgets"
@@ -79,7 +79,7 @@ class DisruptionController(Controller):
             return EMPTY_PLAN if pod is None else self._reconcile_pod(pod, now)
         if pdb is None:
             return EMPTY_PLAN
-        reference = reference_to("policy/v1", "PodDisruptionBudget", pdb.metadata)
+        reference = build_object_reference("policy/v1", "PodDisruptionBudget", pdb.metadata)
         pods = self._pods_for_pdb(pdb)
 
         def get_scale(pod: Pod) -> tuple[str, int]:
@@ -165,7 +165,9 @@ class DisruptionController(Controller):
             event_message = f'Pod "{meta.namespace}"/"{meta.name}" matches multiple PodDisruptionBudgets.  '
             event_message += f'Chose "{pdbs[0].metadata.name}" arbitrarily.'
             events.append(
-                Event(reference_to("v1", "Pod", meta), "Warning", "MultiplePodDisruptionBudgets", event_message)
+                Event(
+                    build_object_reference("v1", "Pod", meta), "Warning", "MultiplePodDisruptionBudgets", event_message
+                )
             )
         if (target := _stale_disruption_condition(pod)) is None:
             return Plan([events])
@@ -200,7 +202,7 @@ def _health_events(
         events.append(Event(reference, "Warning", "UnmanagedPods", message))
     message = f"Pod was expected by PDB {pdb.metadata.key} to be deleted but it wasn't"
     for pod in health.overdue:
-        events.append(Event(reference_to("v1", "Pod", pod.metadata), "Warning", "NotDeleted", message))
+        events.append(Event(build_object_reference("v1", "Pod", pod.metadata), "Warning", "NotDeleted", message))
     return events
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from controller_manager.views import Endpoint, EndpointPort, Node, ObjectReference, Pod, Service, ServicePort
-from kubeclient.views import EndpointConditions, ForName, Hints
+from kubeclient.views import EndpointConditions, EndpointHints, TopologyHintTarget
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
 Ports = tuple[EndpointPort, ...]
@@ -64,8 +64,12 @@ def pod_to_endpoint(service: Service, backend: BackendPod, node: Node | None) ->
     zone = node.metadata.labels.get(ZONE_LABEL) if node is not None else None
     distribution = service.spec.trafficDistribution
     # KEP-4444 and KEP-3015: hints that direct clients in the same zone, or on the same node, to the endpoint.
-    zones = [ForName(zone)] if zone and distribution in ("PreferClose", "PreferSameZone", "PreferSameNode") else []
-    nodes = [ForName(pod.spec.nodeName)] if pod.spec.nodeName and distribution == "PreferSameNode" else []
+    zones = (
+        [TopologyHintTarget(zone)]
+        if zone and distribution in ("PreferClose", "PreferSameZone", "PreferSameNode")
+        else []
+    )
+    nodes = [TopologyHintTarget(pod.spec.nodeName)] if pod.spec.nodeName and distribution == "PreferSameNode" else []
     return Endpoint(
         addresses=[backend.address],
         conditions=EndpointConditions(ready, serving, terminating),
@@ -73,7 +77,7 @@ def pod_to_endpoint(service: Service, backend: BackendPod, node: Node | None) ->
         nodeName=pod.spec.nodeName or None,
         targetRef=ObjectReference("Pod", pod.metadata.namespace, pod.metadata.name, pod.metadata.uid),
         zone=zone,
-        hints=Hints(zones, nodes) if ready and (zones or nodes) else None,
+        hints=EndpointHints(zones, nodes) if ready and (zones or nodes) else None,
     )
 
 

@@ -19,17 +19,19 @@ from controller_manager.endpointslice import slices, topology
 from controller_manager.endpointslice.slices import SliceChanges, SliceGroupKey
 from controller_manager.garbage_collector.graph import FOREGROUND
 from controller_manager.ownership import ControllerOwner
-from controller_manager.views import Endpoint, EndpointSlice, Node, Pod, Service, by_node
+from controller_manager.views import Endpoint, EndpointSlice, Node, Pod, Service, index_pod_by_node
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Event, OutcomeEvents, Plan
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Event, OutcomeEvents, Plan
 from kubeclient.views import TRIGGER_TIME
 
 COLLECTION = "/apis/discovery.k8s.io/v1/endpointslices"
 _service_of = partial(slices.service_keys, manager=slices.MANAGER)
 
 
-def enqueue_services_of(pods: Informer[Pod], services: Informer[Service], enqueue: Callable[[str], None]) -> None:
+def enqueue_services_on_pod_change(
+    pods: Informer[Pod], services: Informer[Service], enqueue: Callable[[str], None]
+) -> None:
     """Registers a pod event handler that enqueues every Service whose endpoints a pod change may affect."""
     pods.add_key_handler(enqueue, partial(_services_of, services), _endpoint_fields)
 
@@ -64,7 +66,7 @@ class EndpointSliceController(Controller):
         self._pods = informers.informer_for("/api/v1/pods", Pod)
         self._nodes = informers.informer_for("/api/v1/nodes", Node)
         self._slices = informers.informer_for(COLLECTION, EndpointSlice)
-        self._pods.add_index("node", by_node)
+        self._pods.add_index("node", index_pod_by_node)
         self._slices.add_index(self.name, _service_of)
         #: Keys of the Services whose endpoints have topology aware hints.
         self._hints_enabled: set[str] = set()
@@ -72,7 +74,7 @@ class EndpointSliceController(Controller):
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._services.add_key_handler(enqueue)
         self._slices.add_key_handler(enqueue, _service_of)
-        enqueue_services_of(self._pods, self._services, enqueue)
+        enqueue_services_on_pod_change(self._pods, self._services, enqueue)
 
         def on_node(old: Node | None, new: Node | None) -> None:
             if old is None and new is not None:  # its pods may have been observed first
@@ -82,7 +84,7 @@ class EndpointSliceController(Controller):
             if self._hints_enabled and (old is None or new is None or _topology_fields(old) != _topology_fields(new)):
                 cpu_ratios = topology.cpu_ratios_by_zone(self._nodes.values())
                 for service in filter(None, map(self._services.get, self._hints_enabled)):
-                    if topology.is_overloaded(self._existing_slices(service), cpu_ratios):
+                    if topology.has_overloaded_zone(self._existing_slices(service), cpu_ratios):
                         enqueue(service.metadata.key)
 
         self._nodes.add_handler(on_node)
@@ -97,7 +99,7 @@ class EndpointSliceController(Controller):
         existing = self._existing_slices(service)
         desired, errors = self._desired_endpoints(service, existing)
         changes = slices.distribute_endpoints(desired, existing)
-        labels = slices.labels_for(service)
+        labels = slices.slice_labels_for_service(service)
         slice_annotations = {TRIGGER_TIME: timestamps.format(now)}
         owner = ControllerOwner("v1", "Service", service.metadata)
         path = f"/apis/discovery.k8s.io/v1/namespaces/{service.metadata.namespace}/endpointslices"

@@ -11,13 +11,13 @@ from apimachinery import Obj, timestamps
 from controller_manager import views
 from controller_manager.endpointslice import backend_pods as membership
 from controller_manager.endpointslice import host_endpoints, slices
-from controller_manager.endpointslice.controller import COLLECTION, enqueue_services_of, selected_pods
+from controller_manager.endpointslice.controller import COLLECTION, enqueue_services_on_pod_change, selected_pods
 from controller_manager.endpointslice.mirroring import MAX_ADDRESSES, SKIP_MIRROR_LABEL
 from controller_manager.endpointslice.slices import HEADLESS
 from controller_manager.endpointslice.subsets import AddressEntry, repack_subsets
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Create, Delete, Plan, Replace
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Delete, Plan, Replace
 from kubeclient.views import TRIGGER_TIME
 
 ENDPOINTS = "/api/v1/endpoints"
@@ -48,7 +48,7 @@ class EndpointsController(Controller):
         self._services.add_key_handler(enqueue)
         # External edits of an Endpoints object are not reverted until the Service or its pods change.
         self._endpoints.add_key_handler(enqueue, lambda endpoints: [endpoints.metadata.key], lambda endpoints: None)
-        enqueue_services_of(self._pods, self._services, enqueue)
+        enqueue_services_on_pod_change(self._pods, self._services, enqueue)
         self._slices.add_key_handler(enqueue, _host_slice_service)
 
     def reconcile(self, key: str, now: float) -> Plan:

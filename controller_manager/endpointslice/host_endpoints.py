@@ -17,9 +17,9 @@ from controller_manager.endpointslice.backend_pods import ip_families
 from controller_manager.endpointslice.controller import COLLECTION
 from controller_manager.endpointslice.slices import MANAGED_BY, SERVICE_NAME
 from controller_manager.views import EndpointSlice, Node, Service
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Plan, Replace
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Plan, Replace
 
 CONTROL_PLANE_SERVICES = ("kube-scheduler", "kube-controller-manager")
 KUBE_SYSTEM_SERVICES = ("kube-dns", "kube-proxy", *CONTROL_PLANE_SERVICES)

@@ -12,9 +12,9 @@ from controller_manager.endpointslice.controller import COLLECTION
 from controller_manager.endpointslice.subsets import repack_subsets
 from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Endpoint, Endpoints, EndpointSlice, Service
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Delete, Event, Plan
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Delete, Event, Plan
 from kubeclient.views import TRIGGER_TIME, EndpointConditions
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"

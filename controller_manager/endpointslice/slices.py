@@ -9,7 +9,7 @@ from apimachinery import Obj
 from controller_manager.endpointslice.backend_pods import Ports
 from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Endpoint, EndpointSlice, Service
-from kubeclient.plan import Action, Create, Delete, OutcomeEvents, Replace
+from kubeclient.reconcile_plan import Action, Create, Delete, OutcomeEvents, Replace
 
 SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
@@ -115,7 +115,7 @@ def endpoint_key(endpoint: Endpoint) -> tuple[str, str]:
     return (endpoint.targetRef.uid if endpoint.targetRef else "", endpoint.addresses[0])
 
 
-def labels_for(service: Service) -> dict[str, str]:
+def slice_labels_for_service(service: Service) -> dict[str, str]:
     """Returns the labels for a Service's EndpointSlices: the Service's own, plus service-name, managed-by and, if it
     applies, headless.
     """

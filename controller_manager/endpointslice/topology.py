@@ -15,7 +15,7 @@ from apimachinery.quantity import Quantity
 from controller_manager.endpointslice.backend_pods import ZONE_LABEL
 from controller_manager.endpointslice.slices import SliceChanges
 from controller_manager.views import Endpoint, EndpointSlice, Node, Service, is_condition_true
-from kubeclient.views import ForName, Hints
+from kubeclient.views import EndpointHints, TopologyHintTarget
 
 #: The first annotation takes precedence if a Service has both.
 TOPOLOGY_ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
@@ -49,7 +49,7 @@ def cpu_ratios_by_zone(nodes: Iterable[Node]) -> dict[str, float]:
     return {zone: cpu / cpu_by_zone.total() for zone, cpu in cpu_by_zone.items()} if len(cpu_by_zone) > 1 else {}
 
 
-def is_overloaded(slices: Iterable[EndpointSlice], cpu_ratios: Mapping[str, float]) -> bool:
+def has_overloaded_zone(slices: Iterable[EndpointSlice], cpu_ratios: Mapping[str, float]) -> bool:
     """Returns whether the slices' topology hints give some zone too few endpoints for its share of the cluster's
     CPUs.
     """
@@ -121,7 +121,7 @@ def add_hints(
                 giving[zone] -= 1
                 receiving[receiver] -= 1
                 zone = receiver
-            endpoints[index] = replace(endpoint, hints=Hints([ForName(zone)]) if zone else None)
+            endpoints[index] = replace(endpoint, hints=EndpointHints([TopologyHintTarget(zone)]) if zone else None)
     return disabled_reason
 
 

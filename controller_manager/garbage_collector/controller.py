@@ -26,16 +26,22 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.tasks import first_of, for_each
-from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, OwnerGraph, Vertex, equal_ignoring_version
-from controller_manager.views import CRDS, AnyObject
+from component_base.tasks import for_each_concurrently, wait_for_first
+from controller_manager.garbage_collector.graph import (
+    FOREGROUND,
+    ORPHAN,
+    OwnerGraph,
+    OwnerGraphVertex,
+    equal_ignoring_version,
+)
+from controller_manager.views import CRDS, MetadataOnlyObject
 from kubeclient import discovery
-from kubeclient.events import EventRecorder, reference_to
-from kubeclient.executor import MAX_BATCH_CONCURRENCY
-from kubeclient.failures import failures
+from kubeclient.controller_runner import ImperativeController
+from kubeclient.events import EventRecorder, build_object_reference
 from kubeclient.informer import Informer, InformerFactory, wait_synced
+from kubeclient.plan_executor import MAX_BATCH_CONCURRENCY
+from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
-from kubeclient.runner import ImperativeController
 from kubeclient.views import OwnerReference
 
 log = logging.getLogger(__name__)
@@ -100,14 +106,19 @@ class GarbageCollector(ImperativeController):
             informer = self._shared.find(path)
             if informer is None:
                 informer = Informer(
-                    self._client, path, AnyObject, self._clock, metadata_only=True, batch_seconds=WATCH_DELAY_SECONDS
+                    self._client,
+                    path,
+                    MetadataOnlyObject,
+                    self._clock,
+                    metadata_only=True,
+                    batch_seconds=WATCH_DELAY_SECONDS,
                 )
                 self.watch_tasks[path] = asyncio.ensure_future(informer.run())
             informer.add_handler(partial(self._on_change, path))
             self._informers[path] = informer
         self._is_listing = bool(new)
         # A kind whose objects cannot be listed, as without its conversion webhook, must not block the others.
-        await first_of(wait_synced([self._informers[path] for path in new]), self._clock.sleep(RESYNC_SECONDS))
+        await wait_for_first(wait_synced([self._informers[path] for path in new]), self._clock.sleep(RESYNC_SECONDS))
         self._is_listing = False
         for path in self._informers.keys() - deletable.keys():
             if path.rpartition("/")[0] not in stale:  # failed discovery does not mean that the objects are gone
@@ -120,7 +131,7 @@ class GarbageCollector(ImperativeController):
         for uid in retry:
             self._enqueue(uid)
 
-    def _stop_informer(self, path: str, successor: Informer[AnyObject] | None) -> None:
+    def _stop_informer(self, path: str, successor: Informer[MetadataOnlyObject] | None) -> None:
         """Stops watching a version, unless no other watch covers its objects: their owners would not wait for them."""
         *_, group, _, plural = path.split("/")
         has_crd = CRDS in self._informers and self._informers[CRDS].get(f"{plural}.{group}")
@@ -135,7 +146,7 @@ class GarbageCollector(ImperativeController):
             for obj in successor.values():  # the old watch may have been the last to show it
                 self._on_change(successor.path, None, obj)
 
-    def _on_change(self, path: str, old: AnyObject | None, new: AnyObject | None) -> None:
+    def _on_change(self, path: str, old: MetadataOnlyObject | None, new: MetadataOnlyObject | None) -> None:
         to_enqueue: set[str] = set()
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
             to_enqueue |= self._graph.forget(old.metadata.uid)
@@ -146,11 +157,11 @@ class GarbageCollector(ImperativeController):
         while self._graph.invalid_namespace_refs:
             self._report_invalid_namespace(*self._graph.invalid_namespace_refs.pop())
 
-    def _report_invalid_namespace(self, vertex: Vertex, owner: OwnerReference) -> None:
+    def _report_invalid_namespace(self, vertex: OwnerGraphVertex, owner: OwnerReference) -> None:
         resource = next(r for r in self._graph.served.values() if r.collection == vertex.collection)
         namespace = vertex.meta.namespace
         description = f"{owner.apiVersion}/{owner.kind}, namespace: {namespace}, name: {owner.name}, uid: {owner.uid}"
-        reference = reference_to(resource.api_version, resource.kind, vertex.meta)
+        reference = build_object_reference(resource.api_version, resource.kind, vertex.meta)
         message = f'ownerRef [{description}] does not exist in namespace "{namespace}"'
         self._recorder.event(reference, "Warning", "OwnerRefInvalidNamespace", message)
 
@@ -167,7 +178,9 @@ class GarbageCollector(ImperativeController):
             vertex.dependents_known_at = vertex.dependents_known_at or monotonic_now + 2 * WATCH_DELAY_SECONDS
             if monotonic_now < vertex.dependents_known_at:
                 return vertex.dependents_known_at - monotonic_now
-            await for_each(list(vertex.dependents), partial(self._orphan_dependent, key), MAX_BATCH_CONCURRENCY)
+            await for_each_concurrently(
+                list(vertex.dependents), partial(self._orphan_dependent, key), MAX_BATCH_CONCURRENCY
+            )
             await self._remove_finalizer(vertex, ORPHAN)
             return None
         if vertex.waits_for_dependents:
@@ -187,7 +200,7 @@ class GarbageCollector(ImperativeController):
                 dependent, "ownerReferences", [o for o in dependent.owners if o.uid != owner_uid]
             )
 
-    async def _attempt_to_delete(self, vertex: Vertex) -> None:
+    async def _attempt_to_delete(self, vertex: OwnerGraphVertex) -> None:
         """Deletes the object if no owner remains; otherwise removes its dangling ownerReferences."""
         solid = []
         waiting = []
@@ -235,7 +248,7 @@ class GarbageCollector(ImperativeController):
         # After a 409 it is processed again: it has changed since it was checked.
         await _ignore_not_found(self._client.delete(vertex.path, options))
 
-    async def _is_dangling(self, vertex: Vertex, owner: OwnerReference, path: str) -> bool:
+    async def _is_dangling(self, vertex: OwnerGraphVertex, owner: OwnerReference, path: str) -> bool:
         owner_vertex = self._graph.vertices.get(owner.uid)
         if owner_vertex is not None and self._graph.reference_matches(vertex, owner, owner_vertex):
             return False
@@ -249,12 +262,12 @@ class GarbageCollector(ImperativeController):
             owner_vertex.absent_path = path
         return True
 
-    async def _patch_metadata(self, vertex: Vertex, field: str, items: Sequence[object]) -> None:
+    async def _patch_metadata(self, vertex: OwnerGraphVertex, field: str, items: Sequence[object]) -> None:
         """Replaces a list in the object's metadata, unless the object has changed."""
         meta = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion, field: to_builtins(items) or None}
         await _ignore_not_found(self._client.patch(vertex.path, {"metadata": meta}, MERGE_PATCH))
 
-    async def _remove_finalizer(self, vertex: Vertex, finalizer: str) -> None:
+    async def _remove_finalizer(self, vertex: OwnerGraphVertex, finalizer: str) -> None:
         await self._patch_metadata(vertex, "finalizers", [f for f in vertex.meta.finalizers if f != finalizer])
 
 

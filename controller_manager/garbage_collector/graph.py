@@ -16,7 +16,7 @@ FOREGROUND = "foregroundDeletion"
 _VERSION = re.compile(r"^(/apis/[^/]+)/[^/]+")
 
 
-class Vertex(Struct, gc=False):
+class OwnerGraphVertex(Struct, gc=False):
     """An object in the ownership graph. `collection` is its kind's REST path; empty for a virtual (unseen) owner."""
 
     uid: str
@@ -58,16 +58,16 @@ class OwnerGraph:
     """The graph of ownerReferences. `observe` and `forget` return the UIDs to enqueue after the change."""
 
     def __init__(self) -> None:
-        self.vertices: dict[str, Vertex] = {}
+        self.vertices: dict[str, OwnerGraphVertex] = {}
         #: Everything that is served, in all versions, by apiVersion and kind; as in upstream, also in lower case.
         self.served: dict[tuple[str, str], Resource] = {}
         #: New invalid references: across namespaces, or from cluster-scoped objects to namespaced owners. The
         #: controller drains the list.
-        self.invalid_namespace_refs: list[tuple[Vertex, OwnerReference]] = []
+        self.invalid_namespace_refs: list[tuple[OwnerGraphVertex, OwnerReference]] = []
 
     def observe(self, collection: str, meta: Meta) -> set[str]:
         if (vertex := self.vertices.get(meta.uid)) is None:
-            vertex = self.vertices[meta.uid] = Vertex(meta.uid, "", meta)
+            vertex = self.vertices[meta.uid] = OwnerGraphVertex(meta.uid, "", meta)
         if not (meta.ownerReferences or vertex.owners or vertex.dependents or meta.deletionTimestamp):  # fast path
             vertex.collection = collection
             vertex.meta = meta
@@ -89,7 +89,7 @@ class OwnerGraph:
         for owner in vertex.owners:
             if (owner_vertex := self.vertices.get(owner.uid)) is None:
                 virtual = Meta(name=owner.name, namespace=meta.namespace, uid=owner.uid)
-                owner_vertex = self.vertices[owner.uid] = Vertex(owner.uid, "", virtual)
+                owner_vertex = self.vertices[owner.uid] = OwnerGraphVertex(owner.uid, "", virtual)
             owner_vertex.dependents[meta.uid] = None
             if owner.uid not in old_owners:
                 self._check_namespace(vertex, owner, owner_vertex)
@@ -97,7 +97,7 @@ class OwnerGraph:
             vertex, (old_owners - new_owners) | (blocked - _blocked_owner_uids(vertex))
         )
 
-    def _mismatched_dependents(self, vertex: Vertex) -> set[str]:
+    def _mismatched_dependents(self, vertex: OwnerGraphVertex) -> set[str]:
         """Returns the dependents of a formerly virtual owner whose ownerReference does not match the observed
         object.
         """
@@ -109,11 +109,13 @@ class OwnerGraph:
                     self._check_namespace(dependent, owner, vertex)
         return mismatched
 
-    def _check_namespace(self, vertex: Vertex, owner: OwnerReference, owner_vertex: Vertex) -> None:
+    def _check_namespace(self, vertex: OwnerGraphVertex, owner: OwnerReference, owner_vertex: OwnerGraphVertex) -> None:
         if not owner_vertex.is_virtual and owner_vertex.meta.namespace not in ("", vertex.meta.namespace):
             self.invalid_namespace_refs.append((vertex, owner))
 
-    def reference_matches(self, vertex: Vertex, owner: OwnerReference, owner_vertex: Vertex) -> bool:
+    def reference_matches(
+        self, vertex: OwnerGraphVertex, owner: OwnerReference, owner_vertex: OwnerGraphVertex
+    ) -> bool:
         """Returns whether an ownerReference matches the observed owner in group, kind, name and namespace."""
         resource = self.served.get((owner.apiVersion, owner.kind))
         if (
@@ -124,7 +126,7 @@ class OwnerGraph:
             return False
         return owner_vertex.meta.namespace in ("", vertex.meta.namespace)
 
-    def _uids_to_enqueue(self, vertex: Vertex, unblocked_owners: set[str]) -> set[str]:
+    def _uids_to_enqueue(self, vertex: OwnerGraphVertex, unblocked_owners: set[str]) -> set[str]:
         to_enqueue = {uid for uid in unblocked_owners if (o := self.vertices.get(uid)) and o.waits_for_dependents}
         if vertex.waits_for_dependents or vertex.orphans_dependents:
             to_enqueue.add(vertex.uid)
@@ -156,7 +158,7 @@ class OwnerGraph:
         if vertex.dependents:
             # Stays as a virtual vertex while dependents refer to it.
             path = vertex.path if is_deleted and not vertex.is_virtual else vertex.absent_path
-            self.vertices[uid] = Vertex(uid, "", vertex.meta, vertex.dependents, absent_path=path)
+            self.vertices[uid] = OwnerGraphVertex(uid, "", vertex.meta, vertex.dependents, absent_path=path)
         return to_enqueue
 
     def forget_kind(self, collection: str) -> set[str]:
@@ -176,7 +178,7 @@ class OwnerGraph:
         if owner.is_virtual and not owner.dependents:
             del self.vertices[owner_uid]
 
-    def blocking_dependents(self, vertex: Vertex) -> list[Vertex]:
+    def blocking_dependents(self, vertex: OwnerGraphVertex) -> list[OwnerGraphVertex]:
         """The dependents that block the foreground deletion of their owner."""
         return [
             dependent
@@ -184,7 +186,7 @@ class OwnerGraph:
             if vertex.uid in _blocked_owner_uids(dependent)
         ]
 
-    def is_in_blocking_cycle(self, vertex: Vertex) -> bool:
+    def is_in_blocking_cycle(self, vertex: OwnerGraphVertex) -> bool:
         """Returns whether the object is part of a cycle of blockOwnerDeletion references in foreground deletion."""
         seen = set[str]()
         stack = [vertex]
@@ -200,5 +202,5 @@ def equal_ignoring_version(path: str, other: str) -> bool:
     return path == other or _VERSION.sub(r"\1", path) == _VERSION.sub(r"\1", other)
 
 
-def _blocked_owner_uids(vertex: Vertex) -> set[str]:
+def _blocked_owner_uids(vertex: OwnerGraphVertex) -> set[str]:
     return {owner.uid for owner in vertex.owners if owner.blockOwnerDeletion}

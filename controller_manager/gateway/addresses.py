@@ -18,9 +18,9 @@ from apimachinery import Obj
 from controller_manager.endpointslice.slices import MANAGED_BY, SERVICE_NAME
 from controller_manager.gateway.references import ConditionFailure
 from controller_manager.gateway.route_attachment import GatewayState
-from controller_manager.ingress.controller import addresses_of, proxy_service_spec
-from controller_manager.ingress.published import GATEWAY_SOURCE
-from controller_manager.load_balancer.controller import failure_message
+from controller_manager.ingress.controller import load_balancer_addresses, proxy_service_spec
+from controller_manager.ingress.published_route_cache import GATEWAY_SOURCE
+from controller_manager.load_balancer.controller import load_balancer_failure_message
 from controller_manager.views import Endpoint, EndpointSlice, Service
 from kubeclient.contracts import routes
 from kubeclient.contracts.routes import HTTP_PORT, HTTPS_PORT, NAMESPACE, OTHER_PORTS, SERVICE, WeightedBackend
@@ -62,7 +62,7 @@ class GatewayService:
         return {"metadata": metadata, "spec": spec}
 
 
-def generated_name(gateway: str) -> str:
+def gateway_resource_name(gateway: str) -> str:
     """Returns the name, `gateway-<hash>`, of the Service and the Secret generated for a Gateway.
 
     It cannot collide with the Secrets generated for Ingresses, whose names contain a dot.
@@ -86,7 +86,7 @@ def desired_services(
     for state in states:
         meta = state.gateway.metadata
         spec = state.gateway.spec
-        base_name = generated_name(meta.key)
+        base_name = gateway_resource_name(meta.key)
         gateway_services = []
         udp = {
             listener.spec.port: [
@@ -123,7 +123,7 @@ def assigned_addresses(
 ) -> tuple[list[str], ConditionFailure | None]:
     """Returns the Gateway's addresses, and a (reason, message) if any are missing."""
     services = [existing[desired.name] for desired in gateway_services if desired.name in existing]
-    service_addresses = [addresses_of(service) for service in services]
+    service_addresses = [load_balancer_addresses(service) for service in services]
     requested = [entry["value"] for entry in state.gateway.spec.addresses if entry.get("value")]
     if all(desired.address for desired in gateway_services):
         addresses = [address for ips in service_addresses for address in ips]
@@ -134,7 +134,9 @@ def assigned_addresses(
         addresses = [address for address in addresses if not requested or address in requested]
     if any(0 in desired.ports.values() for desired in gateway_services):
         return addresses, ("NoResources", f"all {len(OTHER_PORTS)} host ports for Gateways are in use")
-    message = next(filter(None, map(failure_message, services)), "the load balancer has not assigned an address yet")
+    message = next(
+        filter(None, map(load_balancer_failure_message, services)), "the load balancer has not assigned an address yet"
+    )
     if missing := [address for address in requested if address not in addresses]:
         return addresses, ("AddressNotUsable", f"{missing[0]} cannot be used: {message}")
     return addresses, None if addresses else ("AddressNotAssigned", message)

@@ -16,34 +16,38 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.tasks import first_of, wait_at_most
+from component_base.tasks import wait_at_most, wait_for_first
 from controller_manager.endpointslice.controller import COLLECTION as SLICES
 from controller_manager.endpointslice.slices import service_keys
 from controller_manager.gateway import addresses, statuses
-from controller_manager.gateway.addresses import generated_name
+from controller_manager.gateway.addresses import gateway_resource_name
 from controller_manager.gateway.events import warning_events
 from controller_manager.gateway.kinds import API_PATH, GROUP, Gateway, Route, UntypedResource
 from controller_manager.gateway.references import ReferenceResolver
 from controller_manager.gateway.route_attachment import ResolvedGateways, build_routes_document, resolve_gateways
-from controller_manager.ingress.certificates import ExpiryCheck, KeyPairCache
+from controller_manager.ingress.certificates import CertificateExpiryCheck, KeyPairCache
 from controller_manager.ingress.controller import SECRETS, SERVICES
-from controller_manager.ingress.host_owners import PublishedRoutes, truncate_claims
-from controller_manager.ingress.published import GATEWAY_SOURCE, SHARES_PORTS_ANNOTATION, PublishedDocuments
-from controller_manager.views import CRDS, AnyObject, ConfigMap, EndpointSlice, Namespace, Secret, Service
+from controller_manager.ingress.host_owners import PublishedRoutes, truncate_hostname_claims
+from controller_manager.ingress.published_route_cache import (
+    GATEWAY_SOURCE,
+    SHARES_PORTS_ANNOTATION,
+    PublishedRouteCache,
+)
+from controller_manager.views import CRDS, ConfigMap, EndpointSlice, MetadataOnlyObject, Namespace, Secret, Service
 from kubeclient.contracts.routes import (
     GATEWAY_CONTROLLER,
     MAX_BYTES,
     NAMESPACE,
     SECRET_TYPE,
     SERVICE,
+    encode_routes_secret,
     encoded_size,
-    pack,
 )
-from kubeclient.failures import failures
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import Informer, InformerFactory, wait_synced
-from kubeclient.plan import Action, Batches, Create, Delete, Patch, Plan, merge_status, min_delay
+from kubeclient.reconcile_plan import Action, Batches, Create, Delete, Patch, Plan, merge_status, min_delay
+from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
-from kubeclient.runner import Controller
 
 #: The only key: Gateways share ports and routes.
 SYNC_KEY = "gateways"
@@ -81,7 +85,7 @@ class GatewayController(Controller):
         self._namespaces = informers.informer_for("/api/v1/namespaces", Namespace)
         self._slices = informers.informer_for(SLICES, EndpointSlice)
         self._slices.add_index("service", service_keys)
-        self._gateway_class_crd = informers.informer_for(CRDS, AnyObject, f"gatewayclasses.{GROUP}")
+        self._gateway_class_crd = informers.informer_for(CRDS, MetadataOnlyObject, f"gatewayclasses.{GROUP}")
         #: The informers started on demand, by plural or path, and their tasks.
         self._dynamic_informers: dict[str, Informer[Any]] = {}
         self.watch_tasks: dict[str, asyncio.Task[None]] = {}
@@ -92,7 +96,7 @@ class GatewayController(Controller):
         #: The resources whose informers have had time to sync.
         self._watched: Set[str] = frozenset()
         self._key_pairs = KeyPairCache()
-        self._documents = PublishedDocuments()
+        self._documents = PublishedRouteCache()
         #: The warnings that are reported already and still true, as the object's UID and the message.
         self._reported: Set[tuple[str, str]] = frozenset()
         self._errors = ErrorIsolator(self.name)
@@ -145,7 +149,7 @@ class GatewayController(Controller):
                 if name not in self.watch_tasks:
                     self.watch_tasks[name] = asyncio.ensure_future(self._dynamic_informers[name].run())
             # A kind that cannot be listed, for example without its conversion webhook, must not block the others.
-            await first_of(
+            await wait_for_first(
                 wait_synced([self._dynamic_informers[name] for name in to_watch]), asyncio.sleep(DISCOVERY_SECONDS)
             )
             self._watched = to_watch.keys()
@@ -211,15 +215,15 @@ class GatewayController(Controller):
                 routes = replace(build_routes_document(state, ports), has_own_address=not self._is_shared)
                 if encoded_size(routes) > MAX_BYTES:
                     problem = "NoResources", f"its routes and certificates need more than {MAX_BYTES >> 20} MiB"
-                    routes = replace(routes, listeners=(), claims=truncate_claims(state.claims))
+                    routes = replace(routes, listeners=(), claims=truncate_hostname_claims(state.claims))
                 secret_annotations = {
                     GATEWAY_SOURCE: name,
                     SHARES_PORTS_ANNOTATION: str(
                         any(service.name == SERVICE for service in gateway_services[name])
                     ).lower(),
                 }
-                meta = {"name": generated_name(name), "namespace": NAMESPACE, "annotations": secret_annotations}
-                desired.append((SECRETS, {"metadata": meta, "type": SECRET_TYPE, "data": pack(routes)}))
+                meta = {"name": gateway_resource_name(name), "namespace": NAMESPACE, "annotations": secret_annotations}
+                desired.append((SECRETS, {"metadata": meta, "type": SECRET_TYPE, "data": encode_routes_secret(routes)}))
                 status = statuses.gateway_status(state, ips, problem, now)
                 independent.append([_patch_status(f"{API_PATH}/gateways", state.gateway, status)])
         for gateway_service in services_by_name.values():
@@ -237,7 +241,7 @@ class GatewayController(Controller):
             return Plan(independent=changes, requeue_after=wait)
         self._first_change_at = 0.0
         independent += [*changes, *self._plan_other_statuses(resolved, references, now)]
-        expiry = ExpiryCheck(now)
+        expiry = CertificateExpiryCheck(now)
         events = self._new_events(resolved, expiry)
         return Plan([events], min_delay(self._errors.retry_delay, expiry.requeue_after), independent)
 
@@ -273,7 +277,7 @@ class GatewayController(Controller):
         self._key_pairs.evict_unused()
         return resolved, references
 
-    def _new_events(self, resolved: ResolvedGateways, expiry: ExpiryCheck) -> list[Action]:
+    def _new_events(self, resolved: ResolvedGateways, expiry: CertificateExpiryCheck) -> list[Action]:
         events = {
             (event.reference["uid"], event.message): event
             for event in warning_events(resolved, self._routes_by_kind(), expiry)

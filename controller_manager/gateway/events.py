@@ -4,15 +4,15 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from controller_manager.gateway.kinds import GROUP, Gateway, Route
 from controller_manager.gateway.route_attachment import ResolvedGateways
-from controller_manager.ingress.certificates import ExpiryCheck
+from controller_manager.ingress.certificates import CertificateExpiryCheck
 from controller_manager.ingress.host_owners import HOST_NOT_SHARED, HOST_SHARED_SINCE_UPGRADE
 from kubeclient.contracts.nginx import UNENFORCEABLE
-from kubeclient.events import reference_to
-from kubeclient.plan import Event
+from kubeclient.events import build_object_reference
+from kubeclient.reconcile_plan import Event
 
 
 def warning_events(
-    resolved: ResolvedGateways, routes: Mapping[str, Iterable[Route]], expiry: ExpiryCheck
+    resolved: ResolvedGateways, routes: Mapping[str, Iterable[Route]], expiry: CertificateExpiryCheck
 ) -> Iterator[Event]:
     """Yields an event for each expired certificate, contested host and closed route. `routes` are by kind."""
     for state in resolved.gateways.values():
@@ -34,4 +34,4 @@ def warning_events(
 
 
 def _warning(kind: str, obj: Gateway | Route, reason: str, message: str) -> Event:
-    return Event(reference_to(f"{GROUP}/v1", kind, obj.metadata), "Warning", reason, message)
+    return Event(build_object_reference(f"{GROUP}/v1", kind, obj.metadata), "Warning", reason, message)

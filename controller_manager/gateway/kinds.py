@@ -75,7 +75,7 @@ class Listener(Struct, frozen=True):
     allowedRoutes: AllowedRoutes = AllowedRoutes()
 
 
-class ClientValidation(Struct, frozen=True):
+class FrontendTlsValidation(Struct, frozen=True):
     """A Gateway's settings for validating client certificates."""
 
     caCertificateRefs: list[ObjectRef] = []
@@ -105,7 +105,7 @@ class Gateway(Struct, frozen=True):
 # -- Routes
 
 
-class Rule(Struct, frozen=True):
+class GatewayRouteRule(Struct, frozen=True):
     matches: list[Obj] = []
     filters: list[Obj] = []
     backendRefs: list[ObjectRef] = []
@@ -117,7 +117,7 @@ class Rule(Struct, frozen=True):
 class RouteSpec(Struct, frozen=True):
     parentRefs: list[ParentRef] = []
     hostnames: list[str] = []
-    rules: list[Rule] = []
+    rules: list[GatewayRouteRule] = []
 
 
 class Route(Struct, frozen=True):

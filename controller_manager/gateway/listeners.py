@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from controller_manager.gateway.kinds import ClientValidation, FromNamespaces, Gateway, Listener, RouteKind
+from controller_manager.gateway.kinds import FromNamespaces, FrontendTlsValidation, Gateway, Listener, RouteKind
 from controller_manager.gateway.references import ConditionFailure, ReferenceResolver, Referrer, UnresolvedRefError
-from controller_manager.gateway.rules import RankedRule
+from controller_manager.gateway.route_translation import RankedRule
 from kubeclient.contracts.routes import ClientCertValidation, SiteCertificate
 
 _HTTP_ROUTE_KINDS = ("HTTPRoute", "GRPCRoute")
@@ -203,12 +203,12 @@ def _validate_listener(listener: ListenerState, gateway: Gateway, references: Re
             listener.rejection = "NoValidCACertificate", problem[1] if problem else "caCertificateRefs is empty"
 
 
-def client_validation(gateway: Gateway, port: int) -> ClientValidation | None:
+def client_validation(gateway: Gateway, port: int) -> FrontendTlsValidation | None:
     """Returns the Gateway's client certificate validation for a port, or None."""
     frontend = gateway.spec.tls.get("frontend") or {}
     per_port = [entry["tls"] for entry in frontend.get("perPort") or () if entry["port"] == port]
     validation = (per_port[0] if per_port else frontend.get("default") or {}).get("validation")
-    return msgspec.convert(validation, ClientValidation) if validation is not None else None
+    return msgspec.convert(validation, FrontendTlsValidation) if validation is not None else None
 
 
 def intersect_hostnames(listener: str, hosts: Sequence[str]) -> list[str]:

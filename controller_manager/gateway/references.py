@@ -38,7 +38,7 @@ class Referrer:
 
 
 @dataclass(frozen=True, slots=True)
-class PolicyState:
+class BackendTlsPolicyState:
     """A validated BackendTLSPolicy. `tls` is None if it cannot be applied; requests then fail."""
 
     policy: UntypedResource
@@ -159,7 +159,7 @@ class ReferenceResolver:
     # -- BackendTLSPolicies
 
     @cached_property
-    def policy_states(self) -> list[PolicyState]:
+    def policy_states(self) -> list[BackendTlsPolicyState]:
         """The validated BackendTLSPolicies. The oldest wins, and a port's policy overrides the whole Service's."""
         owners: dict[tuple[str, str], str] = {}
         ordered = sorted(
@@ -168,26 +168,26 @@ class ReferenceResolver:
         named = {f"BackendTLSPolicy {policy.metadata.key}": policy for policy in ordered}
         return list(self.errors.map_isolated(named, lambda policy: self._validate_policy(policy, owners)).values())
 
-    def _validate_policy(self, policy: UntypedResource, owners: dict[tuple[str, str], str]) -> PolicyState:
+    def _validate_policy(self, policy: UntypedResource, owners: dict[tuple[str, str], str]) -> BackendTlsPolicyState:
         """Validates a BackendTLSPolicy, and records it in `owners` for each target that has no policy yet."""
         key = policy.metadata.key
         targets = _targets(policy)
         if targets and all([owners.setdefault(target, key) != key for target in targets]):
             message = f"BackendTLSPolicy {owners[targets[0]]}, which is older, is for the same target"
-            return PolicyState(policy, None, ("Conflicted", message))
+            return BackendTlsPolicyState(policy, None, ("Conflicted", message))
         validation = policy.spec["validation"]
         referrer = Referrer("BackendTLSPolicy", policy.metadata.namespace)
         refs = [ObjectRef(**ref) for ref in validation.get("caCertificateRefs") or ()]
         pem, problem = self.resolve_ca_bundle(refs, referrer, "InvalidKind")
         if problem is not None and not pem:
-            return PolicyState(policy, None, ("NoValidCACertificate", problem[1]), problem)
+            return BackendTlsPolicyState(policy, None, ("NoValidCACertificate", problem[1]), problem)
         host = validation["hostname"]
         names = [san.get("hostname") or san["uri"] for san in validation.get("subjectAltNames") or ()]
         tls = BackendTls(host, pem, names=() if names == [host] else tuple(names))
-        return PolicyState(policy, tls, None, problem)
+        return BackendTlsPolicyState(policy, tls, None, problem)
 
     @cached_property
-    def _policy_by_target(self) -> dict[tuple[str, str], PolicyState]:
+    def _policy_by_target(self) -> dict[tuple[str, str], BackendTlsPolicyState]:
         return {
             target: state for state in reversed(self.policy_states) for target in _targets(state.policy)
         }  # the oldest wins

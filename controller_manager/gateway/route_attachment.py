@@ -10,7 +10,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from component_base.error_isolation import ErrorIsolator
-from controller_manager.gateway.hosts import GatewayHosts, Parent
+from controller_manager.gateway.hostname_ownership import GatewayHostnameOwners, Parent
 from controller_manager.gateway.kinds import GROUP, FromNamespaces, Gateway, ObjectRef, ParentRef, Route
 from controller_manager.gateway.listeners import (
     ListenerKey,
@@ -22,9 +22,9 @@ from controller_manager.gateway.listeners import (
     validate_listeners,
 )
 from controller_manager.gateway.references import ConditionFailure, ReferenceResolver, Referrer, UnresolvedRefError
-from controller_manager.gateway.rules import RouteTranslator
+from controller_manager.gateway.route_translation import RouteTranslator
 from controller_manager.ingress.host_owners import HOST_NOT_SHARED, PublishedRoutes
-from kubeclient.contracts.host_names import HostClaim
+from kubeclient.contracts.hostname_ownership import HostClaim
 from kubeclient.contracts.routes import ProxyListener, RoutesDocument, VirtualHost
 
 #: Route kinds that take a whole port; the oldest route wins.
@@ -32,7 +32,7 @@ L4_ROUTE_KINDS = ("TCPRoute", "UDPRoute")
 
 
 @dataclass(frozen=True, slots=True)
-class ParentState:
+class RouteParentState:
     """The result of attaching a Gateway API route to one parentRef: why it was rejected, and any unresolved
     reference.
     """
@@ -77,7 +77,7 @@ class ResolvedGateways:
     #: The Gateway of each ListenerSet.
     listener_sets: dict[str, tuple[Gateway, GatewayState]] = field(default_factory=dict)
     #: By (kind, `namespace/name`).
-    routes: dict[tuple[str, str], list[ParentState]] = field(default_factory=dict)
+    routes: dict[tuple[str, str], list[RouteParentState]] = field(default_factory=dict)
 
 
 def _oldest_first(obj: Gateway | Route) -> tuple[str, str]:
@@ -115,7 +115,7 @@ def resolve_gateways(
                 if allows_namespace(allowed, parent.gateway, listener_set.metadata.namespace, labels):
                     parents["ListenerSet", listener_set.metadata.key] = listener_set, parent.gateway
                 resolved.listener_sets[listener_set.metadata.key] = listener_set, parent
-    hosts = GatewayHosts(parents, labels, is_shared)
+    hosts = GatewayHostnameOwners(parents, labels, is_shared)
     # New hosts are claimed in order of the last write, since an old route may have been edited after a newer one was
     # created.
     with_hosts = [
@@ -186,8 +186,8 @@ def _validate_gateway(gateway: Gateway, references: ReferenceResolver) -> Gatewa
 
 
 def _attach_to_parents(
-    resolved: ResolvedGateways, route: Route, kind: str, labels: NamespaceLabelsGetter, hosts: GatewayHosts
-) -> Iterable[ParentState]:
+    resolved: ResolvedGateways, route: Route, kind: str, labels: NamespaceLabelsGetter, hosts: GatewayHostnameOwners
+) -> Iterable[RouteParentState]:
     for ref in route.spec.parentRefs:
         key = _parent_key(ref, route.metadata.namespace)
         if (ref.group, ref.kind) == (GROUP, "Gateway") and key in resolved.gateways:
@@ -205,8 +205,8 @@ def attach_route(
     listeners: Sequence[ListenerState],
     labels: NamespaceLabelsGetter,
     state: GatewayState,
-    owners: GatewayHosts,
-) -> ParentState:
+    owners: GatewayHostnameOwners,
+) -> RouteParentState:
     """Attaches a route to the listeners that its parentRef selects and that allow it. Returns the parent's status.
 
     Call it for the oldest route first.
@@ -223,17 +223,17 @@ def attach_route(
             f"{label} {value}" for label, value in (("name", ref.sectionName), ("port", ref.port)) if value
         )
         message = f"{ref.kind} {ref.name} has no listener{f' with {criteria}' if criteria else ''} that is accepted"
-        return ParentState(ref, ("NoMatchingParent", message), unresolved)
+        return RouteParentState(ref, ("NoMatchingParent", message), unresolved)
     allowing = [candidate for candidate in referenced if candidate.accepts(kind, route.metadata.namespace, labels)]
     if not allowing:
         message = f"no listener of {ref.kind} {ref.name} allows a {kind} of namespace {route.metadata.namespace}"
-        return ParentState(ref, ("NotAllowedByListeners", message), unresolved)
+        return RouteParentState(ref, ("NotAllowedByListeners", message), unresolved)
     common_hosts = [
         (candidate, intersect_hostnames(candidate.spec.hostname, route.spec.hostnames)) for candidate in allowing
     ]
     if not any(hosts for _, hosts in common_hosts):
         message = f"no listener of {ref.kind} {ref.name} matches any of these hosts: {', '.join(route.spec.hostnames)}"
-        return ParentState(ref, ("NoMatchingListenerHostname", message), unresolved)
+        return RouteParentState(ref, ("NoMatchingListenerHostname", message), unresolved)
     catch_all = [(rank, replace(rule, namespace=route.metadata.namespace)) for rank, rule in rules]
     denials: dict[str, str] = {}
     for listener, hosts in common_hosts:
@@ -246,7 +246,9 @@ def attach_route(
             else:
                 listener.rules_by_host.setdefault(host, []).extend(catch_all if host[:1] in ("", "*") else rules)
     messages = tuple(filter(None, denials.values()))
-    return ParentState(ref, (HOST_NOT_SHARED, messages[0]) if all(denials.values()) else None, unresolved, messages)
+    return RouteParentState(
+        ref, (HOST_NOT_SHARED, messages[0]) if all(denials.values()) else None, unresolved, messages
+    )
 
 
 def build_routes_document(state: GatewayState, ports: Mapping[int, int]) -> RoutesDocument:

@@ -10,8 +10,8 @@ from apimachinery.names import ip_address as ip_address_errors
 from controller_manager.conditions import set_condition
 from controller_manager.gateway.kinds import GROUP, Gateway, Route, UntypedResource
 from controller_manager.gateway.listeners import ListenerState, client_validation
-from controller_manager.gateway.references import ConditionFailure, PolicyState
-from controller_manager.gateway.route_attachment import GatewayState, ParentState
+from controller_manager.gateway.references import BackendTlsPolicyState, ConditionFailure
+from controller_manager.gateway.route_attachment import GatewayState, RouteParentState
 from controller_manager.ingress.controller import truncate_addresses
 from controller_manager.views import Condition, find_condition
 from kubeclient.contracts.routes import GATEWAY_CONTROLLER
@@ -142,7 +142,7 @@ def _merge_status_entries(
     return list(existing) if len(merged) == len(existing) and all(entry in existing for entry in merged) else merged
 
 
-def route_parent_statuses(obj: Route, parents: Iterable[ParentState], now: float) -> list[Obj]:
+def route_parent_statuses(obj: Route, parents: Iterable[RouteParentState], now: float) -> list[Obj]:
     new = []
     for parent in parents:
         ref = {key: value for key, value in msgspec.to_builtins(parent.ref).items() if value is not None}
@@ -152,7 +152,7 @@ def route_parent_statuses(obj: Route, parents: Iterable[ParentState], now: float
     return _merge_status_entries(obj, "parents", "parentRef", new, now)
 
 
-def policy_ancestor_statuses(state: PolicyState, gateways: Iterable[str], now: float) -> list[Obj]:
+def policy_ancestor_statuses(state: BackendTlsPolicyState, gateways: Iterable[str], now: float) -> list[Obj]:
     """Builds a BackendTLSPolicy's status.ancestors from `gateways`: at most 16, including other
     controllers' entries.
     """

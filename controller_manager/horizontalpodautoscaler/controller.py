@@ -20,7 +20,7 @@ from controller_manager.horizontalpodautoscaler.metric_evaluation import (
     evaluate_metric,
 )
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
-from controller_manager.horizontalpodautoscaler.replica_calculator import StartupDelays, Tolerance
+from controller_manager.horizontalpodautoscaler.replica_calculator import PodStartupDelays, Tolerance
 from controller_manager.horizontalpodautoscaler.scaling_behavior import (
     ReplicaBounds,
     ScalingHistory,
@@ -28,18 +28,18 @@ from controller_manager.horizontalpodautoscaler.scaling_behavior import (
 )
 from controller_manager.horizontalpodautoscaler.views import Autoscaler, Pod, milli_value
 from controller_manager.views import Condition, ObjectList, is_condition_true
+from kubeclient.controller_runner import ImperativeController
 from kubeclient.discovery import DiscoveryCache
-from kubeclient.events import EventRecorder, reference_to
-from kubeclient.failures import failures
+from kubeclient.events import EventRecorder, build_object_reference
 from kubeclient.informer import InformerFactory
+from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
-from kubeclient.runner import ImperativeController
 from kubeclient.selector_index import SelectorIndex
 
 log = logging.getLogger(__name__)
 
 COLLECTION = "/apis/autoscaling/v2/horizontalpodautoscalers"
-DEFAULT_STARTUP_DELAYS = StartupDelays()
+DEFAULT_STARTUP_DELAYS = PodStartupDelays()
 #: Attempts to update a Scale on conflicts.
 MAX_SCALE_ATTEMPTS = 5
 
@@ -51,7 +51,7 @@ class AutoscalerSettings:
     sync_period: float = 15.0
     downscale_stabilization: float = 300.0
     tolerance: float = 0.1
-    startup_delays: StartupDelays = DEFAULT_STARTUP_DELAYS
+    startup_delays: PodStartupDelays = DEFAULT_STARTUP_DELAYS
 
 
 class ScalingError(Exception):
@@ -77,7 +77,7 @@ class _Reconciliation:
         self.conditions = conditions.set_condition(self.conditions, new, self.now)
 
     def record_event(self, reason: str, message: str, type: str = "Warning") -> None:
-        reference = reference_to("autoscaling/v2", "HorizontalPodAutoscaler", self.hpa.metadata)
+        reference = build_object_reference("autoscaling/v2", "HorizontalPodAutoscaler", self.hpa.metadata)
         self.recorder.event(reference, type, reason, message)
 
     def status(self) -> Obj:

@@ -11,7 +11,7 @@ from controller_manager.horizontalpodautoscaler import replica_calculator as rep
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient, selector_go_string
 from controller_manager.horizontalpodautoscaler.replica_calculator import (
     MetricUnavailableError,
-    StartupDelays,
+    PodStartupDelays,
     Tolerance,
 )
 from controller_manager.horizontalpodautoscaler.views import (
@@ -35,7 +35,7 @@ class ScaleTargetState:
     spec_replicas: int
     status_replicas: int
     tolerance: Tolerance
-    startup_delays: StartupDelays
+    startup_delays: PodStartupDelays
     now: float
 
 

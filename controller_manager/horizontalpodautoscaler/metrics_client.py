@@ -11,7 +11,7 @@ from component_base import durations
 from controller_manager.horizontalpodautoscaler.replica_calculator import MetricUnavailableError, PodMetric
 from controller_manager.horizontalpodautoscaler.views import CrossVersionObjectReference, MetricIdentifier, milli_value
 from kubeclient.discovery import DiscoveryCache
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 
 CUSTOM_METRICS_GROUP = "custom.metrics.k8s.io"

@@ -41,7 +41,7 @@ class Tolerance:
 
 
 @dataclass(frozen=True, slots=True)
-class StartupDelays:
+class PodStartupDelays:
     """The HPA's CPU initialization period and initial readiness delay, in seconds from a pod's start."""
 
     initialization: float = 300.0
@@ -74,7 +74,7 @@ class GroupedPods:
 
 
 def group_pods(
-    pods: Sequence[Pod], metrics: dict[str, PodMetric], is_cpu: bool, delays: StartupDelays, now: float
+    pods: Sequence[Pod], metrics: dict[str, PodMetric], is_cpu: bool, delays: PodStartupDelays, now: float
 ) -> GroupedPods:
     """Groups pods into ready, unready and missing metrics. Raises `MetricUnavailableError` if no pod has a usable
     value.
@@ -103,7 +103,7 @@ def group_pods(
     return GroupedPods(values, ready, unready, missing)
 
 
-def _is_starting(pod: Pod, metric: PodMetric, delays: StartupDelays, now: float) -> bool:
+def _is_starting(pod: Pod, metric: PodMetric, delays: PodStartupDelays, now: float) -> bool:
     """CPU usage before a pod is ready comes from starting, not from load that other pods could take over."""
     ready = find_condition(pod.status.conditions, "Ready")
     if ready is None or pod.status.startTime is None:

@@ -7,7 +7,7 @@ that was demanded within the stabilization window. With `behavior`, its own wind
 import math
 from dataclasses import dataclass, field
 
-from controller_manager.horizontalpodautoscaler.views import Behavior, ScalingRules
+from controller_manager.horizontalpodautoscaler.views import ScalingBehavior, ScalingRules
 
 SCALE_UP_LIMIT_FACTOR, SCALE_UP_LIMIT_MINIMUM = 2, 4
 #: The maximum stabilization window and policy period that validation allows, in seconds.
@@ -66,7 +66,7 @@ def normalize_desired_replicas(
     current: int,
     desired: int,
     bounds: ReplicaBounds,
-    behavior: Behavior | None,
+    behavior: ScalingBehavior | None,
     window: float,
     history: ScalingHistory,
     now: float,
@@ -117,7 +117,7 @@ def _clamp(desired: int, bounds: ReplicaBounds, up_limit: int, down_limit: int |
 
 
 def _apply_policies(
-    current: int, desired: int, bounds: ReplicaBounds, behavior: Behavior, history: ScalingHistory, now: float
+    current: int, desired: int, bounds: ReplicaBounds, behavior: ScalingBehavior, history: ScalingHistory, now: float
 ) -> tuple[int, tuple[str, str]]:
     if desired > current:
         up = max(current, _scale_limit(current, behavior.scaleUp, 1, history, now))

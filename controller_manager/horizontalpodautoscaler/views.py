@@ -69,7 +69,7 @@ class ScalingRules(Struct, frozen=True):
     tolerance: RawQuantity | None = None
 
 
-class Behavior(Struct, frozen=True):
+class ScalingBehavior(Struct, frozen=True):
     scaleUp: ScalingRules = ScalingRules()
     scaleDown: ScalingRules = ScalingRules()
 
@@ -79,7 +79,7 @@ class AutoscalerSpec(Struct, frozen=True):
     minReplicas: int | None = None
     maxReplicas: int = 0
     metrics: list[MetricSpec] = []
-    behavior: Behavior | None = None
+    behavior: ScalingBehavior | None = None
 
 
 class AutoscalerStatus(Struct, frozen=True):

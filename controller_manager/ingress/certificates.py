@@ -15,7 +15,7 @@ from apimachinery.names import dns1123_subdomain
 from component_base.private_keys import can_sign, load_key
 from component_base.tls_contexts import load_key_pair
 from controller_manager.views import Secret
-from kubeclient.plan import min_delay
+from kubeclient.reconcile_plan import min_delay
 
 _ENCODING = serialization.Encoding.PEM
 #: tls.crt and tls.key, in base64.
@@ -99,7 +99,7 @@ def sni_names(pem: str) -> list[str]:
         return []
 
 
-class ExpiryCheck:
+class CertificateExpiryCheck:
     """Finds the expired TLS certificates of Ingresses or Gateways during one reconciliation.
 
     They are only reported and stay in use, since the proxy's default certificate would be no better.

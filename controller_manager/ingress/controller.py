@@ -13,27 +13,39 @@ from apimachinery import Obj
 from apimachinery.integers import parse_unsigned
 from component_base.error_isolation import ErrorIsolator
 from controller_manager.ingress import routing
-from controller_manager.ingress.certificates import ExpiryCheck, KeyPairCache
+from controller_manager.ingress.certificates import CertificateExpiryCheck, KeyPairCache
 from controller_manager.ingress.host_owners import PublishedRoutes
-from controller_manager.ingress.published import INGRESS_SOURCE, SHARES_PORTS_ANNOTATION, PublishedDocuments
+from controller_manager.ingress.published_route_cache import (
+    INGRESS_SOURCE,
+    SHARES_PORTS_ANNOTATION,
+    PublishedRouteCache,
+)
 from controller_manager.ingress.routing import (
     CLASSES,
     INGRESSES,
     Ingress,
     IngressClass,
+    IngressReferenceLookups,
     IngressRouting,
-    ObjectLookups,
-    class_of,
+    ingress_class_name,
 )
-from controller_manager.load_balancer.controller import failure_message
+from controller_manager.load_balancer.controller import load_balancer_failure_message
 from controller_manager.views import Namespace, Secret, Service
 from kubeclient.contracts import nginx
-from kubeclient.contracts.routes import HTTP_PORT, HTTPS_PORT, INGRESS_CONTROLLER, NAMESPACE, SECRET_TYPE, SERVICE, pack
-from kubeclient.events import reference_to
+from kubeclient.contracts.routes import (
+    HTTP_PORT,
+    HTTPS_PORT,
+    INGRESS_CONTROLLER,
+    NAMESPACE,
+    SECRET_TYPE,
+    SERVICE,
+    encode_routes_secret,
+)
+from kubeclient.controller_runner import Controller
+from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, merge_status, min_delay
+from kubeclient.reconcile_plan import Action, Batches, Create, Delete, Event, Patch, Plan, merge_status, min_delay
 from kubeclient.rest import MERGE_PATCH
-from kubeclient.runner import Controller
 from kubeclient.views import LoadBalancerIngress
 
 #: The only key: Ingresses compete for hosts and paths.
@@ -60,7 +72,7 @@ class IngressController(Controller):
         self._ingresses.add_index("secret", _referenced_secrets)
         self._secrets.add_index("published", _published_index)
         self._key_pairs = KeyPairCache()
-        self._documents = PublishedDocuments()
+        self._documents = PublishedRouteCache()
         self._errors = ErrorIsolator(self.name)
         #: The Services and Namespaces that the last routes looked up, found or not. No others can change them.
         self._referenced = {PROXY_SERVICE_KEY}
@@ -93,7 +105,7 @@ class IngressController(Controller):
         class_names = {name for name, obj in self._classes.items() if obj.spec.controller == INGRESS_CONTROLLER}
         if class_names and self._classes.get(nginx.CLASS) is None:  # nobody else claims it
             class_names.add(nginx.CLASS)
-        return {name: obj for name, obj in self._ingresses.items() if class_of(obj) in class_names}
+        return {name: obj for name, obj in self._ingresses.items() if ingress_class_name(obj) in class_names}
 
     def _get_service(self, key: str) -> Service | None:
         self._referenced.add(key)
@@ -109,17 +121,17 @@ class IngressController(Controller):
         self._referenced = {PROXY_SERVICE_KEY}
         ingresses, gateways = self._documents.read(self._secrets.by_index("published", SYNC_KEY))
         published = PublishedRoutes(ingresses, {name: doc for name, doc in gateways.items() if not doc.has_own_address})
-        objects = ObjectLookups(
+        objects = IngressReferenceLookups(
             self._get_service, self._secrets.get, self._key_pairs.chain_and_key, self._get_namespace_labels, published
         )
-        expiry = ExpiryCheck(now)
+        expiry = CertificateExpiryCheck(now)
         routings = routing.translate_ingresses(managed.values(), objects, self._first_published_version)
         self._key_pairs.evict_unused()
         proxy_service = self._services.get(PROXY_SERVICE_KEY)
         events = self._warn_of_missing_classes(managed)
-        assigned = addresses_of(proxy_service) if proxy_service is not None else {}
+        assigned = load_balancer_addresses(proxy_service) if proxy_service is not None else {}
         addresses = [msgspec.structs.replace(assigned[ip], ipMode=None) for ip in truncate_addresses(list(assigned))]
-        reason = failure_message(proxy_service) if proxy_service is not None else ""
+        reason = load_balancer_failure_message(proxy_service) if proxy_service is not None else ""
         no_address = [("AddressNotAvailable", reason)] if reason else []
         used_by_gateways = any(
             secret.metadata.annotations.get(SHARES_PORTS_ANNOTATION) == "true"
@@ -146,15 +158,15 @@ class IngressController(Controller):
 
     def _first_published_version(self, ingress: Ingress) -> int:
         """Returns the resourceVersion at first publication, which orders Ingresses created in the same second."""
-        published = self._secrets.get(f"{NAMESPACE}/{secret_name(ingress.metadata.key)}")
+        published = self._secrets.get(f"{NAMESPACE}/{routes_secret_name(ingress.metadata.key)}")
         annotated = published.metadata.annotations.get(SINCE_ANNOTATION, "") if published is not None else ""
         return parse_unsigned(annotated) or int(ingress.metadata.resourceVersion or 0)
 
     def _publish(self, ingress: Ingress, result: IngressRouting) -> list[Action]:
         """Creates or updates the Secret from which the nodes read an Ingress's routes."""
         key = ingress.metadata.key
-        name = secret_name(key)
-        data = pack(result.document)
+        name = routes_secret_name(key)
+        data = encode_routes_secret(result.document)
         existing = self._secrets.get(f"{NAMESPACE}/{name}")
         if existing is None:
             secret_annotations = {INGRESS_SOURCE: key, SINCE_ANNOTATION: ingress.metadata.resourceVersion}
@@ -165,7 +177,7 @@ class IngressController(Controller):
 
     def _unpublish_stale(self, routings: dict[str, IngressRouting]) -> list[Batches]:
         """Deletes Secrets of earlier versions and of Ingresses that are not ours, and the addresses of the latter."""
-        desired = {secret_name(key) for key in routings}
+        desired = {routes_secret_name(key) for key in routings}
         plans: list[Batches] = []
         for secret in self._secrets.by_index("published", SYNC_KEY):
             is_desired = secret.metadata.name in desired
@@ -185,7 +197,7 @@ class IngressController(Controller):
         available = ", ".join(sorted(name for name, _ in self._classes.items())) or "none"
         actions: list[Action] = []
         for name, ingress in self._ingresses.items():
-            class_name = class_of(ingress)
+            class_name = ingress_class_name(ingress)
             is_served = bool(ingress.status.loadBalancer.ingress)  # some controllers need no IngressClass
             if name not in managed and self._classes.get(class_name) is None and not is_served:
                 cause = f'IngressClass "{class_name}" not found' if class_name else "no ingressClassName is set"
@@ -196,7 +208,7 @@ class IngressController(Controller):
     def _new_warning_events(self, ingress: Ingress, warnings: list[routing.WarningEvent]) -> list[Action]:
         """Returns events for the warnings that were not reported yet."""
         reported = self._reported_warnings.get(ingress.metadata.key, [])
-        reference = reference_to("networking.k8s.io/v1", "Ingress", ingress.metadata)
+        reference = build_object_reference("networking.k8s.io/v1", "Ingress", ingress.metadata)
         self._reported_warnings[ingress.metadata.key] = warnings
         return [
             Event(reference, "Warning", reason, message)
@@ -219,7 +231,7 @@ def _published_index(secret: Secret) -> list[str]:
     return [SYNC_KEY] if secret.type.startswith("skiff.dev/") and secret.metadata.namespace == NAMESPACE else []
 
 
-def secret_name(key: str) -> str:
+def routes_secret_name(key: str) -> str:
     """Returns the name of the Secret that holds an Ingress's published routes.
 
     `namespace.name`: unique, since a namespace has no dots. Names that would be too long are hashed.
@@ -232,7 +244,7 @@ def _status_patch(ingress: Ingress, addresses: list[Obj] | None) -> Patch:
     return merge_status(ingress.metadata.path(INGRESSES), {"loadBalancer": {"ingress": addresses or None}})
 
 
-def addresses_of(service: Service) -> dict[str, LoadBalancerIngress]:
+def load_balancer_addresses(service: Service) -> dict[str, LoadBalancerIngress]:
     return {entry.ip or entry.hostname: entry for entry in service.status.loadBalancer.ingress}
 
 

@@ -1,6 +1,6 @@
 """Decides which namespaces may use a host name, for Ingresses and Gateways at the same addresses. Pure.
 
-`kubeclient/contracts/host_names.py` describes the claims that record the result.
+`kubeclient/contracts/hostname_ownership.py` describes the claims that record the result.
 """
 
 import re
@@ -10,7 +10,7 @@ from itertools import count
 
 import msgspec
 
-from kubeclient.contracts.host_names import (
+from kubeclient.contracts.hostname_ownership import (
     ADOPTED,
     EVERY_NAMESPACE,
     SHARE_HOSTS,
@@ -46,7 +46,7 @@ def is_trusted_solver_namespace(namespace: str, labels: Mapping[str, str]) -> bo
 
 
 @dataclass(frozen=True, slots=True)
-class HostRequest:
+class HostnameUseRequest:
     """A request by an Ingress, Gateway listener or route to serve a hostname or wildcard from its namespace.
 
     `source` is the `namespace/name` of the Ingress or Gateway whose proxy configuration contains the hostname.
@@ -72,19 +72,19 @@ class PublishedRoutes:
     other: Mapping[str, RoutesDocument] = field(default_factory=dict)
 
 
-class HostOwners:
+class HostnameOwners:
     """Decides which namespaces own each Ingress or Gateway hostname.
 
     Ownership claims in the `published` proxy configuration keep their precedence; new `requests` follow in the given
     order.
     """
 
-    def __init__(self, published: PublishedRoutes, requests: Iterable[HostRequest]) -> None:
+    def __init__(self, published: PublishedRoutes, requests: Iterable[HostnameUseRequest]) -> None:
         self._orders: dict[tuple[str, str], int] = {}
         self._owners: dict[str, dict[str, int]] = {}
         self._grants: dict[tuple[str, str], set[str]] = {}
         self._accepted: dict[str, dict[HostClaim, None]] = {}
-        self._results: dict[HostRequest, str] = {}
+        self._results: dict[HostnameUseRequest, str] = {}
         #: What documents from before the upgrade serve, as (source, host).
         self._adoptable = {
             (source, host)
@@ -96,7 +96,7 @@ class HostOwners:
         for claim in sorted((*_claims(published.own), *others), key=lambda claim: claim.order):
             self._orders.setdefault((claim.namespace, claim.host), claim.order)
         self._next_order = count(max(self._orders.values(), default=ADOPTED) + 1)
-        queue: list[tuple[HostClaim, HostRequest | None]] = [(claim, None) for claim in others]
+        queue: list[tuple[HostClaim, HostnameUseRequest | None]] = [(claim, None) for claim in others]
         queue += [(self._claim(request), request) for request in dict.fromkeys(requests)]
         for claim, _ in queue:
             self._grants.setdefault((claim.namespace, claim.host), set()).update(claim.shared_with, claim.parents)
@@ -110,11 +110,11 @@ class HostOwners:
             if not reason:
                 self._accept(claim, request)
 
-    def denial_reason(self, request: HostRequest) -> str:
+    def denial_reason(self, request: HostnameUseRequest) -> str:
         """Returns why the requesting namespace may not serve the requested hostname, or "" if it may."""
         return self._results[request] if request in self._results else self.check_non_owning_use(request)
 
-    def check_non_owning_use(self, request: HostRequest) -> str:
+    def check_non_owning_use(self, request: HostnameUseRequest) -> str:
         """Returns why a namespace may not use a hostname for a TLS certificate or an ACME solver, or "" if it may.
 
         Such uses do not make the namespace an owner of the hostname.
@@ -131,7 +131,7 @@ class HostOwners:
         """
         return tuple(sorted(self._accepted.get(source, ()), key=lambda claim: (claim.order, repr(claim))))
 
-    def upgrade_notice(self, request: HostRequest) -> str:
+    def upgrade_notice(self, request: HostnameUseRequest) -> str:
         """Returns a warning if other namespaces may serve the requested hostname only because they already did before a
         skiff upgrade; otherwise "".
         """
@@ -156,17 +156,17 @@ class HostOwners:
             f"upgrade; confirm this with the annotation {SHARE_HOSTS}={names}, or remove those rules"
         )
 
-    def _is_adopted(self, request: HostRequest) -> bool:
+    def _is_adopted(self, request: HostnameUseRequest) -> bool:
         order = self._orders.get((request.namespace, request.host))
         return order == ADOPTED or (request.source, request.host) in self._adoptable
 
-    def _claim(self, request: HostRequest) -> HostClaim:
+    def _claim(self, request: HostnameUseRequest) -> HostClaim:
         order = ADOPTED
         if not self._is_adopted(request):
             order = self._orders.setdefault((request.namespace, request.host), next(self._next_order))
         return HostClaim(request.host, request.namespace, order, request.shared_with, request.parents)
 
-    def _accept(self, claim: HostClaim, request: HostRequest | None) -> None:
+    def _accept(self, claim: HostClaim, request: HostnameUseRequest | None) -> None:
         owners = self._owners.setdefault(claim.host, {})
         if not owners or claim.order == ADOPTED:
             owners[claim.namespace] = claim.order
@@ -177,7 +177,7 @@ class HostOwners:
         granted = self._grants.get((owner, host), ())
         return namespace == owner or namespace in granted or EVERY_NAMESPACE in granted
 
-    def _conflict_message(self, request: HostRequest) -> str:
+    def _conflict_message(self, request: HostnameUseRequest) -> str:
         oldest = float("inf")
         for host in overlapping_patterns(request.host):
             owners = self._owners.get(host)
@@ -194,7 +194,7 @@ class HostOwners:
         return ""
 
 
-def truncate_claims(claims: Sequence[HostClaim]) -> tuple[HostClaim, ...]:
+def truncate_hostname_claims(claims: Sequence[HostClaim]) -> tuple[HostClaim, ...]:
     """Returns the leading hostname ownership claims that fit into half the size limit of a published routing
     configuration.
 

@@ -22,13 +22,19 @@ from msgspec.structs import replace
 
 from controller_manager.ingress import host_owners
 from controller_manager.ingress.certificates import dns_names
-from controller_manager.ingress.host_owners import HostOwners, HostRequest, PublishedRoutes
+from controller_manager.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
 from controller_manager.views import Secret, Service, ServicePort
 from kubeclient.contracts import nginx, routes
-from kubeclient.contracts.foreign_annotations import is_for_controller, restricts_access
-from kubeclient.contracts.host_names import EVERY_NAMESPACE, SHARE_HOSTS, HostClaim, host_pattern, listed_namespaces
+from kubeclient.contracts.hostname_ownership import (
+    EVERY_NAMESPACE,
+    SHARE_HOSTS,
+    HostClaim,
+    host_pattern,
+    listed_namespaces,
+)
 from kubeclient.contracts.routes import MAX_BYTES, MISSING_BACKEND, RouteBackend, RouteRule, RoutesDocument
-from kubeclient.views import Meta, StatusWithBalancer
+from kubeclient.contracts.third_party_ingress_annotations import is_ingress_controller_annotation, restricts_access
+from kubeclient.views import Meta, StatusWithLoadBalancer
 
 INGRESSES = "/apis/networking.k8s.io/v1/ingresses"
 CLASSES = "/apis/networking.k8s.io/v1/ingressclasses"
@@ -68,7 +74,7 @@ class IngressRule(Struct, frozen=True):
     http: HttpRule | None = None
 
 
-class Tls(Struct, frozen=True):
+class IngressTls(Struct, frozen=True):
     hosts: list[str] = []
     secretName: str = ""
 
@@ -77,26 +83,26 @@ class IngressSpec(Struct, frozen=True):
     ingressClassName: str | None = None
     defaultBackend: IngressBackend | None = None
     rules: list[IngressRule] = []
-    tls: list[Tls] = []
+    tls: list[IngressTls] = []
 
 
 class Ingress(Struct, frozen=True):
     metadata: Meta
     spec: IngressSpec = IngressSpec()
-    status: StatusWithBalancer = StatusWithBalancer()
+    status: StatusWithLoadBalancer = StatusWithLoadBalancer()
 
 
-def class_of(ingress: Ingress) -> str:
+def ingress_class_name(ingress: Ingress) -> str:
     return ingress.spec.ingressClassName or ingress.metadata.annotations.get(CLASS_ANNOTATION, "")
 
 
-class ClassSpec(Struct, frozen=True):
+class IngressClassSpec(Struct, frozen=True):
     controller: str = ""
 
 
 class IngressClass(Struct, frozen=True):
     metadata: Meta
-    spec: ClassSpec = ClassSpec()
+    spec: IngressClassSpec = IngressClassSpec()
 
 
 log = logging.getLogger(__name__)
@@ -130,7 +136,7 @@ BackendLookup = Callable[[str, str, str], RouteBackend]
 
 
 @dataclass(frozen=True, slots=True)
-class ObjectLookups:
+class IngressReferenceLookups:
     """Lookups by `namespace/name` for the objects that Ingresses refer to."""
 
     service: Callable[[str], Service | None]
@@ -146,7 +152,7 @@ class ObjectLookups:
 
 
 def translate_ingresses(
-    ingresses: Iterable[Ingress], lookups: ObjectLookups, since: Callable[[Ingress], int] = lambda ingress: 0
+    ingresses: Iterable[Ingress], lookups: IngressReferenceLookups, since: Callable[[Ingress], int] = lambda ingress: 0
 ) -> dict[str, "IngressRouting"]:
     """Translates Ingresses into proxy routes and certificates, keyed by each Ingress's `namespace/name`.
 
@@ -159,7 +165,7 @@ def translate_ingresses(
     # created.
     by_write = sorted(routings, key=lambda routing: routing.resource_version)
     requests = (request for routing in by_write if not routing.is_acme_solver for request in routing.requests.values())
-    host_table = HostOwners(lookups.published, requests)
+    host_table = HostnameOwners(lookups.published, requests)
     _run_step(routings, lambda routing: routing.check_hosts(host_table))
     hosts = {
         host
@@ -217,7 +223,7 @@ class IngressRouting:
     """
 
     def __init__(
-        self, ingress: Ingress, lookups: ObjectLookups, owners: dict[tuple[str, str, str], "IngressRouting"]
+        self, ingress: Ingress, lookups: IngressReferenceLookups, owners: dict[tuple[str, str, str], "IngressRouting"]
     ) -> None:
         """`owners` is shared by all instances, and maps (host, path, path type) to the Ingress that owns it."""
         self._ingress = ingress
@@ -243,14 +249,14 @@ class IngressRouting:
         self.allowed_hosts: set[str] = set()
         self.tls_hosts: set[str] = set()
 
-    def _host_request(self, host: str) -> HostRequest:
-        return HostRequest(self.key, host_pattern(host, one_label=True), self.namespace, self._shared_with)
+    def _host_request(self, host: str) -> HostnameUseRequest:
+        return HostnameUseRequest(self.key, host_pattern(host, one_label=True), self.namespace, self._shared_with)
 
-    def check_hosts(self, table: HostOwners) -> None:
+    def check_hosts(self, table: HostnameOwners) -> None:
         """Determines from the hostname ownership `table` which of the Ingress's hosts its namespace may serve."""
         self._host_table = table
         self.document = RoutesDocument(
-            claims=host_owners.truncate_claims(table.claims(self.key))
+            claims=host_owners.truncate_hostname_claims(table.claims(self.key))
         )  # kept if a step fails
         for host, request in self.requests.items():
             denial = table.denial_reason(request)
@@ -281,10 +287,10 @@ class IngressRouting:
         hashing cost in ms.
         """
         ingress_annotations = self._ingress.metadata.annotations
-        is_nginx = class_of(self._ingress) == nginx.CLASS
+        is_nginx = ingress_class_name(self._ingress) == nginx.CLASS
         self._nginx = nginx.NginxAnnotations(self.key, ingress_annotations, is_nginx, self._lookups.secret_data, hosts)
         if (users := self._nginx.users) is not None and users not in passwords:
-            cost = sum(routes.hash_milliseconds(line) for line in users.lines if routes.APR1 not in line)
+            cost = sum(routes.estimate_password_check_ms(line) for line in users.lines if routes.APR1 not in line)
             if cost + sum(passwords.values()) <= MAX_HASH_MILLISECONDS:
                 passwords[users] = cost
             else:
@@ -455,7 +461,7 @@ class IngressRouting:
         self, certified: dict[str, tuple[str, str]], uncertified: dict[tuple[str, str], set[str]]
     ) -> None:
         claims = self._host_table.claims(self.key)
-        truncated = host_owners.truncate_claims(claims)
+        truncated = host_owners.truncate_hostname_claims(claims)
         rules = self.rules
         free_bytes = _remaining_bytes(rules, truncated) if truncated == claims else -1
         if free_bytes < 0:
@@ -519,7 +525,10 @@ class IngressRouting:
 def _foreign_access_control(service: Service) -> str:
     """Returns the name of an annotation with which another controller would protect the Service, or ""."""
     annotations = service.metadata.annotations.items()
-    return next((key for key, value in annotations if is_for_controller(key) and restricts_access(key, value)), "")
+    return next(
+        (key for key, value in annotations if is_ingress_controller_annotation(key) and restricts_access(key, value)),
+        "",
+    )
 
 
 def _find_public_backend(all_rules: RulesByHost, name: str, path: str, namespace: str) -> RouteBackend:

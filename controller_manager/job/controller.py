@@ -4,8 +4,8 @@
   fail at once, the first would have the others deleted.
 - A pod keeps a finalizer until the status has counted it (`pod_tracking.py`). Pods whose Job is gone lose it at once.
 - First it is decided whether the Job ends: by failures (`failures.py`), its deadline, its success policy or its
-  completions. Only if it goes on, pods are created or deleted (`pods.py`); after failures, new ones wait longer each
-  time.
+  completions. Only if it goes on, pods are created or deleted (`pod_changes.py`); after failures, new ones wait longer
+  each time.
 - A Job that ends has its active pods deleted, gets FailureTarget or SuccessCriteriaMet, and Failed or Complete when its
   last pod is gone. After that only `ttlSecondsAfterFinished` matters (upstream's pkg/controller/ttlafterfinished).
 """
@@ -17,28 +17,28 @@ import msgspec
 
 from apimachinery import timestamps
 from controller_manager import conditions
-from controller_manager.job import indexes
-from controller_manager.job.failures import Backoff
+from controller_manager.job import completion_indexes
+from controller_manager.job.failures import JobFailureBackoff
+from controller_manager.job.pod_changes import JobPodChanges, compute_pod_changes, remove_tracking_finalizers
 from controller_manager.job.pod_tracking import (
     JobPodCounts,
     completion_condition,
     early_finish_condition,
     seconds_until_deadline,
 )
-from controller_manager.job.pods import PodChanges, compute_pod_changes, remove_tracking_finalizers
 from controller_manager.job.views import COLLECTION, JOB_CONTROLLER_NAME, TRACKING_FINALIZER, Job, JobStatus
 from controller_manager.ownership import (
     ControllerOwner,
-    by_controller,
     claim_objects,
     controlled_by,
     enqueue_owners,
+    index_by_controller,
     owned_and_orphans,
 )
 from controller_manager.views import Condition, Pod
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Event, Plan, merge_status, min_delay
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Event, Plan, merge_status, min_delay
 
 #: The prefix of keys for pods without a known Job; the pod's name follows.
 _POD_KEY_PREFIX = "pod:"
@@ -56,9 +56,9 @@ class JobController(Controller):
     def __init__(self, informers: InformerFactory) -> None:
         self._jobs = informers.informer_for(COLLECTION, Job)
         self._pods = informers.informer_for("/api/v1/pods", Pod)
-        self._pods.add_index("controller", by_controller)
+        self._pods.add_index("controller", index_by_controller)
         self._pods.add_index("job", _by_job)
-        self._backoffs: dict[str, Backoff] = {}
+        self._backoffs: dict[str, JobFailureBackoff] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._jobs.add_key_handler(enqueue)
@@ -75,7 +75,7 @@ class JobController(Controller):
             )
         job = self._jobs.get(key)
         owner_key = f"{job.metadata.namespace}/{job.metadata.uid}" if job is not None else ""
-        orphans = [pod for pod in self._pods.by_index("job", key) if owner_key not in by_controller(pod)]
+        orphans = [pod for pod in self._pods.by_index("job", key) if owner_key not in index_by_controller(pod)]
         finalizer_patches = remove_tracking_finalizers(orphans)
         if job is None or job.status.finished is not None or job.spec.managedBy != JOB_CONTROLLER_NAME:
             self._backoffs.pop(key, None)
@@ -99,10 +99,12 @@ class JobController(Controller):
         counts = JobPodCounts(job, pods, now)
         backoff = self._backoffs.get(job.metadata.key)
         if backoff is None or backoff.job_uid != job.metadata.uid:  # new, or recreated with the same name
-            backoff = self._backoffs[job.metadata.key] = Backoff(job.metadata.uid)
+            backoff = self._backoffs[job.metadata.key] = JobFailureBackoff(job.metadata.uid)
         backoff.record(counts.new_succeeded, counts.new_failed, now)
         outcome = early_finish_condition(counts)
-        has_new_failed_index = indexes.format_indexes(counts.failed_indexes) != (job.status.failedIndexes or "")
+        has_new_failed_index = completion_indexes.format_indexes(counts.failed_indexes) != (
+            job.status.failedIndexes or ""
+        )
         may_finish = outcome is not None or (has_new_failed_index and job.spec.maxFailedIndexes is not None)
         if may_finish and counts.active and (counts.new_failed or counts.new_succeeded):
             backoff.decided_at = now if backoff.decided_at is None else backoff.decided_at
@@ -110,7 +112,7 @@ class JobController(Controller):
                 return Plan([claims], wait)
         if outcome is None:  # the next finished pod starts a new batch period
             backoff.decided_at = None
-        changes = PodChanges()
+        changes = JobPodChanges()
         if outcome is None and job.metadata.deletionTimestamp is None and not claims:
             changes = compute_pod_changes(counts, owner, backoff)
             if not changes.remove and not changes.create:
@@ -195,8 +197,8 @@ def _next_status(counts: JobPodCounts, outcome: Condition | None, now: float) ->
         failed=counts.counted[1],
         startTime=start,
         completionTime=completion,
-        completedIndexes=indexes.format_indexes(completed_indexes) if job.spec.indexed else "",
-        failedIndexes=indexes.format_indexes(counts.failed_indexes)
+        completedIndexes=completion_indexes.format_indexes(completed_indexes) if job.spec.indexed else "",
+        failedIndexes=completion_indexes.format_indexes(counts.failed_indexes)
         if job.spec.backoffLimitPerIndex is not None
         else None,
         uncountedTerminatedPods=uncounted,

@@ -75,7 +75,7 @@ def finish_time(pod: Pod, now: float) -> float:
 
 
 @dataclass(slots=True)
-class Backoff:
+class JobFailureBackoff:
     """Tracks a Job's pod failures since its last successful pod, to compute the delay before the next pod is created.
 
     Each pod counts once. As in upstream, the count is reset when the controller restarts.

@@ -7,7 +7,7 @@ finalizer is removed, and the uid is replaced by an increased counter. So no pod
 from collections.abc import Sequence
 
 from apimachinery import timestamps
-from controller_manager.job import indexes
+from controller_manager.job import completion_indexes
 from controller_manager.job.failures import is_pod_failed, match_failure_policy
 from controller_manager.job.views import TRACKING_FINALIZER, Job, UncountedTerminatedPods
 from controller_manager.views import Condition, Pod, decode_raw
@@ -37,20 +37,28 @@ class JobPodCounts:
         #: (succeeded, failed) in the final counters.
         self.counted = succeeded, job.status.failed + len(previous.failed) - len(self.uncounted.failed)
         known = {*self.uncounted.succeeded, *self.uncounted.failed}
-        new = [pod for pod in self.tracked if pod.metadata.uid not in known and indexes.has_valid_index(job, pod)]
+        new = [
+            pod
+            for pod in self.tracked
+            if pod.metadata.uid not in known and completion_indexes.has_valid_index(job, pod)
+        ]
         self.new_succeeded = [pod for pod in new if pod.status.phase == "Succeeded"]
         self.new_failed = [pod for pod in new if pod.status.phase != "Succeeded" and is_pod_failed(job, pod)]
         #: Indexes that the status lists as completed.
-        self.completed_indexes = indexes.parse_indexes(job, job.status.completedIndexes) if job.spec.indexed else set()
-        self.failed_indexes = indexes.calculate_failed_indexes(job, pods) if job.spec.indexed else set()
+        self.completed_indexes = (
+            completion_indexes.parse_indexes(job, job.status.completedIndexes) if job.spec.indexed else set()
+        )
+        self.failed_indexes = completion_indexes.calculate_failed_indexes(job, pods) if job.spec.indexed else set()
         self.last_failures: dict[int, Pod] = {}
         if job.spec.indexed and job.spec.backoffLimitPerIndex is not None:
-            self.last_failures = indexes.last_failures(job, pods, self.succeeded_indexes | self.failed_indexes)
+            self.last_failures = completion_indexes.last_failed_pod_by_index(
+                job, pods, self.succeeded_indexes | self.failed_indexes
+            )
 
     @property
     def succeeded_indexes(self) -> set[int]:
         return self.completed_indexes | {
-            i for pod in self.new_succeeded if (i := indexes.completion_index(pod)) is not None
+            i for pod in self.new_succeeded if (i := completion_indexes.completion_index(pod)) is not None
         }
 
     @property
@@ -94,11 +102,11 @@ class JobPodCounts:
                 break
             released.append(pod)
             uid = pod.metadata.uid
-            if uid in succeeded or uid in failed or not indexes.has_valid_index(self.job, pod):
+            if uid in succeeded or uid in failed or not completion_indexes.has_valid_index(self.job, pod):
                 continue
             if pod.status.phase == "Succeeded":
                 if self.job.spec.indexed:
-                    completed_indexes.add(indexes.completion_index(pod) or 0)
+                    completed_indexes.add(completion_indexes.completion_index(pod) or 0)
                 else:
                     succeeded.append(uid)
             elif (all_fail or is_pod_failed(self.job, pod)) and match_failure_policy(
@@ -138,7 +146,7 @@ def _indexed_finish_condition(counts: JobPodCounts) -> Condition | None:
             return Condition("FailureTarget", "True", "MaxFailedIndexesExceeded", message)
         if failed and len(failed) + len(succeeded) >= (spec.completions or 0):
             return Condition("FailureTarget", "True", "FailedIndexes", "Job has failed indexes")
-    if message := indexes.match_success_policy(spec.successPolicy, succeeded):
+    if message := completion_indexes.match_success_policy(spec.successPolicy, succeeded):
         return Condition("SuccessCriteriaMet", "True", "SuccessPolicy", message)
     return None
 

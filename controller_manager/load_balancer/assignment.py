@@ -35,7 +35,7 @@ class AddressRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Host:
+class CandidateNode:
     """A node and one of its IP addresses, as a candidate for serving LoadBalancer Services."""
 
     name: str
@@ -97,7 +97,9 @@ def apply_port_limit(requests: Sequence[AddressRequest]) -> tuple[list[AddressRe
     return accepted, rejected
 
 
-def assign_node_ips(request: AddressRequest, hosts: Sequence[Host], port_owners: PortOwners) -> AddressAssignment:
+def assign_node_ips(
+    request: AddressRequest, hosts: Sequence[CandidateNode], port_owners: PortOwners
+) -> AddressAssignment:
     """Assigns node IPs to a Service and records its ports in `port_owners`. Call it in order of precedence."""
     eligible = [host for host in hosts if host.address and host.family in request.families]
     eligible = [host for host in eligible if request.local_nodes is None or host.name in request.local_nodes]
@@ -131,7 +133,7 @@ def _waiting_reason(request: AddressRequest) -> str:
     return "a node with a ready endpoint (externalTrafficPolicy is Local)" if is_local else "a node that is ready"
 
 
-def _port_user(request: AddressRequest, host: Host, port: Port, port_owners: PortOwners) -> str:
+def _port_user(request: AddressRequest, host: CandidateNode, port: Port, port_owners: PortOwners) -> str:
     """Returns what else uses a port of the host, or "". A load balancer that already has the address keeps it."""
     other = port_owners.assigned.get((host.address, port), "")
     if not other and host.address not in request.current_ips:
@@ -145,7 +147,7 @@ def _port_user(request: AddressRequest, host: Host, port: Port, port_owners: Por
 
 def assign_pool_ips(
     requests: Sequence[AddressRequest],
-    hosts: Sequence[Host],
+    hosts: Sequence[CandidateNode],
     pool: LoadBalancerIPPool,
     reserved: dict[str, str],
     external_ips: dict[str, set[str]],
@@ -228,7 +230,7 @@ def _announcing_node(request: AddressRequest, address: str, nodes: Mapping[str, 
 
 
 def port_annotation_changes(
-    requests: Sequence[AddressRequest], host: Host, port_owners: PortOwners
+    requests: Sequence[AddressRequest], host: CandidateNode, port_owners: PortOwners
 ) -> dict[Port, str | None]:
     """Returns the changes to the Node annotations that request host ports for LoadBalancer Services.
 

@@ -15,15 +15,15 @@ from controller_manager.endpointslice.backend_pods import ip_families
 from controller_manager.endpointslice.controller import COLLECTION
 from controller_manager.endpointslice.slices import service_keys
 from controller_manager.load_balancer import assignment
-from controller_manager.load_balancer.assignment import AddressAssignment, AddressRequest, Host, PortOwners
+from controller_manager.load_balancer.assignment import AddressAssignment, AddressRequest, CandidateNode, PortOwners
 from controller_manager.views import Condition, EndpointSlice, Node, Service, find_condition
 from kubeclient.contracts import host_ports
 from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, LoadBalancerIPPool
-from kubeclient.events import reference_to
+from kubeclient.controller_runner import Controller
+from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import Action, Batches, Event, Patch, Plan
+from kubeclient.reconcile_plan import Action, Batches, Event, Patch, Plan
 from kubeclient.rest import MERGE_PATCH
-from kubeclient.runner import Controller
 from kubeclient.views import BalancerPort, LoadBalancerIngress
 
 #: The only key: there is one decision for all Services.
@@ -45,7 +45,8 @@ class LoadBalancerController(Controller):
         self._slices = informers.informer_for(COLLECTION, EndpointSlice)
         self._services.add_index("load balancer", lambda service: [SYNC_KEY] if _is_managed(service) else [])
         self._services.add_index(
-            "waiting", lambda service: [SYNC_KEY] if _is_managed(service) and failure_message(service) else []
+            "waiting",
+            lambda service: [SYNC_KEY] if _is_managed(service) and load_balancer_failure_message(service) else [],
         )
         self._services.add_index("former", lambda service: [SYNC_KEY] if _needs_cleanup(service) else [])
         self._services.add_index("outside", _node_ports_and_external_ips)
@@ -139,7 +140,7 @@ class LoadBalancerController(Controller):
         return node_ips, external_ips
 
     def _port_owners(
-        self, managed: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[Host]
+        self, managed: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[CandidateNode]
     ) -> PortOwners:
         """Returns the ports that Services hold as load balancers, as nodePorts and on external IPs."""
         port_owners = PortOwners()
@@ -189,19 +190,19 @@ class LoadBalancerController(Controller):
         balancer = {"ingress": msgspec.to_builtins(ingress) or None}
         new_status = {"loadBalancer": balancer, "conditions": to_json(conditions)}
         body = {"metadata": metadata, "status": new_status}
-        reference = reference_to("v1", "Service", meta)
+        reference = build_object_reference("v1", "Service", meta)
         events: list[Action] = []
         if result.addresses and not is_unchanged:
             message = f"Ensured load balancer: {', '.join(assignment.truncate_list(result.addresses))}"
             events.append(Event(reference, "Normal", ENSURED, message))
         if current.reason == ENSURING and not result.addresses and conditions != status.conditions:
             events.append(Event(reference, "Normal", ENSURING, f"Ensuring load balancer: {message}"))
-        if result.error and result.error != failure_message(service):
+        if result.error and result.error != load_balancer_failure_message(service):
             events.append(Event(reference, "Warning", SYNC_FAILED, f"Error syncing load balancer: {result.error}"))
         return [[Patch(f"{meta.path('/api/v1/services')}/status", body, MERGE_PATCH)], events]
 
 
-def failure_message(service: Service) -> str:
+def load_balancer_failure_message(service: Service) -> str:
     """Returns why a LoadBalancer Service lacks some or all addresses, from its status condition, or ""."""
     ready = find_condition(service.status.conditions, READY_CONDITION)
     return ready.message if ready is not None and ready.reason == SYNC_FAILED else ""
@@ -254,6 +255,8 @@ def _is_eligible_node(node: Node) -> bool:
     return EXCLUDE_NODE_LABEL not in node.metadata.labels
 
 
-def _to_host(node: Node) -> Host:
+def _to_host(node: Node) -> CandidateNode:
     address = next(iter(node.addresses), "")
-    return Host(node.metadata.name, address, node.is_available, host_ports.parse_annotations(node.metadata.annotations))
+    return CandidateNode(
+        node.metadata.name, address, node.is_available, host_ports.parse_annotations(node.metadata.annotations)
+    )

@@ -12,13 +12,13 @@ import msgspec
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
-from component_base.tasks import for_each
-from controller_manager.views import AnyObject, Namespace, ObjectList
+from component_base.tasks import for_each_concurrently
+from controller_manager.views import MetadataOnlyObject, Namespace, ObjectList
 from kubeclient import discovery
+from kubeclient.controller_runner import ImperativeController
 from kubeclient.discovery import Resource
 from kubeclient.informer import METADATA_LIST, InformerFactory
 from kubeclient.rest import MERGE_PATCH, RestClient
-from kubeclient.runner import ImperativeController
 from kubeclient.views import Meta
 
 NAMESPACES, FINALIZER = "/api/v1/namespaces", "kubernetes"
@@ -131,7 +131,9 @@ class NamespaceController(ImperativeController):
     async def _delete_resources(
         self, key: str, resources: Sequence[Resource], remaining: RemainingContent
     ) -> RemainingContent:
-        await for_each(resources, lambda resource: self._delete_resource(key, resource, remaining), MAX_CONCURRENCY)
+        await for_each_concurrently(
+            resources, lambda resource: self._delete_resource(key, resource, remaining), MAX_CONCURRENCY
+        )
         return remaining
 
     async def _delete_resource(self, key: str, resource: Resource, remaining: RemainingContent) -> None:
@@ -160,7 +162,9 @@ class NamespaceController(ImperativeController):
 
     async def _list(self, key: str, resource: Resource) -> list[Meta]:
         response = await self._client.get_bytes(resource.path(key), accept=METADATA_LIST)
-        return [item.metadata for item in msgspec.json.decode(response, type=ObjectList[AnyObject]).items or ()]
+        return [
+            item.metadata for item in msgspec.json.decode(response, type=ObjectList[MetadataOnlyObject]).items or ()
+        ]
 
     async def _delete(self, key: str, resource: Resource, items: list[Meta]) -> None:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}

@@ -36,7 +36,7 @@ class _Zone:
     eviction_times: dict[str, float] = field(default_factory=dict)
 
 
-def zone_of(labels: dict[str, str]) -> str:
+def zone_from_node_labels(labels: dict[str, str]) -> str:
     region, zone = (next((labels[key] for key in keys if key in labels), "") for keys in (REGION_LABELS, ZONE_LABELS))
     return f"{region}/{zone}"
 
@@ -53,7 +53,7 @@ class ZoneEvictionLimiter:
 
     def observe(self, node: str, labels: dict[str, str], ready: bool, now: float) -> Iterable[str]:
         """Records a node's zone and readiness. Returns the nodes to requeue because their rate limit changed."""
-        zone_name = zone_of(labels)
+        zone_name = zone_from_node_labels(labels)
         requeue = self.forget(node, now) if self._zone_by_node.get(node, zone_name) != zone_name else ()
         zone = self._zones.setdefault(zone_name, _Zone(rate=self._rates.normal))
         self._zone_by_node[node] = zone_name

@@ -10,10 +10,10 @@ from functools import lru_cache
 from controller_manager.views import ConfigMap, Node
 from kinds.networking.service_ranges import Network
 from kubeclient.contracts.pod_network import SETTINGS, control_plane_records
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Event, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Event, Patch, Plan
 from kubeclient.rest import STRATEGIC_MERGE_PATCH
-from kubeclient.runner import Controller
 
 
 class NodeIpamController(Controller):

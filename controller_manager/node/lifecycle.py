@@ -15,13 +15,13 @@ import msgspec
 from apimachinery import timestamps
 from component_base.clock import Clock
 from controller_manager.node.eviction_rate import EvictionRates, ZoneEvictionLimiter
-from controller_manager.views import Lease, Node, Pod, Taint, by_node, find_condition, is_condition_true
-from kubeclient.events import reference_to
-from kubeclient.failures import SuppressFailures
+from controller_manager.views import Lease, Node, Pod, Taint, find_condition, index_pod_by_node, is_condition_true
+from kubeclient.controller_runner import Controller
+from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Batches, Event, Patch, Plan, min_delay
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Event, Patch, Plan, min_delay
+from kubeclient.request_errors import SuppressRequestErrors
 from kubeclient.rest import MERGE_PATCH, STRATEGIC_MERGE_PATCH, RestClient
-from kubeclient.runner import Controller
 
 LEASE_NAMESPACE = "kube-node-lease"
 
@@ -50,7 +50,7 @@ class NodeLifecycleController(Controller):
         self._nodes = informers.informer_for("/api/v1/nodes", Node)
         self._leases = informers.informer_for("/apis/coordination.k8s.io/v1/leases", Lease)
         self._pods = informers.informer_for("/api/v1/pods", Pod)
-        self._pods.add_index("node", by_node)
+        self._pods.add_index("node", index_pod_by_node)
         self._heartbeats: dict[str, NodeHeartbeat] = {}
         self._last_sync_at = self._busy_since = clock.monotonic()
         #: Node -> the reference for its events.
@@ -120,7 +120,7 @@ class NodeLifecycleController(Controller):
         if now + remaining < self._busy_since - self._grace / 2:
             self._heartbeats[key].observed_at = now
             return
-        with SuppressFailures():  # on failure, fall back to the cache
+        with SuppressRequestErrors():  # on failure, fall back to the cache
             lease = await self._client.get(f"/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases/{key}")
             self._observe_lease(key, lease["spec"].get("renewTime"))
 
@@ -203,7 +203,9 @@ class NodeLifecycleController(Controller):
             not_ready = {"type": "Ready", "status": "False", "lastTransitionTime": timestamps.format(now)}
             path = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}/status"
             body = {"metadata": {"uid": pod.metadata.uid}, "status": {"conditions": [not_ready]}}
-            event = Event(reference_to("v1", "Pod", pod.metadata), "Warning", "NodeNotReady", "Node is not ready")
+            event = Event(
+                build_object_reference("v1", "Pod", pod.metadata), "Warning", "NodeNotReady", "Node is not ready"
+            )
             plans.append([[Patch(path, body, STRATEGIC_MERGE_PATCH)], [event]])
         return plans
 

@@ -6,10 +6,10 @@ This is upstream's ttl-controller: in a large cluster, kubelets that read them e
 from collections.abc import Callable
 
 from controller_manager.views import Node
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Patch, Plan
 from kubeclient.rest import STRATEGIC_MERGE_PATCH
-from kubeclient.runner import Controller
 
 TTL_ANNOTATION = "node.alpha.kubernetes.io/ttl"
 #: (fewest nodes, most nodes, seconds). The steps overlap: a single node that comes and goes does not change all others.

@@ -9,11 +9,11 @@
 from collections.abc import Callable
 
 from apimachinery import Obj, timestamps
-from controller_manager.views import Node, Pod, by_node, is_condition_true
+from controller_manager.views import Node, Pod, index_pod_by_node, is_condition_true
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Batches, Delete, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Delete, Patch, Plan
 from kubeclient.rest import STRATEGIC_MERGE_PATCH, RestClient
-from kubeclient.runner import Controller
 from kubeclient.views import disruption_target_patch
 
 #: The watch may report a node after its pods: they are only treated as orphans after this time.
@@ -31,7 +31,7 @@ class PodGcController(Controller):
         self._threshold = terminated_threshold
         self._pods = informers.informer_for("/api/v1/pods", Pod)
         self._nodes = informers.informer_for("/api/v1/nodes", Node)
-        self._pods.add_index("node", by_node)
+        self._pods.add_index("node", index_pod_by_node)
         self._pods.add_index("state", _gc_state)
         self._missing_since: dict[str, float] = {}
 

@@ -15,14 +15,14 @@ from math import inf
 
 from apimachinery import Obj, timestamps
 from controller_manager.resourceclaim.controller import claim_keys
-from controller_manager.views import Node, Pod, Taint, by_node
+from controller_manager.views import Node, Pod, Taint, index_pod_by_node
 from kinds.podspec.node_matching import Toleration, tolerates
 from kubeclient.contracts import devices
-from kubeclient.events import reference_to
+from kubeclient.controller_runner import Controller
+from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Delete, Event, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Delete, Event, Patch, Plan
 from kubeclient.rest import STRATEGIC_MERGE_PATCH
-from kubeclient.runner import Controller
 from kubeclient.views import disruption_target_patch
 
 
@@ -38,7 +38,7 @@ def toleration_seconds(pod: Pod, taints: Sequence[Taint]) -> float | None:
     return min(limits, default=None)
 
 
-class Evictor(Controller):
+class TaintEvictionControllerBase(Controller):
     """The base of the taint eviction controllers: deletes a pod at the deadline that a subclass computes."""
 
     #: The event reason, and the reason and message prefix of the DisruptionTarget condition.
@@ -63,7 +63,7 @@ class Evictor(Controller):
                 return EMPTY_PLAN
             return Plan([[Event(reference, "Normal", self.event, f"Cancelling deletion of Pod {key}")]])
         meta = pod.metadata
-        reference = reference_to("v1", "Pod", pod.metadata)
+        reference = build_object_reference("v1", "Pod", pod.metadata)
         self._deadlines[key] = deadline, reference
         if deadline > now:
             return Plan(requeue_after=deadline - now)
@@ -75,13 +75,13 @@ class Evictor(Controller):
         return Plan([[event], [status_patch], [Delete(path, meta.uid)]])
 
 
-class TaintEvictionController(Evictor):
+class TaintEvictionController(TaintEvictionControllerBase):
     name = "taint-eviction-controller"
 
     def __init__(self, informers: InformerFactory) -> None:
         super().__init__(informers)
         self._nodes = informers.informer_for("/api/v1/nodes", Node)
-        self._pods.add_index("node", by_node)
+        self._pods.add_index("node", index_pod_by_node)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_node(old: Node | None, new: Node | None) -> None:
@@ -116,7 +116,7 @@ EVICTION_IN_PROGRESS = "EvictionInProgress"
 STATUS_INTERVAL_SECONDS = 10.0
 
 
-class DeviceTaintEvictionController(Evictor):
+class DeviceTaintEvictionController(TaintEvictionControllerBase):
     name = "device-taint-eviction-controller"
     event = "DeviceTaintManagerEviction"
     reason, manager = "DeletionByDeviceTaintManager", "Device Taint manager"

@@ -19,16 +19,16 @@ from apimachinery.errors import StatusError
 from controller_manager import conditions, views
 from controller_manager.ownership import (
     ControllerOwner,
-    by_controller,
     claim_objects,
     controlled_by,
     enqueue_owners,
+    index_by_controller,
     owned_and_orphans,
 )
 from controller_manager.views import Pod, find_condition
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Plan
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Plan
 from kubeclient.views import LabelSelector
 
 #: The most creations or deletions in one plan, as in upstream.
@@ -57,13 +57,13 @@ class ReplicaSetController(Controller):
         self._kind = kind
         self._replica_sets: Informer[Any] = informers.informer_for(kind.collection, kind.view)
         self._pods = informers.informer_for("/api/v1/pods", Pod)
-        self._pods.add_index("controller", by_controller)
-        self._replica_sets.add_index("controller", by_controller)
+        self._pods.add_index("controller", index_by_controller)
+        self._replica_sets.add_index("controller", index_by_controller)
         self._failures: dict[str, str] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._replica_sets.add_key_handler(enqueue)
-        enqueue_owners(self._pods, self._replica_sets, self._kind.kind, enqueue, selector_of)
+        enqueue_owners(self._pods, self._replica_sets, self._kind.kind, enqueue, replica_set_selector)
 
     def on_write_error(self, key: str, error: StatusError) -> None:
         if error.reason not in ("Conflict", "NotFound"):
@@ -76,7 +76,7 @@ class ReplicaSetController(Controller):
             return EMPTY_PLAN
         owner = ControllerOwner(self._kind.api_version, self._kind.kind, replica_set.metadata)
         candidates = [pod for pod in owned_and_orphans(self._pods, replica_set.metadata) if not pod.is_terminal]
-        owned, claims = claim_objects(owner, selector_of(replica_set), candidates, "/api/v1/pods")
+        owned, claims = claim_objects(owner, replica_set_selector(replica_set), candidates, "/api/v1/pods")
         active = [pod for pod in owned if pod.metadata.deletionTimestamp is None]
         can_scale = replica_set.metadata.deletionTimestamp is None and not claims
         pod_actions = self._manage_replicas(replica_set, owner, active, now) if can_scale else []
@@ -105,7 +105,7 @@ class ReplicaSetController(Controller):
     def _related_pods(self, replica_set: Any) -> list[Pod]:
         """The pods of all ReplicaSets of the same Deployment."""
         siblings = (
-            self._replica_sets.by_index("controller", *by_controller(replica_set))
+            self._replica_sets.by_index("controller", *index_by_controller(replica_set))
             if replica_set.metadata.controller
             else [replica_set]
         )
@@ -139,7 +139,7 @@ class ReplicaSetController(Controller):
         return conditions.plan_status_update(replica_set, self._kind.collection, new)
 
 
-def selector_of(replica_set: Any) -> LabelSelector:
+def replica_set_selector(replica_set: Any) -> LabelSelector:
     selector: LabelSelector | dict[str, str] = replica_set.spec.selector
     return LabelSelector(matchLabels=selector) if isinstance(selector, dict) else selector
 

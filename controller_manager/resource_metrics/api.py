@@ -17,7 +17,7 @@ from controller_manager.resource_metrics.scraper import NodeUsage
 from controller_manager.views import ObjectList
 from kubeclient.rest import RestClient
 from kubeclient.views import BriefMeta, NodeWithKubelet
-from serving.delegated_auth import PathAttributes, ResourceAttributes
+from serving.delegated_auth import NonResourceAttributes, ResourceAttributes
 
 
 class _PodSpec(msgspec.Struct, frozen=True):
@@ -48,10 +48,10 @@ class ResourceMetricsApi:
         self._client = client
         self._get_usage = get_usage
 
-    def attributes(self, verb: str, path: str) -> ResourceAttributes | PathAttributes:
+    def attributes(self, verb: str, path: str) -> ResourceAttributes | NonResourceAttributes:
         version, namespace, plural, name = _parse_path(path)
         if plural not in KINDS:
-            return PathAttributes(verb, path)
+            return NonResourceAttributes(verb, path)
         verb = "list" if verb == "get" and not name else verb
         return ResourceAttributes(verb, plural, "", name, GROUP, version, namespace)
 
@@ -83,7 +83,7 @@ class ResourceMetricsApi:
         if name and not items:
             raise errors.not_found(KINDS[plural].lower(), GROUP, f"{namespace}/{name}" if namespace else name)
         if "as=Table" in accept:
-            return responses.to_table(items)
+            return responses.metrics_to_table(items)
         if name:
             return {"kind": KINDS[plural], "apiVersion": f"{GROUP}/{version}", **items[0]}
         return {"kind": f"{KINDS[plural]}List", "apiVersion": f"{GROUP}/{version}", "metadata": {}, "items": items}

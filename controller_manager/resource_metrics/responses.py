@@ -52,7 +52,7 @@ def _resource_list(cpu: float, memory: int) -> Obj:
     return {"cpu": str(Quantity(round(cpu * 1e9))), "memory": str(Quantity.of(memory, BINARY_SI))}
 
 
-def to_table(items: Sequence[Obj]) -> Obj:
+def metrics_to_table(items: Sequence[Obj]) -> Obj:
     """Builds the Table that `kubectl get` prints for node or pod metrics."""
     columns = [
         {"name": name, "type": "string", "format": "name" if name == "Name" else "", "description": "", "priority": 0}

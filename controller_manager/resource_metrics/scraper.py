@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from component_base.clock import Clock
 from component_base.lazy_httpx import httpx
-from component_base.size_limits import TooLarge, iter_chunks, read_limited
+from component_base.size_limits import SizeLimitExceededError, iter_chunks, read_limited
 from kubeclient.connection_pool import ConnectionPool
 from kubeclient.kubeconfig import KubeConfig, TokenSource
 
@@ -156,7 +156,7 @@ class KubeletConnections:
                     await response.close()
         except TimeoutError:
             raise ScrapeError(f"{server} timed out after {TIMEOUT_SECONDS:g} s") from None
-        except (httpx.TransportError, TooLarge) as error:
+        except (httpx.TransportError, SizeLimitExceededError) as error:
             raise ScrapeError(f"{server}: {str(error) or type(error).__name__}") from error
         if response.status != 200:
             raise ScrapeError(f"{server}{path} returned HTTP {response.status}: {body[:200]}")

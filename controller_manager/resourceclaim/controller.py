@@ -14,9 +14,19 @@ from controller_manager.ownership import ControllerOwner
 from controller_manager.storage_protection import set_finalizer
 from controller_manager.views import Pod
 from kubeclient.contracts import devices
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Event, OutcomeEvents, Patch, Plan, merge_status
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import (
+    EMPTY_PLAN,
+    Action,
+    Create,
+    Delete,
+    Event,
+    OutcomeEvents,
+    Patch,
+    Plan,
+    merge_status,
+)
 from kubeclient.views import Meta
 
 _POD_KEY_PREFIX = "pod:"
@@ -144,7 +154,9 @@ class ResourceClaimController(Controller):
 
     def _reserve_for_pod(self, pod: Pod) -> list[Action]:
         """Reserves allocated claims for a pod that was bound without the scheduler."""
-        status = {"reservedFor": [to_builtins(devices.Consumer("pods", pod.metadata.name, pod.metadata.uid))]}
+        status = {
+            "reservedFor": [to_builtins(devices.ResourceClaimConsumer("pods", pod.metadata.name, pod.metadata.uid))]
+        }
         return [
             Patch(f"{claim.path}/status", {"metadata": {"uid": claim.metadata.uid}, "status": status})
             for claim in map(self._claims.get, claim_keys(pod))
@@ -179,7 +191,7 @@ class ResourceClaimController(Controller):
                 actions.append(Delete(claim.path, meta.uid))
         return Plan([actions])
 
-    def _is_still_consumer(self, consumer: devices.Consumer, claim: Meta, now: float) -> bool:
+    def _is_still_consumer(self, consumer: devices.ResourceClaimConsumer, claim: Meta, now: float) -> bool:
         if (consumer.apiGroup, consumer.resource) != ("", "pods"):
             return True  # other controllers manage other consumer kinds
         pod = self._pods.get(f"{claim.namespace}/{consumer.name}")

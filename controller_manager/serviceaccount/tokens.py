@@ -13,11 +13,11 @@ from collections.abc import Callable
 from apimachinery import timestamps
 from component_base import jwt
 from component_base.rng import Rng, random_suffix
-from controller_manager.views import AnyObject, Namespace, Secret
+from controller_manager.views import MetadataOnlyObject, Namespace, Secret
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Delete, Patch, Plan
 from kubeclient.rest import MERGE_PATCH, RestClient
-from kubeclient.runner import Controller
 from kubeclient.views import Meta
 
 
@@ -26,7 +26,7 @@ class ServiceAccountsController(Controller):
 
     def __init__(self, informers: InformerFactory) -> None:
         self._namespaces = informers.informer_for("/api/v1/namespaces", Namespace)
-        self._accounts = informers.informer_for("/api/v1/serviceaccounts", AnyObject)
+        self._accounts = informers.informer_for("/api/v1/serviceaccounts", MetadataOnlyObject)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._namespaces.add_key_handler(enqueue)
@@ -69,7 +69,7 @@ class TokensController(Controller):
         self._root_ca = base64.b64encode(root_ca).decode()
         self._rng = rng
         self._auto_token_account = auto_token_account
-        self._accounts = informers.informer_for("/api/v1/serviceaccounts", AnyObject)
+        self._accounts = informers.informer_for("/api/v1/serviceaccounts", MetadataOnlyObject)
         self._secrets = informers.informer_for(SECRETS, Secret)
         self._secrets.add_index("account", _account_of)
         #: The names of deleted token Secrets, by their account.
@@ -160,7 +160,7 @@ class TokensController(Controller):
         return {"ca.crt": self._root_ca, **encoded}
 
 
-def _belongs_to(secret: Secret, account: AnyObject | None) -> bool:
+def _belongs_to(secret: Secret, account: MetadataOnlyObject | None) -> bool:
     return account is not None and secret.metadata.annotations.get(ACCOUNT_UID_ANNOTATION) in (
         None,
         "",

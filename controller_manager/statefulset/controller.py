@@ -10,30 +10,30 @@
 
 from collections.abc import Callable, Sequence
 
-from controller_manager import conditions, history
-from controller_manager.history import ControllerRevision
+from controller_manager import conditions, controller_revisions
+from controller_manager.controller_revisions import ControllerRevision
 from controller_manager.ownership import (
     ControllerOwner,
-    by_controller,
     claim_objects,
     enqueue_owners,
+    index_by_controller,
     owned_and_orphans,
 )
 from controller_manager.statefulset import identity
 from controller_manager.statefulset.identity import StatefulSet
 from controller_manager.statefulset.rollout import (
     MAX_CREATES_PER_SYNC,
-    PodChanges,
     StatefulRollout,
+    StatefulSetPodChanges,
     calculate_status,
     compute_pod_changes,
 )
 from controller_manager.views import Pod, decode_raw, seconds_until_next_available
 from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, OutcomeEvents, Patch, Plan
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, OutcomeEvents, Patch, Plan
 from kubeclient.rest import MERGE_PATCH
-from kubeclient.runner import Controller
 
 COLLECTION = "/apis/apps/v1/statefulsets"
 HASH_LABEL = "controller.kubernetes.io/hash"
@@ -45,10 +45,10 @@ class StatefulSetController(Controller):
     def __init__(self, informers: InformerFactory) -> None:
         self._statefulsets = informers.informer_for(COLLECTION, StatefulSet)
         self._pods = informers.informer_for("/api/v1/pods", Pod)
-        self._revisions = informers.informer_for(history.COLLECTION, ControllerRevision)
+        self._revisions = informers.informer_for(controller_revisions.COLLECTION, ControllerRevision)
         self._pvcs = informers.informer_for(CLAIMS, PersistentVolumeClaim)
-        self._pods.add_index("controller", by_controller)
-        self._revisions.add_index("controller", by_controller)
+        self._pods.add_index("controller", index_by_controller)
+        self._revisions.add_index("controller", index_by_controller)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._statefulsets.add_key_handler(enqueue)
@@ -83,12 +83,12 @@ class StatefulSetController(Controller):
         ]
         pods, pod_claims = claim_objects(owner, selector, candidates, "/api/v1/pods")
         revisions, revision_claims = claim_objects(
-            owner, selector, owned_and_orphans(self._revisions, statefulset.metadata), history.COLLECTION
+            owner, selector, owned_and_orphans(self._revisions, statefulset.metadata), controller_revisions.COLLECTION
         )
         if revision_claims:  # an adopted revision may be the current one
             return Plan([[*pod_claims, *revision_claims]])
         collisions = statefulset.status.collisionCount
-        revision_history = history.construct_history(
+        revision_history = controller_revisions.construct_history(
             owner, statefulset.spec.template, revisions, self._revisions, collisions, HASH_LABEL
         )
         by_name = {revision.metadata.name: revision for revision in revisions}
@@ -103,12 +103,12 @@ class StatefulSetController(Controller):
         if statefulset.metadata.deletionTimestamp is not None:
             return Plan([pod_claims, status_patch])
         # Adopted pods count only when the watch shows the adoption.
-        changes = PodChanges() if pod_claims else compute_pod_changes(rollout, pods)
+        changes = StatefulSetPodChanges() if pod_claims else compute_pod_changes(rollout, pods)
         updates = self._plan_updates(statefulset, owner, changes)
         creations = self._plan_creations(rollout, owner, changes, by_name.get(current), new_status.currentReplicas)
-        live = {current, revision_history.name, *(identity.revision_of(pod) for pod in pods)}
+        live = {current, revision_history.name, *(identity.get_pod_revision(pod) for pod in pods)}
         unused = [revision for revision in revision_history.old if revision.metadata.name not in live]
-        revision_deletions = history.truncate_history(unused, set(), statefulset.spec.revisionHistoryLimit)
+        revision_deletions = controller_revisions.truncate_history(unused, set(), statefulset.spec.revisionHistoryLimit)
         batches: list[Sequence[Action]] = [
             [*pod_claims, *revision_history.actions],
             status_patch,
@@ -126,7 +126,7 @@ class StatefulSetController(Controller):
         self,
         rollout: StatefulRollout,
         owner: ControllerOwner,
-        changes: PodChanges,
+        changes: StatefulSetPodChanges,
         current: ControllerRevision | None,
         old_pods: int,
     ) -> list[Batches]:
@@ -166,7 +166,7 @@ class StatefulSetController(Controller):
         ]
 
     def _plan_updates(
-        self, statefulset: StatefulSet, owner: ControllerOwner, changes: PodChanges
+        self, statefulset: StatefulSet, owner: ControllerOwner, changes: StatefulSetPodChanges
     ) -> list[Sequence[Action]]:
         to_delete = [(pod.metadata, _pod_events(owner, "delete", pod.metadata.name)) for pod in changes.delete]
         deletes = [Delete(meta.path("/api/v1/pods"), meta.uid, events=events) for meta, events in to_delete]

@@ -4,9 +4,9 @@ from msgspec import Struct, to_builtins
 
 from apimachinery import Obj
 from controller_manager.ownership import ControllerOwner
-from controller_manager.views import Pod, ReplicaSetSpec, ReplicasStatus, Strategy
+from controller_manager.views import Pod, ReplicaSetSpec, ReplicasStatus, WorkloadUpdateStrategy
 from kubeclient.contracts.volumes import PersistentVolumeClaim
-from kubeclient.plan import Patch
+from kubeclient.reconcile_plan import Patch
 from kubeclient.rest import MERGE_PATCH
 from kubeclient.views import Meta, OwnerReference
 
@@ -29,7 +29,7 @@ class StatefulSetSpec(ReplicaSetSpec, frozen=True):
     serviceName: str = ""
     volumeClaimTemplates: tuple[Obj, ...] = ()
     podManagementPolicy: str = "OrderedReady"
-    updateStrategy: Strategy[RollingUpdateStatefulSet] = Strategy()
+    updateStrategy: WorkloadUpdateStrategy[RollingUpdateStatefulSet] = WorkloadUpdateStrategy()
     revisionHistoryLimit: int | None = 10
     persistentVolumeClaimRetentionPolicy: RetentionPolicy | None = None
     ordinals: Ordinals | None = None
@@ -75,7 +75,7 @@ def get_ordinal(statefulset: StatefulSet, meta: Meta) -> int | None:
     return int(suffix)
 
 
-def revision_of(pod: Pod) -> str:
+def get_pod_revision(pod: Pod) -> str:
     return pod.metadata.labels.get(REVISION_LABEL, "")
 
 

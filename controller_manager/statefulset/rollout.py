@@ -3,7 +3,13 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from controller_manager.statefulset.identity import NAME_LABEL, StatefulSet, StatefulSetStatus, get_ordinal, revision_of
+from controller_manager.statefulset.identity import (
+    NAME_LABEL,
+    StatefulSet,
+    StatefulSetStatus,
+    get_ordinal,
+    get_pod_revision,
+)
 from controller_manager.views import Pod, is_available, resolve_int_or_percent
 
 #: The most pods that one sync creates, which limits requests against an exhausted quota. New pods trigger another sync.
@@ -11,7 +17,7 @@ MAX_CREATES_PER_SYNC = 32
 
 
 @dataclass(slots=True)
-class PodChanges:
+class StatefulSetPodChanges:
     #: The ordinals of the pods to create.
     create: list[int] = field(default_factory=list)
     #: The ordinals of Pending pods, whose PVCs may be missing.
@@ -55,9 +61,9 @@ class StatefulRollout:
         )
 
 
-def compute_pod_changes(rollout: StatefulRollout, pods: Sequence[Pod]) -> PodChanges:
+def compute_pod_changes(rollout: StatefulRollout, pods: Sequence[Pod]) -> StatefulSetPodChanges:
     statefulset = rollout.statefulset
-    changes = PodChanges()
+    changes = StatefulSetPodChanges()
     replicas, condemned = split_by_ordinal(statefulset, pods)
     if not _process_replicas(rollout, replicas, changes) or not _process_condemned(
         rollout, replicas, condemned, changes
@@ -90,7 +96,7 @@ def split_by_ordinal(statefulset: StatefulSet, pods: Sequence[Pod]) -> tuple[lis
     return replicas, [pod for _, pod in sorted(condemned, key=lambda entry: -entry[0])]
 
 
-def _process_replicas(rollout: StatefulRollout, replicas: Sequence[Pod | None], changes: PodChanges) -> bool:
+def _process_replicas(rollout: StatefulRollout, replicas: Sequence[Pod | None], changes: StatefulSetPodChanges) -> bool:
     """Adds the changes for the desired ordinals. Returns False if later steps must wait."""
     for index, pod in enumerate(replicas):
         pod_ordinal = rollout.statefulset.start_ordinal + index
@@ -115,7 +121,7 @@ def _process_replicas(rollout: StatefulRollout, replicas: Sequence[Pod | None], 
 
 
 def _process_condemned(
-    rollout: StatefulRollout, replicas: Sequence[Pod | None], condemned: Sequence[Pod], changes: PodChanges
+    rollout: StatefulRollout, replicas: Sequence[Pod | None], condemned: Sequence[Pod], changes: StatefulSetPodChanges
 ) -> bool:
     changes.update_pvc_owners += condemned
     if not rollout.is_ordered:
@@ -129,7 +135,7 @@ def _process_condemned(
     return not condemned
 
 
-def _rolling_update(rollout: StatefulRollout, replicas: Sequence[Pod | None], changes: PodChanges) -> None:
+def _rolling_update(rollout: StatefulRollout, replicas: Sequence[Pod | None], changes: StatefulSetPodChanges) -> None:
     statefulset = rollout.statefulset
     strategy = statefulset.spec.updateStrategy.rollingUpdate
     # Upstream's controller rounds down, although the field's description says up.
@@ -140,7 +146,7 @@ def _rolling_update(rollout: StatefulRollout, replicas: Sequence[Pod | None], ch
     active = [
         pod for pod in reversed(replicas[statefulset.partition :]) if pod and pod.metadata.deletionTimestamp is None
     ]
-    outdated = [pod for pod in active if revision_of(pod) != rollout.update_revision]
+    outdated = [pod for pod in active if get_pod_revision(pod) != rollout.update_revision]
     if not rollout.is_ordered:  # unavailable pods use no budget (upstream PR 137666, after 1.36)
         changes.delete += [pod for pod in outdated if not rollout.is_pod_available(pod)]
         outdated = [pod for pod in outdated if rollout.is_pod_available(pod)]
@@ -152,7 +158,7 @@ def calculate_status(rollout: StatefulRollout, pods: Sequence[Pod], collisions: 
     active = [pod for pod in pods if pod.metadata.deletionTimestamp is None]
     ready = [pod for pod in pods if pod.status.phase == "Running" and pod.is_ready]
     current, updated = (
-        sum(revision_of(pod) == revision for pod in active)
+        sum(get_pod_revision(pod) == revision for pod in active)
         for revision in (rollout.current_revision, rollout.update_revision)
     )
     current_revision = rollout.current_revision

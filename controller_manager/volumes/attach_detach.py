@@ -12,10 +12,10 @@ from apimachinery import Obj, timestamps
 from controller_manager.storage_protection import pvc_keys
 from controller_manager.views import Node, Pod, is_condition_true
 from kubeclient.contracts import volumes
-from kubeclient.events import reference_to
+from kubeclient.controller_runner import Controller
+from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, Plan, merge_status, min_delay
-from kubeclient.runner import Controller
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, Plan, merge_status, min_delay
 
 NODES = "/api/v1/nodes"
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
@@ -214,7 +214,7 @@ class AttachDetachController(Controller):
         """Returns an event for each pod on the node that uses the volume."""
         message = f'{summary} for volume "{volume.metadata.name}" {detail}'
         pods = [pod for pod in self._pods_using(volume) if pod.spec.nodeName == node]
-        return [Event(reference_to("v1", "Pod", pod.metadata), event_type, reason, message) for pod in pods]
+        return [Event(build_object_reference("v1", "Pod", pod.metadata), event_type, reason, message) for pod in pods]
 
 
 def _node_with_claims(pod: Pod) -> list[str]:

@@ -2,9 +2,9 @@
 
 from apimachinery import Obj
 from kubeclient.contracts import volumes
-from kubeclient.events import reference_to
+from kubeclient.events import build_object_reference
 from kubeclient.informer import Informer
-from kubeclient.plan import EMPTY_PLAN, Action, Event, Patch, Plan, merge_status
+from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Event, Patch, Plan, merge_status
 from kubeclient.rest import MERGE_PATCH
 
 #: Annotation on an expanded PV whose file system is not resized yet: its old size. The next pod's kubelet resizes it.
@@ -12,14 +12,14 @@ PRE_RESIZE_CAPACITY = "volume.alpha.kubernetes.io/pre-resize-capacity"
 
 
 def claim_reference(claim: volumes.PersistentVolumeClaim) -> Obj:
-    return reference_to("v1", "PersistentVolumeClaim", claim.metadata)
+    return build_object_reference("v1", "PersistentVolumeClaim", claim.metadata)
 
 
 def volume_reference(volume: volumes.PersistentVolume) -> Obj:
-    return reference_to("v1", "PersistentVolume", volume.metadata)
+    return build_object_reference("v1", "PersistentVolume", volume.metadata)
 
 
-def bind(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> Plan:
+def bind_volume_to_claim(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> Plan:
     """Returns the API writes that bind a PersistentVolume to a PVC, omitting steps that are already done.
 
     The steps set the PV's claimRef, mark the PV Bound, set the PVC's volumeName, and mark the PVC Bound. The annotation
@@ -27,7 +27,12 @@ def bind(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim)
     """
     reserved = set_claim_ref(volume, claim)
     return Plan(
-        [reserved, set_phase(volume, "Bound"), _set_volume_name(volume, claim), _update_claim_status(volume, claim)]
+        [
+            reserved,
+            set_volume_phase(volume, "Bound"),
+            _set_volume_name(volume, claim),
+            _update_claim_status(volume, claim),
+        ]
     )
 
 
@@ -42,7 +47,7 @@ def set_claim_ref(volume: volumes.PersistentVolume, claim: volumes.PersistentVol
     return [Patch(volume.path, body, MERGE_PATCH, ignore_not_found=False)]
 
 
-def set_phase(volume: volumes.PersistentVolume, phase: str) -> list[Action]:
+def set_volume_phase(volume: volumes.PersistentVolume, phase: str) -> list[Action]:
     if volume.status.phase == phase:
         return []
     return [merge_status(volume.path, {"phase": phase, "message": None, "reason": None})]
@@ -102,7 +107,7 @@ def sync_volume(volume: volumes.PersistentVolume, claims: Informer[volumes.Persi
     """
     reference = volume.spec.claimRef
     if reference is None or not reference.uid:
-        return Plan([set_phase(volume, "Available")])
+        return Plan([set_volume_phase(volume, "Available")])
     claim = claims.get(reference.key)
     if claim is None or claim.metadata.uid != reference.uid:
         # The scheduler may have reserved it for a PVC that is not in the cache yet. Releasing it could delete its data.
@@ -110,7 +115,7 @@ def sync_volume(volume: volumes.PersistentVolume, claims: Informer[volumes.Persi
             return Plan(requeue_after=1.0)
         return _release(volume)
     if claim.spec.volumeName == volume.metadata.name:
-        return Plan([set_phase(volume, "Bound")])
+        return Plan([set_volume_phase(volume, "Bound")])
     if not claim.spec.volumeName:
         if claim.spec.volumeMode != volume.spec.volumeMode:
             prefix = "Cannot bind PersistentVolume"

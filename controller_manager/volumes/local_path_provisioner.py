@@ -13,10 +13,20 @@ from controller_manager.views import Node
 from controller_manager.volumes.binding import RELEASED_PHASES, claim_reference, volume_reference
 from kubeclient.contracts import local_path_volumes, volumes
 from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
+from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Event, OutcomeEvents, Patch, Plan, merge_status
+from kubeclient.reconcile_plan import (
+    EMPTY_PLAN,
+    Action,
+    Create,
+    Delete,
+    Event,
+    OutcomeEvents,
+    Patch,
+    Plan,
+    merge_status,
+)
 from kubeclient.rest import MERGE_PATCH
-from kubeclient.runner import Controller
 
 NODES = "/api/v1/nodes"
 HOSTNAME_LABEL = "kubernetes.io/hostname"
@@ -112,7 +122,7 @@ class LocalPathProvisioner(Controller):
         return [
             [
                 Event(claim_reference(claim), "Normal", "Provisioning", message),
-                request_operation(node_name, volume_name(claim), MAKE),
+                request_node_volume_operation(node_name, volume_name(claim), MAKE),
             ]
         ]
 
@@ -127,7 +137,7 @@ class LocalPathProvisioner(Controller):
         deleted = volume.metadata.deletionTimestamp is not None and volume.status.phase != "Bound"
         if not deletes_data or not (is_released or deleted):
             cleanup: list[Action] = (
-                [request_operation(node_name, name, None)] if local_path_volumes.parse_path(state) else []
+                [request_node_volume_operation(node_name, name, None)] if local_path_volumes.parse_path(state) else []
             )
             return [
                 [*cleanup, *set_finalizer(volume.metadata, volume.path, FINALIZER, deletes_data)],
@@ -145,7 +155,7 @@ class LocalPathProvisioner(Controller):
                 f'node "{node_name}" not found; the directory is removed when it returns, or delete the PV manually'
             )
             return [[Event(volume_reference(volume), "Warning", "VolumeFailedDelete", message)]]
-        return [] if state == REMOVE else [[request_operation(node_name, name, REMOVE)]]
+        return [] if state == REMOVE else [[request_node_volume_operation(node_name, name, REMOVE)]]
 
     def _expand(self, volume: volumes.PersistentVolume) -> list[list[Action]]:
         """Writes the PVC's requested size to the PV and the PVC. A directory has no size to change."""
@@ -181,7 +191,7 @@ def node_of_volume(volume: volumes.PersistentVolume) -> str:
     return values[0][0] if values and values[0] else ""
 
 
-def request_operation(node: str, volume: str, operation: str | None) -> Patch:
+def request_node_volume_operation(node: str, volume: str, operation: str | None) -> Patch:
     """Returns a patch of the Node annotation that requests a volume operation; None clears it.
 
     It uses the status subresource, through which the node's spec cannot be changed.
@@ -201,7 +211,9 @@ def _volumes_to_provision(*claims: volumes.PersistentVolumeClaim) -> list[str]:
 def _clean_up_other_nodes(volume: str, states: Mapping[str, str], node_name: str) -> list[Action]:
     """Cancels the requests on nodes that are no longer selected, and removes their obsolete responses."""
     stale = {node: state for node, state in states.items() if node != node_name and state not in (REMOVE, DISCARD)}
-    return [request_operation(node, volume, None if state == GONE else DISCARD) for node, state in stale.items()]
+    return [
+        request_node_volume_operation(node, volume, None if state == GONE else DISCARD) for node, state in stale.items()
+    ]
 
 
 def _rejection_reason(claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass) -> str:

@@ -6,14 +6,14 @@ import signal
 
 from component_base.rpc import ignore_missing
 from cri_shim import records
-from cri_shim.containerd_client import Containerd
-from cri_shim.records import Record, RecordFiles
+from cri_shim.containerd_client import ContainerdClient
+from cri_shim.records import ContainerRecordFiles, Record
 
 logger = logging.getLogger(__name__)
 
 
-class ContainerdRecords(RecordFiles):
-    def __init__(self, containerd: Containerd, root: str) -> None:
+class ContainerdRecords(ContainerRecordFiles):
+    def __init__(self, containerd: ContainerdClient, root: str) -> None:
         super().__init__(root)
         self._containerd = containerd
 

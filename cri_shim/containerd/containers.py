@@ -11,15 +11,15 @@ from cri_shim import records
 from cri_shim.backend import ContainerCreateRequest
 from cri_shim.containerd.containerd_records import ContainerdRecords
 from cri_shim.containerd.image_mounts import idmapped_layers, mount_images, release_images, volatile_mounts
-from cri_shim.containerd_client import GC_ROOT_LABELS, Containerd
-from cri_shim.containers.inputs import container_inputs, image_volumes
-from cri_shim.containers.rootfs import layer_directories, read_file
+from cri_shim.containerd_client import GC_ROOT_LABELS, ContainerdClient
+from cri_shim.containers.oci_spec_inputs import container_inputs, image_volumes
+from cri_shim.containers.rootfs import layer_directories, read_rootfs_file
 from cri_shim.containers.users import resolve_user
-from cri_shim.core import ShimContext
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.oci.oci_spec import container_spec
 from cri_shim.records import ContainerRecord
 from cri_shim.runtime_backend import RESTART_SECONDS, retry_while_unavailable
+from cri_shim.shim_context import ShimContext
 from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
@@ -27,7 +27,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 class ContainerdContainers:
     def __init__(
-        self, shim: ShimContext, containerd: Containerd, records: ContainerdRecords, catalog: ImageCatalog
+        self, shim: ShimContext, containerd: ContainerdClient, records: ContainerdRecords, catalog: ImageCatalog
     ) -> None:
         self._shim = shim
         self._containerd = containerd
@@ -47,7 +47,7 @@ class ContainerdContainers:
             images = await mount_images(shim, containerd, self._catalog, record.id, config.mounts)
             account_paths = ("/etc/passwd", "/etc/group")
             account_files = [
-                await asyncio.to_thread(read_file, layer_directories(layers), path) for path in account_paths
+                await asyncio.to_thread(read_rootfs_file, layer_directories(layers), path) for path in account_paths
             ]
             user = resolve_user(config.linux.security_context, request.image.user, *account_files)
             record.uid, record.gid, record.groups = user.uid, user.gid, list(user.groups)

@@ -11,9 +11,9 @@ from component_base.rpc import RpcError
 from cri_shim import linux_syscalls
 from cri_shim.cgroups import CgroupReader
 from cri_shim.containerd.containers import ContainerdContainers
-from cri_shim.containerd_client import MARK_TOPIC, Containerd
-from cri_shim.core import ShimContext, TransientState
+from cri_shim.containerd_client import MARK_TOPIC, ContainerdClient
 from cri_shim.records import ContainerRecord
+from cri_shim.shim_context import ContainerTransientState, ShimContext
 from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
 
@@ -27,7 +27,7 @@ LATE_EVENT_SECONDS = 6.0
 
 class ContainerdEvents:
     def __init__(
-        self, shim: ShimContext, containerd: Containerd, containers: ContainerdContainers, cgroups: CgroupReader
+        self, shim: ShimContext, containerd: ContainerdClient, containers: ContainerdContainers, cgroups: CgroupReader
     ) -> None:
         self._shim = shim
         self._containerd = containerd
@@ -145,7 +145,9 @@ class ContainerdEvents:
             task = tasks.get(sandbox.id)
             is_running = task is not None and sandbox.pid and task.status not in (pb.CREATED, pb.STOPPED)
             # After a reboot the files may still exist, but the namespaces are no longer mounted on them.
-            pinned = sandbox.pinned and all(linux_syscalls.is_pinned(path) for path in sandbox.pinned.values())
+            pinned = sandbox.pinned and all(
+                linux_syscalls.is_namespace_pinned(path) for path in sandbox.pinned.values()
+            )
             if (is_running or pinned) and not sandbox.stopped:
                 shim.store.live_sandboxes.add(sandbox.id)
                 continue
@@ -187,7 +189,7 @@ class ContainerdEvents:
         await self._containers.signal(record.id, 9)
         await self._delete_task(record.id)
 
-    async def _recheck(self, record: ContainerRecord, transient: TransientState) -> None:
+    async def _recheck(self, record: ContainerRecord, transient: ContainerTransientState) -> None:
         try:
             async with transient.lock:
                 task = await self._containerd.task(record.id)
@@ -198,7 +200,7 @@ class ContainerdEvents:
         except RpcError as error:
             logger.info("containerd is unavailable (%s); will reconcile after reconnecting", error.message)
 
-    async def _resume_logging(self, record: ContainerRecord, transient: TransientState) -> None:
+    async def _resume_logging(self, record: ContainerRecord, transient: ContainerTransientState) -> None:
         """Reattaches to a container's output. Errors are only logged, so that other containers are unaffected."""
         io = self._containers.create_io(record)
         try:

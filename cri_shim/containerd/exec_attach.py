@@ -12,10 +12,10 @@ from component_base.clock import Clock
 from component_base.rpc import RpcError
 from component_base.task_groups import background_tasks
 from component_base.tasks import run_shielded, spawn
-from cri_shim.containerd_client import Containerd
-from cri_shim.core import ShimContext, TransientState
+from cri_shim.containerd_client import ContainerdClient
 from cri_shim.records import ContainerRecord
-from cri_shim.stdio.container_io import ContainerIO, Subscriber
+from cri_shim.shim_context import ContainerTransientState, ShimContext
+from cri_shim.stdio.container_io import AttachedClientQueue, ContainerIO
 from cri_shim.stdio.fifos import ExecStreams, FifoReader, FifoWriter
 from cri_shim.streaming.channels import CommandChannels, Sink, discard
 from skiff_pb.cri import runtime_pb2 as cri
@@ -24,12 +24,12 @@ DRAIN_SECONDS = 10.0
 RETRY_SECONDS = 1.0
 
 
-class ContainerdCommands:
-    def __init__(self, shim: ShimContext, containerd: Containerd) -> None:
+class ContainerdExecBackend:
+    def __init__(self, shim: ShimContext, containerd: ContainerdClient) -> None:
         self._shim = shim
         self._containerd = containerd
         #: The process settings of containers' specs, which never change and are used for every exec.
-        self._processes: WeakKeyDictionary[TransientState, dict[str, Any]] = WeakKeyDictionary()
+        self._processes: WeakKeyDictionary[ContainerTransientState, dict[str, Any]] = WeakKeyDictionary()
 
     async def execute(
         self, record: ContainerRecord, command: Sequence[str], channels: CommandChannels, *, tty: bool
@@ -134,7 +134,7 @@ class ContainerdCommands:
                     await run_shielded(self._containerd.close_stdin(container_id))
 
 
-async def reap_orphaned_execs(containerd: Containerd, clock: Clock, state: str) -> None:
+async def reap_orphaned_execs(containerd: ContainerdClient, clock: Clock, state: str) -> None:
     """Drains and cleans up the exec processes that were started before a shim restart.
 
     containerd-shim waits up to 30 seconds for a reader of a new process's output; before 1.7, this blocks others in the
@@ -144,7 +144,7 @@ async def reap_orphaned_execs(containerd: Containerd, clock: Clock, state: str) 
         spawn(_reap_exec(containerd, clock, streams), f"earlier process {streams.exec_id}")
 
 
-async def _reap_exec(containerd: Containerd, clock: Clock, streams: ExecStreams) -> None:
+async def _reap_exec(containerd: ContainerdClient, clock: Clock, streams: ExecStreams) -> None:
     readers = [FifoReader(path) for path in (streams.stdout, streams.stderr) if path]
     async with background_tasks() as start:
         for reader in readers:
@@ -170,7 +170,7 @@ async def _pump(reader: FifoReader, sink: Sink) -> None:
         await sink(data)
 
 
-async def _copy_output(subscriber: Subscriber, channels: CommandChannels) -> None:
+async def _copy_output(subscriber: AttachedClientQueue, channels: CommandChannels) -> None:
     while (item := await subscriber.get()) is not None:
         await channels.write_output(*item)
     if subscriber.failure:

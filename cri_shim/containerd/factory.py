@@ -12,11 +12,10 @@ from cri_shim.cni import CniClient
 from cri_shim.containerd.containerd_records import ContainerdRecords
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd.events import ContainerdEvents
-from cri_shim.containerd.exec_attach import ContainerdCommands, reap_orphaned_execs
+from cri_shim.containerd.exec_attach import ContainerdExecBackend, reap_orphaned_execs
 from cri_shim.containerd.sandboxes import ContainerdSandboxes
-from cri_shim.containerd_client import Containerd
-from cri_shim.core import ShimContext, Store
-from cri_shim.images.built_in import GO_ARCHITECTURES
+from cri_shim.containerd_client import ContainerdClient
+from cri_shim.images.builtin_images import GO_ARCHITECTURES
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_load import ImageLoader
@@ -24,13 +23,16 @@ from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.shared_images import SharedImages
 from cri_shim.runtime_backend import RESTART_SECONDS, RuntimeBackend, retry_while_unavailable
-from cri_shim.settings import ShimSettings, detect_traits
+from cri_shim.settings import ShimSettings, detect_host_features
+from cri_shim.shim_context import SandboxContainerStore, ShimContext
 
 LEASE_OWNER = "cri-shim"
 
 
 class ContainerdImages(ImageCatalog):
-    def __init__(self, containerd: Containerd, content: ContentStore, architecture: str, puller: ImagePuller) -> None:
+    def __init__(
+        self, containerd: ContainerdClient, content: ContentStore, architecture: str, puller: ImagePuller
+    ) -> None:
         super().__init__(content, architecture)
         self._containerd = containerd
         self.pull = puller.pull
@@ -47,7 +49,7 @@ class ContainerdImages(ImageCatalog):
 
 async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> RuntimeBackend:
     """Builds the containerd backend from the shim's flag `values`. Raises RpcError if containerd does not respond."""
-    containerd = Containerd(
+    containerd = ContainerdClient(
         Http2Channel(values["containerd"], max_message_bytes=RUNTIME_MESSAGE_BYTES),
         values["containerd-namespace"],
         values["snapshotter"],
@@ -56,8 +58,8 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
     records = ContainerdRecords(containerd, settings.root)
     shim = ShimContext(
         settings=settings,
-        traits=await asyncio.to_thread(detect_traits, systemd_cgroup=values["systemd-cgroup"]),
-        store=Store(records),
+        traits=await asyncio.to_thread(detect_host_features, systemd_cgroup=values["systemd-cgroup"]),
+        store=SandboxContainerStore(records),
         cni=CniClient(settings.cni_bin_dirs),
     )
     await retry_while_unavailable(containerd.version, shim.clock, RESTART_SECONDS)
@@ -80,7 +82,7 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
         version=containerd.version,
         sandboxes=ContainerdSandboxes(shim, containerd, records, images, loader),
         containers=containers,
-        commands=ContainerdCommands(shim, containerd),
+        commands=ContainerdExecBackend(shim, containerd),
         images=images,
         load_command="skiff image load FILE",
         image_root=image_root,

@@ -12,10 +12,10 @@ from functools import partial
 
 from component_base import mounting
 from cri_shim import linux_syscalls, records
-from cri_shim.containerd_client import Containerd
-from cri_shim.core import ShimContext
+from cri_shim.containerd_client import ContainerdClient
 from cri_shim.images.image_catalog import ImageCatalog
-from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.oci.oci_resources import HostFeatures
+from cri_shim.shim_context import ShimContext
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -27,12 +27,16 @@ def _mount_directory(shim: ShimContext, container_id: str) -> str:
     return os.path.join(shim.settings.state, "image-mounts", container_id)
 
 
-def view_key(container_id: str, index: int) -> str:
+def image_snapshot_view_key(container_id: str, index: int) -> str:
     return f"{container_id}-image-{index}"
 
 
 async def mount_images(
-    shim: ShimContext, containerd: Containerd, catalog: ImageCatalog, container_id: str, mounts: Sequence[cri.Mount]
+    shim: ShimContext,
+    containerd: ContainerdClient,
+    catalog: ImageCatalog,
+    container_id: str,
+    mounts: Sequence[cri.Mount],
 ) -> dict[str, str]:
     """Mounts a container's image volumes, and returns their host directories by container path.
 
@@ -45,7 +49,7 @@ async def mount_images(
         image = await catalog.find(mount.image.image)
         if image is None:
             raise ValueError(f"the image {mount.image.image} of the volume at {mount.container_path} is not found")
-        layers = await containerd.view_snapshot(view_key(container_id, index), image.chain_id, LABELS)
+        layers = await containerd.view_snapshot(image_snapshot_view_key(container_id, index), image.chain_id, LABELS)
         target = os.path.join(_mount_directory(shim, container_id), str(index))
         await linux_syscalls.in_fresh_thread(partial(_mount, layers, target))
         host_paths[mount.container_path] = await asyncio.to_thread(_resolve_sub_path, target, mount.image_sub_path)
@@ -53,13 +57,13 @@ async def mount_images(
 
 
 async def release_images(
-    shim: ShimContext, containerd: Containerd, container_id: str, mounts: Sequence[cri.Mount]
+    shim: ShimContext, containerd: ContainerdClient, container_id: str, mounts: Sequence[cri.Mount]
 ) -> None:
     indexes = [index for index, mount in enumerate(mounts) if mount.image.image]
     if indexes:
-        await asyncio.to_thread(unmount_all, _mount_directory(shim, container_id))
+        await asyncio.to_thread(unmount_image_volumes, _mount_directory(shim, container_id))
     for index in indexes:
-        await containerd.remove_snapshot(view_key(container_id, index))
+        await containerd.remove_snapshot(image_snapshot_view_key(container_id, index))
 
 
 def _mount(layers: Sequence[pb.Mount], target: str) -> None:
@@ -102,7 +106,7 @@ def _resolve_sub_path(root: str, sub_path: str) -> str:
     return path
 
 
-def unmount_all(directory: str) -> None:
+def unmount_image_volumes(directory: str) -> None:
     """Unmounts all images in a container's directory, and removes the directory."""
     if not os.path.isdir(directory):
         return
@@ -112,7 +116,7 @@ def unmount_all(directory: str) -> None:
     os.rmdir(directory)
 
 
-def volatile_mounts(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[pb.Mount]:
+def volatile_mounts(mounts: Sequence[pb.Mount], traits: HostFeatures) -> Sequence[pb.Mount]:
     """Adds the overlayfs option `volatile` (Linux 5.10), so that a writable layer is never synced to disk. Blocks.
 
     No container outlives a host crash: the kubelet creates a new one. But unmounting an ordinary overlay syncs the
@@ -158,4 +162,4 @@ def idmapped_layers(
         mount_options = [f"{name}={value}" if value else name for name, value in options.items()]
         yield [pb.Mount(type=overlay.type, source=overlay.source, target=overlay.target, options=mount_options)]
     finally:
-        unmount_all(directory)
+        unmount_image_volumes(directory)

@@ -14,15 +14,15 @@ from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim import linux_syscalls, records
 from cri_shim.containerd.containerd_records import ContainerdRecords
 from cri_shim.containerd.image_mounts import idmapped_layers, volatile_mounts
-from cri_shim.containerd_client import GC_ROOT_LABELS, Containerd
-from cri_shim.core import ShimContext
-from cri_shim.images.built_in import pause_image
+from cri_shim.containerd_client import GC_ROOT_LABELS, ContainerdClient
+from cri_shim.images.builtin_images import pause_image
 from cri_shim.images.image_catalog import ImageCatalog, ImageInfo
 from cri_shim.images.image_load import ImageLoader
 from cri_shim.oci.oci_security import user_namespace_mappings
 from cri_shim.oci.oci_spec import sandbox_spec, sandbox_sysctls
 from cri_shim.records import SandboxRecord
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE, ShimSettings
+from cri_shim.shim_context import ShimContext
 from skiff_pb.cri import runtime_pb2 as cri
 
 KILL_TIMEOUT = 30.0
@@ -54,7 +54,7 @@ def namespaces_to_pin(config: cri.PodSandboxConfig) -> tuple[str, ...]:
     return (*kinds, "user") if options.userns_options.uids else kinds
 
 
-def pin_paths(settings: ShimSettings, sandbox_id: str, kinds: tuple[str, ...]) -> dict[str, str]:
+def pinned_namespace_paths(settings: ShimSettings, sandbox_id: str, kinds: tuple[str, ...]) -> dict[str, str]:
     state = settings.sandbox_state(sandbox_id)
     return {kind: settings.netns(sandbox_id) if kind == "net" else os.path.join(state, kind) for kind in kinds}
 
@@ -86,7 +86,7 @@ class ContainerdSandboxes:
     def __init__(
         self,
         shim: ShimContext,
-        containerd: Containerd,
+        containerd: ContainerdClient,
         records: ContainerdRecords,
         catalog: ImageCatalog,
         loader: ImageLoader,
@@ -110,7 +110,7 @@ class ContainerdSandboxes:
         )
         if not kinds:
             image = await self._pause_image()
-            userns = pin_paths(shim.settings, record.id, ("user",)) if id_map else {}
+            userns = pinned_namespace_paths(shim.settings, record.id, ("user",)) if id_map else {}
             spec = sandbox_spec(
                 record.id, config, record.netns, shim.traits, shim.read_seccomp_profile, userns.get("user", "")
             )
@@ -131,7 +131,9 @@ class ContainerdSandboxes:
         sysctls = sysctl_files(sandbox_sysctls(config), kinds)
         await self._records.save(record)
         hostname = config.hostname if "uts" in kinds else ""
-        await linux_syscalls.create_namespaces(pin_paths(shim.settings, record.id, kinds), hostname, sysctls, id_map)
+        await linux_syscalls.create_namespaces(
+            pinned_namespace_paths(shim.settings, record.id, kinds), hostname, sysctls, id_map
+        )
 
     async def _pause_image(self) -> ImageInfo:
         settings = self._shim.settings
@@ -147,12 +149,12 @@ class ContainerdSandboxes:
 
     async def start(self, record: SandboxRecord) -> None:
         if kinds := namespaces_to_pin(record.pod_config()):
-            record.pinned = pin_paths(self._shim.settings, record.id, kinds)
+            record.pinned = pinned_namespace_paths(self._shim.settings, record.id, kinds)
             return
         mounts = await self._containerd.snapshot_mounts(record.id)
         mounts = await asyncio.to_thread(volatile_mounts, mounts, self._shim.traits)
         user_namespace = record.pod_config().linux.security_context.namespace_options.userns_options
-        userns_path = pin_paths(self._shim.settings, record.id, ("user",))["user"]
+        userns_path = pinned_namespace_paths(self._shim.settings, record.id, ("user",))["user"]
         directory = f"{self._shim.settings.state}/layers/{record.id}"
         with idmapped_layers(user_namespace, userns_path, mounts, directory) as mapped:
             record.pid = await self._containerd.create_task(record.id, mapped)

@@ -7,9 +7,9 @@ import os
 from component_base.rpc import Code, RpcError
 from component_base.tasks import run_shielded
 from cri_shim.backend import ContainerBackend, ContainerCreateRequest, ImageBackend
-from cri_shim.core import ShimContext
 from cri_shim.oci.oci_resources import linux_resources
 from cri_shim.records import ContainerRecord
+from cri_shim.shim_context import ShimContext
 from cri_shim.views import signal_number
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -19,7 +19,7 @@ SIGKILL = 9
 KILL_TIMEOUT = 60.0
 
 
-class Containers:
+class ContainerLifecycle:
     def __init__(self, shim: ShimContext, backend: ContainerBackend, images: ImageBackend) -> None:
         self._shim = shim
         self._backend = backend

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls
 from cri_shim.backend import CommandBackend
-from cri_shim.core import ShimContext
 from cri_shim.records import ContainerRecord
+from cri_shim.shim_context import ShimContext
 from cri_shim.stdio.log_file import LogFile
 from cri_shim.streaming.channels import CommandChannels
 from cri_shim.streaming.server import StreamRequest
@@ -30,7 +30,7 @@ class OutputBuffer:
         self.data += data[: max(0, MAX_EXEC_OUTPUT_BYTES - len(self.data))]
 
 
-class Processes:
+class ContainerCommandRunner:
     """Implements exec, attach and port-forward for the streaming server, and ExecSync."""
 
     def __init__(self, shim: ShimContext, backend: CommandBackend) -> None:

@@ -30,19 +30,19 @@ def layer_directories(mounts: Sequence[pb.Mount]) -> list[str]:
     return [directory for directory in (options.get("upperdir"), *options.get("lowerdir", "").split(":")) if directory]
 
 
-def read_file(layers: Sequence[str], path: str) -> str | None:
+def read_rootfs_file(layers: Sequence[str], path: str) -> str | None:
     """Returns the text of the file at `path` in an image's unmounted layers, or None if it does not exist.
 
     Symlinks cannot lead outside the image.
     """
-    host_path = _locate(layers, resolve(layers, path) or "/")
+    host_path = _locate(layers, resolve_rootfs_path(layers, path) or "/")
     if host_path is None or not stat.S_ISREG(os.lstat(host_path).st_mode):
         return None
     with open(host_path, encoding="utf-8", errors="replace") as file:
         return file.read(MAX_FILE_BYTES)
 
 
-def resolve(layers: Sequence[str], path: str) -> str | None:
+def resolve_rootfs_path(layers: Sequence[str], path: str) -> str | None:
     """Resolves the symlinks in `path` within an image's unmounted layers, never leaving the image.
 
     Returns None if the path does not exist.
@@ -77,7 +77,7 @@ def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
 
     Does nothing if `path` does not exist.
     """
-    start = resolve(layers, path)
+    start = resolve_rootfs_path(layers, path)
     host_path = None if start is None else _locate(layers, start)
     if start is None or host_path is None or not os.path.isdir(host_path):
         return

@@ -13,22 +13,22 @@ from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim import linux_syscalls
 from cri_shim.backend import ContainerCreateRequest
 from cri_shim.cgroups import CgroupReader
-from cri_shim.containers.inputs import container_inputs
+from cri_shim.containers.oci_spec_inputs import container_inputs
 from cri_shim.containers.users import resolve_user
-from cri_shim.core import ShimContext
-from cri_shim.docker import translation
+from cri_shim.docker import oci_to_docker
 from cri_shim.docker.docker_records import DockerRecords
-from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.engine_api import DockerEngineClient
 from cri_shim.docker.exec_attach import SIGKILL_EXIT_CODE
 from cri_shim.docker.images import DockerImages
 from cri_shim.docker.oom_watch import OomWatch
-from cri_shim.docker.output import DockerOutput, parse_timestamp_ns
-from cri_shim.images.built_in import pause_image
+from cri_shim.docker.output import DockerLogCopier, parse_timestamp_ns
+from cri_shim.images.builtin_images import pause_image
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.oci.oci_spec import container_spec, sandbox_spec
 from cri_shim.records import ContainerRecord, SandboxRecord
 from cri_shim.runtime_backend import RESTART_SECONDS, retry_while_unavailable
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE
+from cri_shim.shim_context import ShimContext
 from skiff_pb.cri import runtime_pb2 as cri
 
 logger = logging.getLogger(__name__)
@@ -40,7 +40,9 @@ MEMORY_CGROUP_ROOT = Path("/sys/fs/cgroup/memory")
 
 
 class DockerSandboxes:
-    def __init__(self, shim: ShimContext, docker: Docker, records: DockerRecords, images: DockerImages) -> None:
+    def __init__(
+        self, shim: ShimContext, docker: DockerEngineClient, records: DockerRecords, images: DockerImages
+    ) -> None:
         self._shim = shim
         self._docker = docker
         self._records = records
@@ -57,12 +59,12 @@ class DockerSandboxes:
             await self._images.load(pause_image(shim.traits.architecture))
         # The path of the namespace does not matter: it is Docker's.
         spec = sandbox_spec("", config, "", shim.traits, shim.read_seccomp_profile)
-        body = translation.create_body(spec, config.linux.cgroup_parent)
-        body["HostConfig"] |= translation.namespace_modes(context.namespace_options)
+        body = oci_to_docker.docker_create_request_body(spec, config.linux.cgroup_parent)
+        body["HostConfig"] |= oci_to_docker.namespace_modes(context.namespace_options)
         body |= {"Image": image, "Labels": self._records.labels(record, config.labels)}
         if config.hostname and context.namespace_options.network != cri.NODE:
             body["Hostname"] = config.hostname
-        name = translation.container_name(config.metadata, "POD", config.metadata.attempt)
+        name = oci_to_docker.container_name(config.metadata, "POD", config.metadata.attempt)
         await self._records.create_container(record, name, body)
         if record.network_list:
             record.netns = shim.settings.netns(record.id)
@@ -89,13 +91,13 @@ class DockerContainers:
     def __init__(
         self,
         shim: ShimContext,
-        docker: Docker,
+        docker: DockerEngineClient,
         records: DockerRecords,
         cgroups: CgroupReader,
         *,
         all_capabilities: bool,
     ) -> None:
-        """`all_capabilities`: see `translation.create_body`."""
+        """`all_capabilities`: see `oci_to_docker.create_body`."""
         self._shim = shim
         self._docker = docker
         self._records = records
@@ -116,7 +118,7 @@ class DockerContainers:
         record.uid, record.gid, record.groups = user.uid, user.gid, list(user.groups)
         inputs = await container_inputs(self._shim, "", request, user)
         spec = container_spec(inputs, self._shim.traits, self._shim.read_seccomp_profile)
-        body = translation.create_body(
+        body = oci_to_docker.docker_create_request_body(
             spec,
             inputs.sandbox_config.linux.cgroup_parent,
             [*inputs.devices, *((device, device["path"], "rwm") for device in inputs.host_devices)],
@@ -124,7 +126,7 @@ class DockerContainers:
             group_names={line.partition(":")[0] for line in (group or "").splitlines()},
         )
         options = config.linux.security_context.namespace_options
-        body["HostConfig"] |= translation.namespace_modes(options, sandbox, request.target)
+        body["HostConfig"] |= oci_to_docker.namespace_modes(options, sandbox, request.target)
         body |= {
             "Image": image.tags[0] if image.tags else image.id,
             "Labels": self._records.labels(record, config.labels),
@@ -132,7 +134,7 @@ class DockerContainers:
             "StdinOnce": config.stdin_once,
         }
         metadata = sandbox.pod_config().metadata
-        name = translation.container_name(metadata, config.metadata.name, config.metadata.attempt)
+        name = oci_to_docker.container_name(metadata, config.metadata.name, config.metadata.attempt)
         await self._records.create_container(record, name, body)
 
     async def _read_account_files(self, image: ImageInfo) -> tuple[str | None, str | None]:
@@ -173,8 +175,8 @@ class DockerContainers:
                 path = posixpath.join(posixpath.dirname(path), member.linkname)
         return None
 
-    async def start(self, record: ContainerRecord) -> DockerOutput:
-        output = DockerOutput(self._docker, record)
+    async def start(self, record: ContainerRecord) -> DockerLogCopier:
+        output = DockerLogCopier(self._docker, record)
         path = f"/containers/{record.id}"
         output.open()
         await self.watch_oom(record)
@@ -235,7 +237,7 @@ class DockerContainers:
 
     async def update_resources(self, record: ContainerRecord, resources: Mapping[str, Any]) -> None:
         await self._docker.call(
-            "POST", f"/containers/{record.id}/update", body=translation.to_docker_resources(resources)
+            "POST", f"/containers/{record.id}/update", body=oci_to_docker.to_docker_resources(resources)
         )
 
     async def spec(self, container_id: str) -> Mapping[str, Any]:

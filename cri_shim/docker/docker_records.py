@@ -9,16 +9,16 @@ from typing import Any
 
 from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim import records
-from cri_shim.docker.engine_api import Docker
-from cri_shim.records import Record, RecordFiles, SandboxRecord
+from cri_shim.docker.engine_api import DockerEngineClient
+from cri_shim.records import ContainerRecordFiles, Record, SandboxRecord
 
 #: The root directory of the shim that has made a container: several may share one Docker.
 OWNER_LABEL = "skiff.dev/owner"
 logger = logging.getLogger(__name__)
 
 
-class DockerRecords(RecordFiles):
-    def __init__(self, docker: Docker, root: str) -> None:
+class DockerRecords(ContainerRecordFiles):
+    def __init__(self, docker: DockerEngineClient, root: str) -> None:
         super().__init__(root)
         self._docker = docker
         self._root = root

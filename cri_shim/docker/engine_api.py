@@ -24,7 +24,7 @@ Headers = Mapping[str, str] | None
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class Docker:
+class DockerEngineClient:
     """A Docker Engine API client. Raises RpcError with Docker's message. Unversioned paths select the newest API."""
 
     def __init__(self, socket: str) -> None:

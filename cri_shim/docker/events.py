@@ -8,13 +8,13 @@ from typing import Any
 
 from component_base import tasks
 from component_base.rpc import RpcError, ignore_missing
-from cri_shim.core import UNKNOWN_EXIT, ShimContext, TransientState
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
-from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.engine_api import DockerEngineClient
 from cri_shim.docker.exec_attach import SIGKILL_EXIT_CODE
-from cri_shim.docker.output import DockerOutput, parse_timestamp_ns
+from cri_shim.docker.output import DockerLogCopier, parse_timestamp_ns
 from cri_shim.records import ContainerRecord
+from cri_shim.shim_context import UNKNOWN_EXIT, ContainerTransientState, ShimContext
 
 logger = logging.getLogger(__name__)
 
@@ -25,7 +25,9 @@ OOM_EVENT_DELAY = 0.3
 
 
 class DockerEvents:
-    def __init__(self, shim: ShimContext, docker: Docker, records: DockerRecords, containers: DockerContainers) -> None:
+    def __init__(
+        self, shim: ShimContext, docker: DockerEngineClient, records: DockerRecords, containers: DockerContainers
+    ) -> None:
         self._shim = shim
         self._docker = docker
         self._records = records
@@ -101,19 +103,19 @@ class DockerEvents:
             record.started_at, record.pid = parse_timestamp_ns(state["StartedAt"]), state["Pid"]
         if not record.started_at:
             return
-        if state is not None and (not isinstance(transient.io, DockerOutput) or transient.io.is_done):
+        if state is not None and (not isinstance(transient.io, DockerLogCopier) or transient.io.is_done):
             await self._resume_logging(record, transient)
         if state is not None and state["Running"]:
             await self._containers.watch_oom(record)
         else:
             await self._handle_exit(record.id)
 
-    async def _resume_logging(self, record: ContainerRecord, transient: TransientState) -> None:
+    async def _resume_logging(self, record: ContainerRecord, transient: ContainerTransientState) -> None:
         """Resumes copying a container's log. Errors are only logged, so that other containers are unaffected."""
         if transient.io is not None:
             transient.io.close()
             transient.io = None
-        output = DockerOutput(self._docker, record)
+        output = DockerLogCopier(self._docker, record)
         try:
             await asyncio.to_thread(output.open)
             output.follow()

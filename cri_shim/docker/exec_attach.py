@@ -9,10 +9,10 @@ from functools import partial
 
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
-from cri_shim.core import ShimContext
-from cri_shim.docker.engine_api import Docker
-from cri_shim.docker.output import DockerOutput, StreamDemuxer
+from cri_shim.docker.engine_api import DockerEngineClient
+from cri_shim.docker.output import DockerLogCopier, StreamDemuxer
 from cri_shim.records import ContainerRecord
+from cri_shim.shim_context import ShimContext
 from cri_shim.streaming.channels import CommandChannels
 
 READ_SIZE = 64 << 10
@@ -29,8 +29,8 @@ DETACH_KEYS = "ctrl-^,ctrl-@,ctrl-^,ctrl-@"
 EXEC_FAILED_PREFIX = b"OCI runtime exec failed"
 
 
-class DockerCommands:
-    def __init__(self, shim: ShimContext, docker: Docker) -> None:
+class DockerExecBackend:
+    def __init__(self, shim: ShimContext, docker: DockerEngineClient) -> None:
         self._shim = shim
         self._docker = docker
         self._clock = shim.clock
@@ -109,7 +109,7 @@ class DockerCommands:
         path = f"/containers/{record.id}"
         output = self._shim.store.transient_state(record.id).io
         skip_bytes = {}
-        if config.stdin_once and log_offset > 0 and isinstance(output, DockerOutput):
+        if config.stdin_once and log_offset > 0 and isinstance(output, DockerLogCopier):
             skip_bytes = await asyncio.to_thread(output.stream_offsets, log_offset)
         reader, writer = await self._docker.connect(f"{path}/attach", parameters)
         try:

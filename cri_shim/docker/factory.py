@@ -7,16 +7,16 @@ from urllib.parse import urlsplit
 from component_base.clock import SystemClock
 from cri_shim.cgroups import CgroupReader
 from cri_shim.cni import CniClient
-from cri_shim.core import ShimContext, Store
 from cri_shim.docker.containers import DockerContainers, DockerSandboxes
 from cri_shim.docker.docker_records import DockerRecords
-from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.engine_api import DockerEngineClient
 from cri_shim.docker.events import DockerEvents
-from cri_shim.docker.exec_attach import DockerCommands
+from cri_shim.docker.exec_attach import DockerExecBackend
 from cri_shim.docker.images import DockerImages
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
 from cri_shim.runtime_backend import RESTART_SECONDS, RuntimeBackend, retry_while_unavailable
-from cri_shim.settings import ShimSettings, detect_traits
+from cri_shim.settings import ShimSettings, detect_host_features
+from cri_shim.shim_context import SandboxContainerStore, ShimContext
 
 #: Docker before version 23 rejects containers that name these.
 NEW_CAPABILITIES = frozenset({"CAP_PERFMON", "CAP_BPF", "CAP_CHECKPOINT_RESTORE"})
@@ -27,18 +27,18 @@ async def open_docker(settings: ShimSettings, address: str) -> RuntimeBackend:
     """Builds the Docker backend for an address like unix:///run/docker.sock. Raises RpcError if Docker does not
     respond.
     """
-    docker = Docker(urlsplit(address).path)
+    docker = DockerEngineClient(urlsplit(address).path)
     info = await retry_while_unavailable(lambda: docker.call("GET", "/info"), SystemClock(), RESTART_SECONDS)
     api_version = tuple(int(part) for part in (await docker.call("GET", "/version"))["ApiVersion"].split("."))
     records = DockerRecords(docker, settings.root)
-    traits = await asyncio.to_thread(detect_traits, systemd_cgroup=info["CgroupDriver"] == "systemd")
+    traits = await asyncio.to_thread(detect_host_features, systemd_cgroup=info["CgroupDriver"] == "systemd")
     unsupported = NEW_CAPABILITIES if api_version < NEW_CAPABILITIES_API_VERSION else frozenset()
     shim = ShimContext(
         settings=settings,
         traits=replace(
             traits, recursive_read_only=False, user_namespaces=False, capabilities=traits.capabilities - unsupported
         ),
-        store=Store(records),
+        store=SandboxContainerStore(records),
         cni=CniClient(settings.cni_bin_dirs),
     )
     await shim.store.load()
@@ -56,7 +56,7 @@ async def open_docker(settings: ShimSettings, address: str) -> RuntimeBackend:
         version=version,
         sandboxes=DockerSandboxes(shim, docker, records, images),
         containers=containers,
-        commands=DockerCommands(shim, docker),
+        commands=DockerExecBackend(shim, docker),
         images=images,
         load_command="docker load --input=FILE",
         image_root=info["DockerRootDir"],

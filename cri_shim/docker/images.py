@@ -9,15 +9,15 @@ from typing import Any
 from component_base.locks import KeyedLocks
 from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim.docker.docker_records import OWNER_LABEL
-from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.engine_api import DockerEngineClient
 from cri_shim.images.image_build import BuiltImage, oci_archive
 from cri_shim.images.image_catalog import ImageInfo, find_image
 from cri_shim.images.image_refs import parse_reference
-from cri_shim.images.registry_types import Credentials, RegistryError
+from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 
 
 class DockerImages:
-    def __init__(self, docker: Docker, pinned: str, root: str = "") -> None:
+    def __init__(self, docker: DockerEngineClient, pinned: str, root: str = "") -> None:
         """The image `pinned`, and images of containers not owned by the shim at `root`, are exempt from image GC."""
         self._docker = docker
         self._pinned = pinned
@@ -57,7 +57,7 @@ class DockerImages:
             if failure := json.loads(line).get("error"):
                 raise RpcError(Code.UNKNOWN, f"Docker failed to load image {image.name}: {failure}")
 
-    async def pull(self, name: str, credentials: Credentials | None) -> str:
+    async def pull(self, name: str, credentials: RegistryCredentials | None) -> str:
         reference = parse_reference(name)
         parameters = {"fromImage": reference.name, "tag": reference.tag_or_digest}
         headers = {"X-Registry-Auth": registry_auth(credentials, reference.domain)} if credentials else {}
@@ -107,7 +107,7 @@ def image_info(summary: Mapping[str, Any], config: Mapping[str, Any], pinned: st
     )
 
 
-def registry_auth(credentials: Credentials, domain: str) -> str:
+def registry_auth(credentials: RegistryCredentials, domain: str) -> str:
     """Returns the value of X-Registry-Auth: https://docs.docker.com/reference/api/engine/#authentication"""
     fields = {
         "username": credentials.username,

@@ -4,7 +4,7 @@ import asyncio
 
 from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim.docker.docker_records import DockerRecords
-from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.engine_api import DockerEngineClient
 from cri_shim.docker.images import DockerImages
 from cri_shim.images.image_build import BuiltImage
 
@@ -14,7 +14,7 @@ CGROUPFS_SETTING = '"exec-opts": ["native.cgroupdriver=cgroupfs"] in /etc/docker
 async def check_docker(socket: str) -> None:
     """Checks that Docker responds and uses the cgroupfs driver, as the kubelet requires. Raises RpcError."""
     try:
-        info = await Docker(socket).call("GET", "/info")
+        info = await DockerEngineClient(socket).call("GET", "/info")
     except RpcError as error:
         raise RpcError(error.code, f"{error.message}; start Docker, or set its socket in DOCKER_HOST") from error
     if info["CgroupDriver"] != "cgroupfs":
@@ -24,7 +24,7 @@ async def check_docker(socket: str) -> None:
 
 async def load_into_docker(socket: str, image: BuiltImage) -> bool:
     """Loads an image into Docker. Returns False if it was already there."""
-    images = DockerImages(Docker(socket), "")
+    images = DockerImages(DockerEngineClient(socket), "")
     if await images.find(image.name) is not None:
         return False
     await images.load(image)
@@ -33,7 +33,7 @@ async def load_into_docker(socket: str, image: BuiltImage) -> bool:
 
 async def stop_docker_containers(socket: str, root: str, grace_period: float, *, remove: bool) -> None:
     """Stops all containers of the shim whose root directory is `root`. `grace_period` is in seconds."""
-    records = DockerRecords(docker := Docker(socket), root)
+    records = DockerRecords(docker := DockerEngineClient(socket), root)
     container_ids = await records.list_container_ids()
     stop_calls = (
         docker.call("POST", f"/containers/{container_id}/stop", {"t": int(grace_period)})

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 from component_base import tasks
 from component_base.rpc import RpcError
-from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.engine_api import DockerEngineClient
 from cri_shim.records import ContainerRecord
 from cri_shim.stdio.log_file import LogFile, log_line, logged_bytes
 
@@ -88,8 +88,8 @@ def parse_timestamp_ns(text: str) -> int:
     return seconds * 1_000_000_000 + int((fraction or "0").ljust(9, "0"))
 
 
-class DockerOutput:
-    def __init__(self, docker: Docker, record: ContainerRecord) -> None:
+class DockerLogCopier:
+    def __init__(self, docker: DockerEngineClient, record: ContainerRecord) -> None:
         self._docker = docker
         self._id = record.id
         self._log = LogFile(record.log_path, record.log_path_depth)

@@ -25,19 +25,25 @@ from component_base.durability import sync_filesystem
 from component_base.rng import Rng
 from component_base.rpc import Code, RpcError, ignore_missing
 from component_base.tasks import to_thread_shielded
-from cri_shim.containerd_client import LEASES, Containerd, service
-from cri_shim.images.image_build import blob_path, digest_of
-from cri_shim.images.image_documents import ImageConfig, ImageManifest, parse
+from cri_shim.containerd_client import LEASES, ContainerdClient, containerd_service_descriptor
+from cri_shim.images.image_build import blob_path, sha256_digest
+from cri_shim.images.image_documents import ImageConfig, ImageManifest, decode_untrusted_json
 from cri_shim.images.registry_types import Manifest
-from cri_shim.images.repair import is_intact, parent_directory, repair_layer, replace_blob, top_directory
-from cri_shim.stdio.log_file import timestamp
+from cri_shim.images.repair import (
+    is_blob_intact,
+    parent_directory,
+    repair_layer,
+    replace_blob,
+    snapshot_upper_directory,
+)
+from cri_shim.stdio.log_file import format_rfc3339_nano
 from skiff_pb.containerd import containerd_pb2 as pb
 
 logger = logging.getLogger(__name__)
 
-CONTENT = service("Content")
-IMAGES = service("Images")
-DIFF = service("Diff")
+CONTENT = containerd_service_descriptor("Content")
+IMAGES = containerd_service_descriptor("Images")
+DIFF = containerd_service_descriptor("Diff")
 LEASE_SECONDS = 24 * 3600
 MAX_DOCUMENT = 16 << 20
 CHUNK = 1 << 20
@@ -49,7 +55,7 @@ def chain_ids(diff_ids: Sequence[str]) -> list[str]:
 
     It identifies the layer together with all below it, and names its containerd snapshot.
     """
-    return list(accumulate(diff_ids, lambda below, diff_id: digest_of(f"{below} {diff_id}".encode())))
+    return list(accumulate(diff_ids, lambda below, diff_id: sha256_digest(f"{below} {diff_id}".encode())))
 
 
 @contextmanager
@@ -66,7 +72,7 @@ async def _sync(directory: Path) -> None:
 
 
 class ContentStore:
-    def __init__(self, containerd: Containerd, clock: Clock, rng: Rng, *, repair: bool = False) -> None:
+    def __init__(self, containerd: ContainerdClient, clock: Clock, rng: Rng, *, repair: bool = False) -> None:
         """With `repair`, existing blobs and layers are verified and repaired, which takes as long as unpacking them."""
         self._containerd = containerd
         self.clock = clock
@@ -92,7 +98,7 @@ class ContentStore:
         The lease expires by itself if this process dies before the block ends.
         """
         lease = f"{self._containerd.lease_prefix}-{self._rng.getrandbits(64):016x}"
-        expires = timestamp(int((self.clock.now() + LEASE_SECONDS) * 1e9)).decode()
+        expires = format_rfc3339_nano(int((self.clock.now() + LEASE_SECONDS) * 1e9)).decode()
         request = pb.Lease(id=lease, labels={"containerd.io/gc.expire": expires})
         await self._containerd.call(LEASES, "Create", request, Empty)
         try:
@@ -108,7 +114,7 @@ class ContentStore:
             return False
         if self._repair:
             blob = await self._directory() / blob_path(digest)
-            if not await asyncio.to_thread(is_intact, blob):
+            if not await asyncio.to_thread(is_blob_intact, blob):
                 self._damaged[digest] = blob
                 return False
         return True
@@ -199,7 +205,7 @@ class ContentStore:
             raise source_errors[0]
 
     async def write_bytes(self, data: bytes, lease: str) -> str:
-        digest = digest_of(data)
+        digest = sha256_digest(data)
 
         async def single_chunk() -> AsyncIterator[bytes]:
             yield data
@@ -220,7 +226,7 @@ class ContentStore:
 
     async def write_manifest(self, manifest: bytes, lease: str) -> None:
         """Writes an image manifest, with labels that keep its blobs. Raises ValueError if it is malformed."""
-        parsed = parse(manifest, ImageManifest, "the manifest")
+        parsed = decode_untrusted_json(manifest, ImageManifest, "the manifest")
         children = dict.fromkeys(blob.digest for blob in (parsed.config, *parsed.layers))
         await self.label_children(await self.write_bytes(manifest, lease), list(children))
 
@@ -246,7 +252,9 @@ class ContentStore:
         document = json.loads(manifest)
         config_digest = str(document["config"]["digest"])
         layers = document["layers"]
-        diff_ids = parse(await self.read(config_digest), ImageConfig, "the image config").rootfs.diff_ids or []
+        diff_ids = (
+            decode_untrusted_json(await self.read(config_digest), ImageConfig, "the image config").rootfs.diff_ids or []
+        )
         if len(diff_ids) != len(layers):
             raise RpcError(Code.INVALID_ARGUMENT, f"image has {len(layers)} layers but {len(diff_ids)} diff ids")
         chain = chain_ids(diff_ids)
@@ -275,10 +283,10 @@ class ContentStore:
             if response.applied.digest != diff_id:
                 raise RpcError(Code.DATA_LOSS, f"layer {layer['digest']} does not match its diff ID {diff_id}")
             if self._repair and await self._containerd.has_snapshot(name):
-                await self._repair_layer(name, top_directory(mounts), lease)
+                await self._repair_layer(name, snapshot_upper_directory(mounts), lease)
                 await self._containerd.remove_snapshot(key)
             else:
-                await _sync(top_directory(mounts))
+                await _sync(snapshot_upper_directory(mounts))
                 await self._containerd.commit_snapshot(name, key, lease)
         except RpcError as error:
             await self._containerd.remove_snapshot(key)

@@ -24,7 +24,7 @@ from component_base.durability import synced_cache
 from component_base.safe_paths import disk_usage
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import ImageStore
-from cri_shim.images.registry_hosts import DOCKER_HUB, Endpoint, RegistryHosts
+from cri_shim.images.registry_hosts import DOCKER_HUB, RegistryEndpoint, RegistryHosts
 
 #: On a disk that is fuller than this, the build cache is discarded; the kubelet deletes images from 85 % on.
 MAX_DISK_USAGE = 0.8
@@ -37,12 +37,12 @@ _HERE_DOCUMENT = re.compile(r"^\s*(?:RUN|COPY|ADD)\b.*<<", re.IGNORECASE | re.MU
 _VARIABLE = re.compile(r"\$(?:\{(\w+)(?::-([^}]*))?\}|(\w+))")
 
 
-class BuildError(Exception):
+class ImageBuildError(Exception):
     """An image build failed. The message says what to do; buildah's output has already been printed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Builder:
+class BuildahImageBuilder:
     """Builds images with buildah.
 
     `directory` holds the build cache, `run` the state that a restart discards. `containerd` is containerd's root
@@ -79,9 +79,9 @@ class Builder:
         with tempfile.TemporaryDirectory(prefix="image-") as work_dir:
             try:
                 await asyncio.to_thread(self._build, str(parse_reference(name)), bases, flags, Path(work_dir))
-            except BuildError as error:
+            except ImageBuildError as error:
                 hint = ". Here-documents (`<<`) need buildah 1.35 or newer" if _HERE_DOCUMENT.search(text) else ""
-                raise BuildError(f"{error}{hint}") from None
+                raise ImageBuildError(f"{error}{hint}") from None
             return await images.load(f"{work_dir}/image.tar")
 
     @property
@@ -92,7 +92,7 @@ class Builder:
     def _build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], work_dir: Path) -> None:
         """Builds the image into `work_dir`. `bases` holds the manifest descriptors of base images on this node."""
         if shutil.which("buildah") is None:
-            raise BuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
+            raise ImageBuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
         self._cache_mounts_dir.mkdir(parents=True, exist_ok=True)
         self._enforce_cache_limit()
         try:
@@ -115,7 +115,7 @@ class Builder:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise BuildError("a build is using the cache; try again when it has finished") from None
+                raise ImageBuildError("a build is using the cache; try again when it has finished") from None
             before, _ = disk_usage(self.directory)
             self._discard_cache()
             return max(0, before - disk_usage(self.directory)[0])
@@ -124,7 +124,7 @@ class Builder:
         disk = shutil.disk_usage(self.directory)
         limit = min(MAX_CACHE_BYTES, MAX_CACHE_FRACTION * disk.total)
         if disk.used > MAX_DISK_USAGE * disk.total or disk_usage(self.directory)[0] > limit:
-            with contextlib.suppress(BuildError):  # the last of several concurrent builds does it
+            with contextlib.suppress(ImageBuildError):  # the last of several concurrent builds does it
                 self.prune()
 
     def _discard_cache(self) -> None:
@@ -156,7 +156,7 @@ class Builder:
         environment = {**os.environ, "TMPDIR": str(self._cache_mounts_dir)}
         result = subprocess.run(argv, stdout=stdout, text=True, env=environment, cwd=cwd, check=False)
         if result.returncode:
-            raise BuildError(f"`buildah {command}` failed, see above")
+            raise ImageBuildError(f"`buildah {command}` failed, see above")
         return (result.stdout or "").strip()
 
 
@@ -186,7 +186,7 @@ def registries_conf(hosts: RegistryHosts) -> str:
     return "\n".join(lines)
 
 
-def _location(endpoint: Endpoint) -> list[str]:
+def _location(endpoint: RegistryEndpoint) -> list[str]:
     url = urlsplit(endpoint.url)
     host = DEFAULT_DOMAIN if endpoint.host == DOCKER_HUB else endpoint.host
     insecure = url.scheme == "http" or endpoint.skip_verify or endpoint.is_local

@@ -17,7 +17,7 @@ EPOCH = "1970-01-01T00:00:00Z"
 
 
 @dataclass(frozen=True, slots=True)
-class FileEntry:
+class LayerFileEntry:
     """A regular file, or a symbolic link when `link` is set, or a directory when `content` is None."""
 
     path: str
@@ -34,7 +34,7 @@ class BuiltImage:
     blobs: Mapping[str, bytes]  # config and layers by digest
 
 
-def digest_of(data: bytes) -> str:
+def sha256_digest(data: bytes) -> str:
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
@@ -50,7 +50,7 @@ def _add_member(
     archive.addfile(member, io.BytesIO(content))
 
 
-def layer_tar(entries: Sequence[FileEntry]) -> bytes:
+def layer_tar(entries: Sequence[LayerFileEntry]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
         added: set[str] = set()
@@ -73,10 +73,10 @@ def layer_tar(entries: Sequence[FileEntry]) -> bytes:
 
 
 def build_image(
-    name: str, layers: Sequence[Sequence[FileEntry]], config: Mapping[str, Any], architecture: str
+    name: str, layers: Sequence[Sequence[LayerFileEntry]], config: Mapping[str, Any], architecture: str
 ) -> BuiltImage:
     layer_tars = [layer_tar(entries) for entries in layers]
-    digests = [digest_of(data) for data in layer_tars]
+    digests = [sha256_digest(data) for data in layer_tars]
     document = encode_json(
         {
             "created": EPOCH,
@@ -90,12 +90,12 @@ def build_image(
     blobs = dict(zip(digests, layer_tars, strict=True))
     layer_descriptors = [{"mediaType": LAYER_TYPE, "digest": digest, "size": len(blobs[digest])} for digest in digests]
     manifest = encode_manifest(document, layer_descriptors)
-    return BuiltImage(name, digest_of(manifest), manifest, {**blobs, digest_of(document): document})
+    return BuiltImage(name, sha256_digest(manifest), manifest, {**blobs, sha256_digest(document): document})
 
 
 def encode_manifest(config: bytes, layers: Sequence[Mapping[str, Any]]) -> bytes:
     """Encodes an OCI image manifest from a config and layer descriptors."""
-    descriptor = {"mediaType": CONFIG_TYPE, "digest": digest_of(config), "size": len(config)}
+    descriptor = {"mediaType": CONFIG_TYPE, "digest": sha256_digest(config), "size": len(config)}
     return encode_json({"schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": descriptor, "layers": layers})
 
 
@@ -109,12 +109,12 @@ def oci_archive(image: BuiltImage) -> bytes:
     layers = [blob_path(layer["digest"]) for layer in manifest["layers"]]
     docker = {"Config": blob_path(manifest["config"]["digest"]), "RepoTags": [image.name], "Layers": layers}
     files = [
-        FileEntry("oci-layout", encode_json({"imageLayoutVersion": "1.0.0"})),
-        FileEntry("index.json", encode_json(index)),
-        FileEntry("manifest.json", encode_json([docker])),
-        FileEntry(blob_path(image.manifest_digest), image.manifest),
+        LayerFileEntry("oci-layout", encode_json({"imageLayoutVersion": "1.0.0"})),
+        LayerFileEntry("index.json", encode_json(index)),
+        LayerFileEntry("manifest.json", encode_json([docker])),
+        LayerFileEntry(blob_path(image.manifest_digest), image.manifest),
     ]
-    files += [FileEntry(blob_path(digest), data) for digest, data in image.blobs.items()]
+    files += [LayerFileEntry(blob_path(digest), data) for digest, data in image.blobs.items()]
     return layer_tar(files)
 
 

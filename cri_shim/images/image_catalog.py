@@ -10,8 +10,8 @@ from typing import Any
 
 from component_base.rpc import Code, RpcError
 from cri_shim.images.content_store import ContentStore, chain_ids
-from cri_shim.images.image_documents import ImageIndex, parse
-from cri_shim.images.image_refs import Reference, parse_reference
+from cri_shim.images.image_documents import ImageIndex, decode_untrusted_json
+from cri_shim.images.image_refs import ImageReference, parse_reference
 from cri_shim.images.registry_types import INDEX_TYPES, MANIFEST_TYPES, Manifest
 
 MANAGED_LABELS = {"io.cri-containerd.image": "managed"}
@@ -55,7 +55,7 @@ class ImageInfo:
         """The image name in a container's status: with the digest if it is known."""
         return self.digests[0] if self.digests else self.id
 
-    def is_loaded_as(self, name: Reference) -> bool:
+    def is_loaded_as(self, name: ImageReference) -> bool:
         """Returns whether this image was built or loaded locally under the tag `name`, rather than pulled from a
         registry.
 
@@ -99,7 +99,7 @@ async def manifest_chain(digest: str, read: Callable[[str], Awaitable[Manifest]]
         document = manifest.document()
         if manifest.media_type not in INDEX_TYPES and "manifests" not in document:
             return chain
-        parse(manifest.body, ImageIndex, "the image index")
+        decode_untrusted_json(manifest.body, ImageIndex, "the image index")
         digest = choose_platform(document, architecture)["digest"]
     raise ValueError("the image's indexes are nested too deeply")
 

@@ -67,7 +67,7 @@ class ImageConfig(Struct):
     rootfs: RootFilesystem = RootFilesystem()
 
 
-def parse(data: bytes, schema: type[T], description: str) -> T:
+def decode_untrusted_json(data: bytes, schema: type[T], description: str) -> T:
     """Decodes untrusted JSON. Raises ValueError that includes `description` and the invalid field."""
     if len(data) > MAX_DOCUMENT_BYTES or sum(map(data.count, (b",", b"[", b"{"))) > MAX_VALUES:
         raise ValueError(f"{description} has more than {MAX_DOCUMENT_BYTES} bytes or {MAX_VALUES} values")

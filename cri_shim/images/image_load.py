@@ -15,7 +15,7 @@ from itertools import product
 from pathlib import Path
 from typing import IO, Any, BinaryIO, cast
 
-from component_base.size_limits import TooLarge, decompress
+from component_base.size_limits import SizeLimitExceededError, decompress
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import (
     CONFIG_TYPE,
@@ -23,11 +23,11 @@ from cri_shim.images.image_build import (
     MANIFEST_TYPE,
     BuiltImage,
     blob_path,
-    digest_of,
     encode_manifest,
+    sha256_digest,
 )
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, PINNED_LABEL, choose_platform, manifest_chain
-from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, ImageManifest, parse
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, ImageManifest, decode_untrusted_json
 from cri_shim.images.image_refs import parse_reference, resolve_archive_name
 from cri_shim.images.registry_types import Manifest
 
@@ -40,7 +40,7 @@ CORRUPT_ARCHIVE_ERRORS = (
     EOFError,
     zlib.error,
     tarfile.TarError,
-    TooLarge,
+    SizeLimitExceededError,
 )
 
 CHUNK = 1 << 20
@@ -137,7 +137,7 @@ def read_document(files: ImageFiles, name: str) -> bytes:
     with files.open(name) as file:
         data = file.read(MAX_DOCUMENT_BYTES + 1)
     if len(data) > MAX_DOCUMENT_BYTES:
-        raise TooLarge(MAX_DOCUMENT_BYTES, name)
+        raise SizeLimitExceededError(MAX_DOCUMENT_BYTES, name)
     return decompress(data, MAX_DOCUMENT_BYTES) if data[:2] == b"\x1f\x8b" else data
 
 
@@ -264,7 +264,7 @@ class ImageLoader:
             name_labels = (
                 labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}
             )  # cannot be re-pulled
-            await self._content.set_name(name, media_type, digest_of(manifest), len(manifest), name_labels, lease)
+            await self._content.set_name(name, media_type, sha256_digest(manifest), len(manifest), name_labels, lease)
 
     async def _store_file(self, files: ImageFiles, name: str, lease: str) -> dict[str, Any]:
         """Copies a file of the archive into the content store; returns its descriptor, whose media type is a
@@ -290,7 +290,7 @@ class ImageLoader:
 
 
 def _blob_digests(manifest: bytes) -> list[str]:
-    parsed = parse(manifest, ImageManifest, "the manifest")
+    parsed = decode_untrusted_json(manifest, ImageManifest, "the manifest")
     return [blob.digest for blob in (parsed.config, *parsed.layers)]
 
 

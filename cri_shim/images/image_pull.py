@@ -12,12 +12,12 @@ from component_base.locks import KeyedLocks
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
 from cri_shim.images.content_store import ContentStore
-from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_build import sha256_digest
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, manifest_chain
-from cri_shim.images.image_documents import BlobDescriptor, ImageManifest, parse
-from cri_shim.images.image_refs import Reference, parse_reference
+from cri_shim.images.image_documents import BlobDescriptor, ImageManifest, decode_untrusted_json
+from cri_shim.images.image_refs import ImageReference, parse_reference
 from cri_shim.images.registry_hosts import RegistryHosts
-from cri_shim.images.registry_types import Credentials, Manifest, RegistryError
+from cri_shim.images.registry_types import Manifest, RegistryCredentials, RegistryError
 
 logger = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -65,9 +65,9 @@ class ImagePuller:
         self._hosts = hosts
         #: One lock for each image, and for each blob.
         self._locks = KeyedLocks()
-        self._progress: dict[Reference, PullProgress] = {}
+        self._progress: dict[ImageReference, PullProgress] = {}
 
-    async def pull(self, text: str, credentials: Credentials | None = None) -> str:
+    async def pull(self, text: str, credentials: RegistryCredentials | None = None) -> str:
         """Pulls an image and returns its ID (config digest). Raises ValueError, RegistryError or RpcError."""
         # Imported late, with its HTTP client: many nodes never pull.
         from cri_shim.images.registry_client import RegistryClient
@@ -80,7 +80,7 @@ class ImagePuller:
             finally:
                 await client.close()
 
-    async def copy(self, source: ImageSource, reference: Reference, loaded_at: float) -> None:
+    async def copy(self, source: ImageSource, reference: ImageReference, loaded_at: float) -> None:
         """Copies an image from another node, keeping its `loaded_at` time. Raises RegistryError or RpcError."""
         async with self._locks.for_key(reference):
             await self._pull(source, reference, {LOADED_LABEL: str(loaded_at)})
@@ -92,7 +92,7 @@ class ImagePuller:
         except ValueError:
             return ""
 
-    async def _pull(self, source: ImageSource, reference: Reference, load_labels: Mapping[str, str]) -> str:
+    async def _pull(self, source: ImageSource, reference: ImageReference, load_labels: Mapping[str, str]) -> str:
         progress = self._progress[reference] = PullProgress()
         try:
             async with self._content.lease() as lease:
@@ -112,7 +112,7 @@ class ImagePuller:
         logger.info("pulled %s as %s", reference, config_digest)
         return config_digest
 
-    async def _fetch_manifests(self, source: ImageSource, reference: Reference, lease: str) -> list[Manifest]:
+    async def _fetch_manifests(self, source: ImageSource, reference: ImageReference, lease: str) -> list[Manifest]:
         top_digest = await self._retry(source.resolve)
         # Stored manifests are reused only within their repository. Digests appear in Node and pod status, and any
         # registry could otherwise claim a private image of this node by returning its digest.
@@ -121,7 +121,7 @@ class ImagePuller:
         async def read(digest: str) -> Manifest:
             if is_known and await self._content.lease_if_present(digest, lease):
                 with suppress(RpcError):
-                    if digest_of(body := await self._content.read(digest)) == digest:
+                    if sha256_digest(body := await self._content.read(digest)) == digest:
                         return Manifest.of(body)
             return await self._retry(lambda: source.manifest(digest))
 
@@ -142,7 +142,7 @@ class ImagePuller:
     ) -> str:
         if not manifest.document().keys() >= {"config", "layers"}:
             raise RegistryError("the manifest is neither an OCI image nor a Docker image of schema 2")
-        parsed = parse(manifest.body, ImageManifest, "the manifest")
+        parsed = decode_untrusted_json(manifest.body, ImageManifest, "the manifest")
         blobs = {blob.digest: blob for blob in (parsed.config, *parsed.layers)}
         progress.total_bytes = sum(blob.size for blob in blobs.values())
         progress.layers = len(parsed.layers)

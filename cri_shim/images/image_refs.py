@@ -14,7 +14,7 @@ LOCAL_DOMAIN = "skiff.local"
 
 
 @dataclass(frozen=True, slots=True)
-class Reference:
+class ImageReference:
     domain: str
     repository: str
     tag: str = ""
@@ -38,7 +38,7 @@ class Reference:
         return f"{text}@{self.digest}" if self.digest else text
 
 
-def parse_reference(text: str) -> Reference:
+def parse_reference(text: str) -> ImageReference:
     """Parses and normalizes an image reference. Raises ValueError."""
     error_message = f"{text!r} is not a valid image reference"
     rest, _, digest = text.partition("@")
@@ -66,7 +66,7 @@ def parse_reference(text: str) -> Reference:
         raise ValueError(f"{error_message}: bad repository name")
     if not tag and not digest:
         tag = "latest"
-    return Reference(domain, repository, tag, digest)
+    return ImageReference(domain, repository, tag, digest)
 
 
 _ARCHIVE_SUFFIXES = re.compile(r"(\.(tar|tgz|tbz2?|txz|gz|bz2|xz|zst|oci))+\Z", re.IGNORECASE)

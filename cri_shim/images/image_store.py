@@ -10,8 +10,8 @@ from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
 from component_base.rng import system_rng
 from component_base.rpc import RUNTIME_MESSAGE_BYTES
-from cri_shim.containerd_client import Containerd
-from cri_shim.images.built_in import GO_ARCHITECTURES, pause_image, toolbox_image
+from cri_shim.containerd_client import ContainerdClient
+from cri_shim.images.builtin_images import GO_ARCHITECTURES, pause_image, toolbox_image
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_load import ImageLoader
@@ -23,7 +23,7 @@ from cri_shim.settings import NAMESPACE
 class ImageStore:
     """The images of one containerd. Raises ArchiveError, ValueError, RegistryError and RpcError."""
 
-    def __init__(self, containerd: Containerd, mirrors: Mapping[str, str] | None = None) -> None:
+    def __init__(self, containerd: ContainerdClient, mirrors: Mapping[str, str] | None = None) -> None:
         self.machine = platform.machine()
         self.architecture = GO_ARCHITECTURES.get(self.machine, self.machine)
         content = ContentStore(containerd, SystemClock(), system_rng(), repair=True)
@@ -59,6 +59,6 @@ async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None)
     """Connects to containerd's image store. `mirrors` maps registry hosts to mirror URLs."""
     channel = Http2Channel(containerd, max_message_bytes=RUNTIME_MESSAGE_BYTES)
     try:
-        yield ImageStore(Containerd(channel, NAMESPACE), mirrors)
+        yield ImageStore(ContainerdClient(channel, NAMESPACE), mirrors)
     finally:
         await channel.close()

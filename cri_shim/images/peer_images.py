@@ -17,13 +17,13 @@ from msgspec import convert
 from apimachinery import Obj
 from component_base.rpc import RpcError
 from component_base.size_limits import read_limited
-from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_build import sha256_digest
 from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, BlobDescriptor
 from cri_shim.images.image_pull import ImagePuller
-from cri_shim.images.image_refs import Reference
+from cri_shim.images.image_refs import ImageReference
 from cri_shim.images.registry_types import Manifest, RegistryError
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from kubeclient.views import NodeWithKubelet
 
@@ -48,7 +48,7 @@ class PeerImage:
     async def manifest(self, digest: str) -> Manifest:
         async with self.blob(BlobDescriptor(digest, MAX_DOCUMENT_BYTES)) as chunks:
             body = await read_limited(chunks, MAX_DOCUMENT_BYTES)
-        if digest_of(body) != digest:
+        if sha256_digest(body) != digest:
             raise RegistryError(f"{self.kubelet.config.server} returned a manifest that does not match {digest}")
         return Manifest(self.descriptor["mediaType"], digest, body)
 
@@ -61,7 +61,9 @@ class PeerImage:
             raise RegistryError(f"{self.kubelet.config.server} failed to serve {digest}: {error}") from error
 
 
-async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Reference, newer_than: float) -> bool:
+async def copy_newer_image_from_peers(
+    flags: Mapping[str, Any], puller: ImagePuller, image: ImageReference, newer_than: float
+) -> bool:
     """Copies the newest version of `image` from another node, if it was loaded there after the time `newer_than`.
 
     Returns whether an image was copied.

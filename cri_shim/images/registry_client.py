@@ -9,12 +9,12 @@ from typing import TypeVar
 
 import httpx
 
-from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_build import sha256_digest
 from cri_shim.images.image_documents import BlobDescriptor
-from cri_shim.images.image_refs import Reference
-from cri_shim.images.registry_hosts import Endpoint
+from cri_shim.images.image_refs import ImageReference
+from cri_shim.images.registry_hosts import RegistryEndpoint
 from cri_shim.images.registry_session import RegistrySession
-from cri_shim.images.registry_types import MANIFEST_TYPES, Credentials, Manifest, RegistryError
+from cri_shim.images.registry_types import MANIFEST_TYPES, Manifest, RegistryCredentials, RegistryError
 
 logger = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -28,9 +28,11 @@ _SHA256 = re.compile("sha256:[0-9a-f]{64}")
 class RegistryClient:
     """A client for one image and one set of credentials. All methods raise RegistryError."""
 
-    def __init__(self, reference: Reference, credentials: Credentials | None, endpoints: Sequence[Endpoint]) -> None:
+    def __init__(
+        self, reference: ImageReference, credentials: RegistryCredentials | None, endpoints: Sequence[RegistryEndpoint]
+    ) -> None:
         self._reference = reference
-        self._sessions = [RegistrySession(each, reference, credentials or Credentials()) for each in endpoints]
+        self._sessions = [RegistrySession(each, reference, credentials or RegistryCredentials()) for each in endpoints]
         #: The manifest that `resolve` had to download.
         self._resolved: Manifest | None = None
 
@@ -130,8 +132,8 @@ async def _get_manifest(session: RegistrySession, tag_or_digest: str) -> Manifes
         body = response.content
     if body.lstrip().startswith(b"<"):
         raise RegistryError(f"{host} returned a web page instead of a manifest; check the address and any HTTP proxy")
-    if tag_or_digest.startswith("sha256:") and digest_of(body) != tag_or_digest:
-        raise RegistryError(f"the manifest from {host} has digest {digest_of(body)}, not {tag_or_digest}")
+    if tag_or_digest.startswith("sha256:") and sha256_digest(body) != tag_or_digest:
+        raise RegistryError(f"the manifest from {host} has digest {sha256_digest(body)}, not {tag_or_digest}")
     try:
         return Manifest.of(body)
     except ValueError as error:

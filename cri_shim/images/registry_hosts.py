@@ -26,7 +26,7 @@ DIAL_TIMEOUT_SECONDS = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class RegistryEndpoint:
     """A registry or mirror that serves the OCI distribution API.
 
     `url` is the API root, such as https://mirror.example/v2.
@@ -75,10 +75,10 @@ class RegistryHosts:
     insecure: Sequence[str] = ()
     directory: Path = HOSTS_DIRECTORY
 
-    def endpoints(self, registry: str) -> list[Endpoint]:
+    def endpoints(self, registry: str) -> list[RegistryEndpoint]:
         """Returns a registry's endpoints in the order in which to try them."""
         configured = self._configured_endpoints(registry)
-        mirrors = [Endpoint(url) for url in _mirror_urls(self.mirrors.get(registry, ""))]
+        mirrors = [RegistryEndpoint(url) for url in _mirror_urls(self.mirrors.get(registry, ""))]
         if not mirrors:
             return configured
         # The flag decides how its host is addressed; certificates and headers for that host still apply.
@@ -111,7 +111,7 @@ class RegistryHosts:
                 (target / path.name).symlink_to(path)
         return target
 
-    def _configured_endpoints(self, registry: str) -> list[Endpoint]:
+    def _configured_endpoints(self, registry: str) -> list[RegistryEndpoint]:
         candidates = [self.directory / name for name in (_directory_name(registry), registry, ANY_REGISTRY)]
         directory = candidates[0]
         try:
@@ -125,7 +125,7 @@ class RegistryHosts:
             # containerd ignores such a file, and so bypasses the mirrors that it names.
             raise ValueError(f"cannot use {directory / 'hosts.toml'}: {error}") from error
 
-    def _default_endpoints(self, registry: str, template: Endpoint) -> list[Endpoint]:
+    def _default_endpoints(self, registry: str, template: RegistryEndpoint) -> list[RegistryEndpoint]:
         plain = replace(template, url=f"http://{api_host(registry)}/v2")
         secure = replace(template, url=f"https://{api_host(registry)}/v2")
         if registry in self.insecure:
@@ -181,7 +181,7 @@ def _read_directory(directory: Path) -> _HostsFile:
     return hosts_file
 
 
-def _endpoint(url: str, table: _HostTable, directory: Path) -> Endpoint:
+def _endpoint(url: str, table: _HostTable, directory: Path) -> RegistryEndpoint:
     parts = urlsplit(url if "://" in url else f"https://{url}")
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError("a host must look like https://mirror.example:5000")
@@ -191,7 +191,7 @@ def _endpoint(url: str, table: _HostTable, directory: Path) -> Endpoint:
     ca_files = [table.ca] if isinstance(table.ca, str) else table.ca
     clients = [table.client] if isinstance(table.client, str) else table.client
     pairs = [(client, "") if isinstance(client, str) else client for client in clients]
-    return Endpoint(
+    return RegistryEndpoint(
         url=f"{parts.scheme}://{api_host(parts.netloc)}{path}",
         capabilities=table.capabilities or ("pull", "resolve"),
         ca_files=[str(directory / name) for name in ca_files],
@@ -202,7 +202,7 @@ def _endpoint(url: str, table: _HostTable, directory: Path) -> Endpoint:
     )
 
 
-def _render(endpoints: Sequence[Endpoint]) -> str:
+def _render(endpoints: Sequence[RegistryEndpoint]) -> str:
     """Returns a hosts.toml for these endpoints."""
     *mirrors, server = endpoints
     lines = [] if server.is_local else [f"server = {json.dumps(server.url)}"]
@@ -214,7 +214,7 @@ def _render(endpoints: Sequence[Endpoint]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _render_table(endpoint: Endpoint, header_table: str) -> list[str]:
+def _render_table(endpoint: RegistryEndpoint, header_table: str) -> list[str]:
     values = {
         "override_path": True,
         "capabilities": endpoint.capabilities,

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from cri_shim.images.image_documents import parse
+from cri_shim.images.image_documents import decode_untrusted_json
 
 MAX_REASON_LENGTH = 500
 MAX_CHALLENGE_LENGTH = 8192
@@ -48,7 +48,7 @@ def error_reason(body: bytes, *, allow_text: bool) -> str:
     Without `allow_text`, only the error formats of registries and token services are read.
     """
     try:
-        document = parse(body, _ErrorBody, "the error")
+        document = decode_untrusted_json(body, _ErrorBody, "the error")
         messages = [str(error.message or error.code or "") for error in document.errors]
         reason = "; ".join(messages) or document.details or document.error_description
     except ValueError:

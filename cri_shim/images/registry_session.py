@@ -16,13 +16,13 @@ from typing import Any
 import httpx
 
 from component_base.proxied_http import EnvironmentProxyTransport
-from component_base.size_limits import STREAMED, TooLarge, limited_client, read_response
+from component_base.size_limits import STREAMED, SizeLimitExceededError, limited_client, read_response
 from component_base.tls_contexts import insecure_context, system_context
-from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, parse
-from cri_shim.images.image_refs import Reference
-from cri_shim.images.registry_hosts import HOSTS_DIRECTORY, Endpoint, api_host, is_loopback
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, decode_untrusted_json
+from cri_shim.images.image_refs import ImageReference
+from cri_shim.images.registry_hosts import HOSTS_DIRECTORY, RegistryEndpoint, api_host, is_loopback
 from cri_shim.images.registry_responses import error_reason, parse_challenges
-from cri_shim.images.registry_types import Credentials, RegistryError
+from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 
 #: The limit for redirects and authentication challenges of one request, together.
 MAX_HOPS = 20
@@ -54,7 +54,7 @@ class _BatchingSSLObject(ssl.SSLObject):
 class RegistrySession:
     """The connections and tokens of one pull at one endpoint."""
 
-    def __init__(self, endpoint: Endpoint, reference: Reference, credentials: Credentials) -> None:
+    def __init__(self, endpoint: RegistryEndpoint, reference: ImageReference, credentials: RegistryCredentials) -> None:
         self.endpoint = endpoint
         self._reference = reference
         self._credentials = credentials
@@ -89,11 +89,11 @@ class RegistrySession:
             async with aclosing(await self._follow(method, httpx.URL(url), headers, streamed)) as response:
                 if method != "HEAD" and response.status_code not in (200, 206):
                     body = b""
-                    with suppress(httpx.HTTPError, TooLarge):
+                    with suppress(httpx.HTTPError, SizeLimitExceededError):
                         body = (await read_response(response, MAX_ERROR_BYTES) if streamed else response).content
                     raise self._status_error(response, body)
                 yield response
-        except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TooLarge) as error:
+        except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, SizeLimitExceededError) as error:
             interrupted = isinstance(error, httpx.ReadError | httpx.RemoteProtocolError)
             message = f"registry {self.endpoint.host} cannot be read: {self._describe_error(error)}"
             raise RegistryError(message, retry_after=0 if interrupted else None) from error
@@ -113,7 +113,7 @@ class RegistrySession:
                 url = url.copy_with(scheme="http")
                 continue
             challenges = parse_challenges(response.headers.get_list("www-authenticate"))
-            credentials = self._credentials if self._is_endpoint(url) else Credentials()
+            credentials = self._credentials if self._is_endpoint(url) else RegistryCredentials()
             can_log_in = "bearer" in challenges or ("basic" in challenges and credentials.username)
             if response.next_request is not None:
                 await response.aclose()
@@ -160,7 +160,7 @@ class RegistrySession:
             raise RegistryError(f"cannot load {file} for registry {self.endpoint.host}: {error}") from error
         return context
 
-    async def _authorize(self, challenges: Mapping[str, Mapping[str, str]], credentials: Credentials) -> str:
+    async def _authorize(self, challenges: Mapping[str, Mapping[str, str]], credentials: RegistryCredentials) -> str:
         """Returns the Authorization header for a Bearer challenge, or else for a Basic one."""
         if "bearer" not in challenges:
             return f"Basic {base64.b64encode(f'{credentials.username}:{credentials.password}'.encode()).decode()}"
@@ -171,7 +171,7 @@ class RegistrySession:
             message = f"{service} returned {code}: {reason or httpx.codes.get_reason_phrase(code)}"
             raise RegistryError(message, denied=code < 500 and code != 429, retry_after=_retry_after(response))
         try:
-            document = parse(response.content, dict, f"the response of {service}")
+            document = decode_untrusted_json(response.content, dict, f"the response of {service}")
         except ValueError as error:
             raise RegistryError(str(error)) from error
         token = document.get("token") or document.get("access_token")
@@ -180,7 +180,7 @@ class RegistrySession:
             raise RegistryError(f"{service} returned no valid token", denied=True)
         return f"Bearer {token.strip()}"
 
-    async def _request_token(self, challenge: Mapping[str, str], credentials: Credentials) -> httpx.Response:
+    async def _request_token(self, challenge: Mapping[str, str], credentials: RegistryCredentials) -> httpx.Response:
         realm = httpx.URL(challenge.get("realm", ""))
         if realm.scheme not in ("http", "https"):
             raise RegistryError(f"registry {self.endpoint.host} names no valid token service", denied=True)

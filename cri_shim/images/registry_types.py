@@ -5,8 +5,8 @@ import binascii
 from dataclasses import dataclass
 from typing import Any
 
-from cri_shim.images.image_build import INDEX_TYPE, MANIFEST_TYPE, digest_of
-from cri_shim.images.image_documents import parse
+from cri_shim.images.image_build import INDEX_TYPE, MANIFEST_TYPE, sha256_digest
+from cri_shim.images.image_documents import decode_untrusted_json
 
 MANIFEST_TYPES = (
     "application/vnd.oci.image.index.v1+json",
@@ -33,14 +33,16 @@ class RegistryError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Credentials:
+class RegistryCredentials:
     username: str = ""
     password: str = ""
     identity_token: str = ""
     registry_token: str = ""
 
     @classmethod
-    def decode(cls, username: str, password: str, auth: str, identity_token: str, registry_token: str) -> "Credentials":
+    def decode(
+        cls, username: str, password: str, auth: str, identity_token: str, registry_token: str
+    ) -> "RegistryCredentials":
         if auth and not username:
             try:
                 username, _, password = base64.b64decode(auth, validate=True).decode().rstrip("\0").partition(":")
@@ -58,9 +60,9 @@ class Manifest:
     @classmethod
     def of(cls, body: bytes) -> "Manifest":
         """Wraps a manifest or an index. Only OCI's may omit their media type. Raises ValueError."""
-        document = parse(body, dict, "the manifest")
+        document = decode_untrusted_json(body, dict, "the manifest")
         default_type = INDEX_TYPE if "manifests" in document else MANIFEST_TYPE
-        return cls(str(document.get("mediaType") or default_type), digest_of(body), body)
+        return cls(str(document.get("mediaType") or default_type), sha256_digest(body), body)
 
     def document(self) -> dict[str, Any]:
-        return parse(self.body, dict, "the manifest")
+        return decode_untrusted_json(self.body, dict, "the manifest")

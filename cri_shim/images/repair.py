@@ -23,7 +23,7 @@ def _option(mounts: Sequence[pb.Mount], name: str) -> str:
     return dict(option.partition("=")[::2] for option in mounts[0].options).get(name, "")
 
 
-def top_directory(mounts: Sequence[pb.Mount]) -> Path:
+def snapshot_upper_directory(mounts: Sequence[pb.Mount]) -> Path:
     """Returns the writable directory of an active snapshot."""
     return Path(_option(mounts, "upperdir") or mounts[0].source)
 
@@ -64,7 +64,7 @@ def _same_content(first: Path, second: Path, file_type: int) -> bool:
     return file_type != stat.S_IFREG or filecmp.cmp(first, second, shallow=False)
 
 
-def is_intact(blob: Path) -> bool:
+def is_blob_intact(blob: Path) -> bool:
     """Returns whether the file blobs/ALGORITHM/HEX has the digest that its path names. Blocks."""
     try:
         with blob.open("rb") as file:

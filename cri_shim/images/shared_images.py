@@ -12,7 +12,7 @@ from component_base.rpc import CallContext, Code, RpcError
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_pull import ImagePuller
-from cri_shim.images.image_refs import Reference, parse_reference
+from cri_shim.images.image_refs import ImageReference, parse_reference
 from skiff_pb.images import shared_pb2 as shared
 
 
@@ -27,13 +27,13 @@ class SharedImages:
         self._puller = puller
         self._flags = flags
 
-    async def copy_newer(self, image: Reference, newer_than: float) -> bool:
+    async def copy_newer(self, image: ImageReference, newer_than: float) -> bool:
         """Copies an image from another node that loaded it after `newer_than`. Returns whether it did."""
         if not self._flags["kubeconfig"]:
             return False
         from cri_shim.images import peer_images  # it takes 9 MB, and few nodes need it
 
-        return await peer_images.copy_newer(self._flags, self._puller, image, newer_than)
+        return await peer_images.copy_newer_image_from_peers(self._flags, self._puller, image, newer_than)
 
     async def read(self, request: shared.ReadRequest, _: CallContext) -> AsyncIterator[shared.ReadResponse]:
         image = await self._images.find(request.image)

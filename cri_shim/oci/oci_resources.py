@@ -7,7 +7,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 
 @dataclass(frozen=True, slots=True)
-class HostTraits:
+class HostFeatures:
     """The host properties that affect OCI runtime specs, such as the cgroup version and driver.
 
     Detected once at startup, or set by tests.
@@ -33,12 +33,12 @@ class HostTraits:
     volatile_layers: bool = False
 
 
-def oom_score_adj(requested: int, traits: HostTraits) -> int:
+def oom_score_adj(requested: int, traits: HostFeatures) -> int:
     """Clamps an oom_score_adj: without CAP_SYS_RESOURCE, the kernel rejects values below the shim's own."""
     return requested if traits.oom_score_floor is None else max(requested, traits.oom_score_floor)
 
 
-def linux_resources(resources: cri.LinuxContainerResources, traits: HostTraits) -> dict[str, Any]:
+def linux_resources(resources: cri.LinuxContainerResources, traits: HostFeatures) -> dict[str, Any]:
     cpu = {
         "shares": resources.cpu_shares,
         "quota": resources.cpu_quota,
@@ -62,7 +62,7 @@ def linux_resources(resources: cri.LinuxContainerResources, traits: HostTraits) 
     return result
 
 
-def cgroups_path(parent: str, container_id: str, traits: HostTraits) -> str:
+def cgroups_path(parent: str, container_id: str, traits: HostFeatures) -> str:
     if traits.systemd_cgroup:
         slice_name = parent.rstrip("/").rpartition("/")[2] or "system.slice"
         return f"{slice_name}:cri-skiff:{container_id}"

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.oci.oci_resources import HostFeatures
 from skiff_pb.cri import runtime_pb2 as cri
 
 ALL_CAPABILITIES = tuple(
@@ -67,7 +67,7 @@ def default_seccomp_profile(capabilities: Collection[str], architecture: str) ->
     }
 
 
-def capability_sets(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> dict[str, list[str]]:
+def capability_sets(context: cri.LinuxContainerSecurityContext, traits: HostFeatures) -> dict[str, list[str]]:
     """Returns the five Linux capability sets for a container's OCI spec, omitting capabilities that the shim itself
     lacks and so cannot grant.
     """
@@ -101,7 +101,7 @@ def _normalize_capabilities(names: Any) -> set[str]:
 def seccomp_config(
     context: cri.LinuxContainerSecurityContext | cri.LinuxSandboxSecurityContext,
     granted_capabilities: list[str],
-    traits: HostTraits,
+    traits: HostFeatures,
     read_profile: Callable[[str], str],
 ) -> dict[str, Any]:
     """Returns the seccomp entry for an OCI spec's `linux`; empty for Unconfined. Raises ValueError if unsupported."""
@@ -122,7 +122,7 @@ def seccomp_config(
     return {"seccomp": loaded}
 
 
-def apparmor_profile_name(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> str:
+def apparmor_profile_name(context: cri.LinuxContainerSecurityContext, traits: HostFeatures) -> str:
     """Returns the profile's name, "" for unconfined. Raises ValueError for a profile that this host does
     not support.
     """
@@ -138,7 +138,7 @@ def apparmor_profile_name(context: cri.LinuxContainerSecurityContext, traits: Ho
     return "" if context.privileged else traits.apparmor_default
 
 
-def user_namespace_mappings(options: cri.NamespaceOption, traits: HostTraits) -> dict[str, Any]:
+def user_namespace_mappings(options: cri.NamespaceOption, traits: HostFeatures) -> dict[str, Any]:
     """Returns the ID mappings for an OCI spec's `linux`; empty without a user namespace. Raises ValueError if
     unsupported.
     """

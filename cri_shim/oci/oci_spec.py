@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from cri_shim.oci.oci_resources import HostTraits, cgroups_path, linux_resources, oom_score_adj
+from cri_shim.oci.oci_resources import HostFeatures, cgroups_path, linux_resources, oom_score_adj
 from cri_shim.oci.oci_security import (
     MASKED_PATHS,
     READONLY_PATHS,
@@ -48,7 +48,7 @@ CdiEdits = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class ContainerInputs:
+class ContainerSpecInputs:
     """Everything needed to generate a container's OCI runtime spec, such as its CRI config and its sandbox."""
 
     container_id: str
@@ -70,7 +70,7 @@ def sandbox_spec(
     sandbox_id: str,
     config: cri.PodSandboxConfig,
     netns: str,
-    traits: HostTraits,
+    traits: HostFeatures,
     read_profile: Callable[[str], str],
     userns: str = "",
 ) -> dict[str, Any]:
@@ -145,7 +145,9 @@ def sandbox_sysctls(config: cri.PodSandboxConfig) -> dict[str, str]:
     return sysctls
 
 
-def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Callable[[str], str]) -> dict[str, Any]:
+def container_spec(
+    inputs: ContainerSpecInputs, traits: HostFeatures, read_profile: Callable[[str], str]
+) -> dict[str, Any]:
     config, context = inputs.config, inputs.config.linux.security_context
     caps = capability_sets(context, traits)
     resources = linux_resources(config.linux.resources, traits)
@@ -190,7 +192,7 @@ def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Ca
     return spec
 
 
-def _process_spec(inputs: ContainerInputs, caps: dict[str, list[str]], traits: HostTraits) -> dict[str, Any]:
+def _process_spec(inputs: ContainerSpecInputs, caps: dict[str, list[str]], traits: HostFeatures) -> dict[str, Any]:
     config = inputs.config
     image = inputs.image_config
     user: dict[str, Any] = {"uid": inputs.user.uid, "gid": inputs.user.gid}
@@ -229,7 +231,7 @@ def merge_environment(config: cri.ContainerConfig, image: Mapping[str, Any], hos
     return [f"{name}={value}" for name, value in entries.items()]
 
 
-def _container_namespaces(inputs: ContainerInputs, traits: HostTraits) -> list[dict[str, Any]]:
+def _container_namespaces(inputs: ContainerSpecInputs, traits: HostFeatures) -> list[dict[str, Any]]:
     options = inputs.config.linux.security_context.namespace_options
     if inputs.sandbox.pinned and options.pid == POD:
         raise ValueError("the container requests the pod's PID namespace, but the sandbox has no shared one")
@@ -271,7 +273,7 @@ def _base_mounts(*, privileged: bool, cgroup: bool) -> list[dict[str, Any]]:
     return [*mounts, _mount("cgroup", "/sys/fs/cgroup", *safe, "relatime", access)] if cgroup else mounts
 
 
-def _mounts(inputs: ContainerInputs, traits: HostTraits) -> list[dict[str, Any]]:
+def _mounts(inputs: ContainerSpecInputs, traits: HostFeatures) -> list[dict[str, Any]]:
     """Base mounts, then the shim's and the pod's; a pod's mount replaces others at the same path."""
     context = inputs.config.linux.security_context
     pod_targets = {mount.container_path.rstrip("/") or "/" for mount in inputs.config.mounts}

@@ -7,9 +7,9 @@ import logging
 from component_base.nft_monitor import watch_chain
 from component_base.tasks import wait_at_most
 from cri_shim.cni import CniError, parse_network_list
-from cri_shim.core import ShimContext
 from cri_shim.records import SandboxRecord
 from cri_shim.sandboxes.sandboxes import cni_attachment
+from cri_shim.shim_context import ShimContext
 
 logger = logging.getLogger(__name__)
 
@@ -18,7 +18,7 @@ SETTLE_SECONDS = 0.2
 RETRY_SECONDS = 30.0
 
 
-async def maintain(core: ShimContext) -> None:
+async def maintain_host_port_rules(core: ShimContext) -> None:
     """Restores the hostPort NAT rules of running pods at startup and whenever the kernel reports a firewall flush.
 
     Runs until cancelled.

@@ -24,7 +24,7 @@ def render_resolv_conf(config: cri.DNSConfig) -> str | None:
     return "\n".join(lines) + "\n" if lines else None
 
 
-def prepare(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig) -> None:
+def prepare_sandbox_files(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig) -> None:
     root = settings.sandbox_root(sandbox_id)
     os.makedirs(root, mode=0o711, exist_ok=True)
     for name, text in (
@@ -41,7 +41,7 @@ def prepare(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfi
             mount("shm", shm, "tmpfs", MS_NOEXEC | MS_NOSUID | MS_NODEV, f"mode=1777,size={SHM_SIZE}")
 
 
-def release(settings: ShimSettings, sandbox_id: str) -> None:
+def release_sandbox_mounts(settings: ShimSettings, sandbox_id: str) -> None:
     """Unmounts everything in a stopped pod sandbox's state directory.
 
     Files such as resolv.conf stay until the sandbox is removed.
@@ -54,7 +54,7 @@ def release(settings: ShimSettings, sandbox_id: str) -> None:
 
 
 def remove(settings: ShimSettings, sandbox_id: str) -> None:
-    release(settings, sandbox_id)
+    release_sandbox_mounts(settings, sandbox_id)
     remove_tree(settings.sandbox_root(sandbox_id))
 
 

@@ -15,10 +15,10 @@ from component_base.arp import ETHERNET, build_gratuitous_arp
 from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls
 from cri_shim.backend import SandboxBackend
-from cri_shim.cni import Attachment, CniError, load_network_list, parse_network_list, pod_ips
-from cri_shim.core import ShimContext
+from cri_shim.cni import CniAttachment, CniError, load_network_list, parse_network_list, pod_ips
 from cri_shim.records import SandboxRecord
 from cri_shim.sandboxes import sandbox_files
+from cri_shim.shim_context import ShimContext
 from skiff_pb.cri import runtime_pb2 as cri
 
 logger = logging.getLogger(__name__)
@@ -27,7 +27,7 @@ INTERFACE = "eth0"
 PROTOCOLS = {cri.TCP: "tcp", cri.UDP: "udp", cri.SCTP: "sctp"}
 
 
-def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> Attachment:
+def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> CniAttachment:
     """Builds the arguments that CNI plugins receive for a pod sandbox, including the standard K8S_POD_* values."""
     metadata = config.metadata
     args = {
@@ -57,7 +57,7 @@ def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> Attac
         dns = config.dns_config
         lists = {"servers": dns.servers, "searches": dns.searches, "options": dns.options}
         capabilities["dns"] = {name: list(values) for name, values in lists.items()}
-    return Attachment(record.id, record.netns, INTERFACE, args, capabilities)
+    return CniAttachment(record.id, record.netns, INTERFACE, args, capabilities)
 
 
 def bandwidth_limits(annotations: Mapping[str, str]) -> dict[str, int]:
@@ -72,7 +72,7 @@ def bandwidth_limits(annotations: Mapping[str, str]) -> dict[str, int]:
     return limits
 
 
-class Sandboxes:
+class SandboxLifecycle:
     def __init__(self, shim: ShimContext, backend: SandboxBackend) -> None:
         self._shim = shim
         self._backend = backend
@@ -112,7 +112,7 @@ class Sandboxes:
         try:
             await self._backend.create(record, config)
             # CNI and runc each take a tenth of a second and are independent, so they run in parallel.
-            await tasks.all_of(self._attach_network(record, config), self._start_pause(record, config))
+            await tasks.wait_for_all(self._attach_network(record, config), self._start_pause(record, config))
             await shim.store.save(record)  # a record without a PID counts as incomplete, also after a restart
             shim.store.sandboxes[record.id] = record
             shim.store.live_sandboxes.add(record.id)
@@ -136,7 +136,7 @@ class Sandboxes:
         await send_gratuitous_arp(record.netns, INTERFACE, record.ips)
 
     async def _start_pause(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
-        await asyncio.to_thread(sandbox_files.prepare, self._shim.settings, record.id, config)
+        await asyncio.to_thread(sandbox_files.prepare_sandbox_files, self._shim.settings, record.id, config)
         await self._backend.start(record)
 
     async def _roll_back(self, record: SandboxRecord) -> None:
@@ -174,7 +174,7 @@ class Sandboxes:
         await self._backend.stop(record.id)
         if record.network_list:
             await self._detach_network(record)
-        await asyncio.to_thread(sandbox_files.release, shim.settings, record.id)
+        await asyncio.to_thread(sandbox_files.release_sandbox_mounts, shim.settings, record.id)
         if not record.stopped:
             record.stopped = True
             if record.id in shim.store.sandboxes:
@@ -184,7 +184,7 @@ class Sandboxes:
         """Runs CNI DEL and removes the network namespace, then clears `network_list` so that this runs only once."""
         network = parse_network_list(record.network_list, "the sandbox's record")
         attachment = cni_attachment(record, record.pod_config())
-        if not await asyncio.to_thread(linux_syscalls.is_pinned, record.netns):
+        if not await asyncio.to_thread(linux_syscalls.is_namespace_pinned, record.netns):
             attachment = replace(attachment, netns="")
         result = json.loads(record.cni_result) if record.cni_result else None
         await self._shim.cni.delete(network, attachment, result)

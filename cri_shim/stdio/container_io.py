@@ -28,7 +28,7 @@ DRAIN_SECONDS = 2.0
 MAX_REPLAY_CHUNKS = BACKLOG // 2
 
 
-class Subscriber:
+class AttachedClientQueue:
     """The queue of container output waiting to be sent to one attached client.
 
     A None item marks the end of the output.
@@ -81,7 +81,7 @@ class ContainerIO:
         self.stdout_path = os.path.join(directory, "stdout")
         self.stderr_path = "" if tty else os.path.join(directory, "stderr")
         self._readers: dict[int, OutputStream] = {}
-        self._subscribers: set[Subscriber] = set()
+        self._subscribers: set[AttachedClientQueue] = set()
         self._should_replay = replay
         self._stdin: FifoWriter | None = None
         self.drained = asyncio.Event()
@@ -117,12 +117,12 @@ class ContainerIO:
         for stream in self._readers.values():
             stream.spool.checkpoint(len(stream.framer.pending))
 
-    def subscribe(self, log_offset: int = -1) -> Subscriber:
+    def subscribe(self, log_offset: int = -1) -> AttachedClientQueue:
         """Attaches a client to the output.
 
         `log_offset` is how many log bytes it has read, as kubectl does since 1.36.
         """
-        subscriber = Subscriber(self._apply_backpressure)
+        subscriber = AttachedClientQueue(self._apply_backpressure)
         if self._should_replay:
             self._should_replay = False
             unfinished = ((stream.name, stream.framer.pending) for stream in self._readers.values())
@@ -136,7 +136,7 @@ class ContainerIO:
             subscriber.put(None)
         return subscriber
 
-    def unsubscribe(self, subscriber: Subscriber) -> None:
+    def unsubscribe(self, subscriber: AttachedClientQueue) -> None:
         self._subscribers.discard(subscriber)
         self._apply_backpressure()
 
@@ -148,7 +148,7 @@ class ContainerIO:
         self._backlog = 2 * BACKLOG
         self._apply_backpressure()
 
-    def _slow_subscribers(self) -> list[Subscriber]:
+    def _slow_subscribers(self) -> list[AttachedClientQueue]:
         return [subscriber for subscriber in self._subscribers if subscriber.queue.qsize() >= self._backlog]
 
     def _apply_backpressure(self) -> None:

@@ -20,7 +20,7 @@ MAX_LINE = 16 << 10
 _ENTRY = re.compile(rb"^\S+ (stdout|stderr) ([FP]) (.*)\n", re.MULTILINE)
 
 
-def timestamp(nanoseconds: int) -> bytes:
+def format_rfc3339_nano(nanoseconds: int) -> bytes:
     """Formats epoch nanoseconds as RFC 3339 in UTC, with nine fractional digits."""
     seconds, fraction = divmod(nanoseconds, 1_000_000_000)
     return b"%04d-%02d-%02dT%02d:%02d:%02d.%09dZ" % (*time.gmtime(seconds)[:6], fraction)
@@ -40,7 +40,7 @@ def logged_bytes(lines: bytes, stream: str) -> int:
 def log_line(stream: str, now_ns: int, text: bytes) -> bytes:
     """Formats one CRI log line. If `text` has no trailing newline, the line is tagged as partial."""
     tag = b"F" if text.endswith(b"\n") else b"P"
-    return b"%b %b %b %b\n" % (timestamp(now_ns), stream.encode(), tag, text.removesuffix(b"\n"))
+    return b"%b %b %b %b\n" % (format_rfc3339_nano(now_ns), stream.encode(), tag, text.removesuffix(b"\n"))
 
 
 class LogFramer:
@@ -52,7 +52,7 @@ class LogFramer:
 
     def feed(self, data: bytes, now_ns: int) -> bytes:
         *lines, rest = (self.pending + data).split(b"\n")
-        prefix = timestamp(now_ns) + b" " + self._stream
+        prefix = format_rfc3339_nano(now_ns) + b" " + self._stream
         output: list[bytes] = []
         for line in lines:
             line = self._split_long_line(line, prefix, output)

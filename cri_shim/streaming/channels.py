@@ -16,7 +16,7 @@ from typing import Any
 
 from component_base.rpc import RpcError
 from serving.streaming.pipes import WebSocketPipe
-from serving.streaming.spdy_session import InputBuffer, SpdySession, SpdyStream, put_newest
+from serving.streaming.spdy_session import InputBuffer, SpdySession, SpdyStream, put_dropping_oldest
 from skiff_pb.cri import runtime_pb2 as cri
 
 SPDY_VERSIONS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
@@ -109,7 +109,7 @@ class CommandChannels:
             await kill(signal.SIGHUP)
 
 
-def status_bytes(exit_code: int, failure: str | None, version: str) -> bytes:
+def encode_exec_exit_status(exit_code: int, failure: str | None, version: str) -> bytes:
     """Encodes the result of an exec or attach session for its error channel, in the format of the remote command
     protocol `version`.
     """
@@ -131,7 +131,7 @@ def put_resize(queue: asyncio.Queue[tuple[int, int]], message: Any) -> None:
     """Queues a terminal resize message, unless it is invalid. A full queue drops its oldest entry."""
     width, height = (message.get(name) if isinstance(message, dict) else None for name in ("Width", "Height"))
     if isinstance(width, int) and isinstance(height, int) and 0 < width < 65536 and 0 < height < 65536:
-        put_newest(queue, (width, height))
+        put_dropping_oldest(queue, (width, height))
 
 
 async def spdy_channels(session: SpdySession, options: RequestedStreams, version: str) -> CommandChannels:

@@ -19,9 +19,9 @@ from websockets.exceptions import WebSocketException
 
 from component_base.clock import Clock
 from component_base.hosts import join_host_port
-from component_base.listening.guard import Guard
-from component_base.listening.heads import HeadError, StreamHead, read_head
+from component_base.listening.connection_guard import ConnectionGuard
 from component_base.listening.listener import Listener, start_stream_server
+from component_base.listening.request_headers import InvalidRequestHeadError, ParsedRequestHead, read_head
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
 from cri_shim.streaming.channels import (
@@ -29,8 +29,8 @@ from cri_shim.streaming.channels import (
     WEBSOCKET_VERSIONS,
     CommandChannels,
     RequestedStreams,
+    encode_exec_exit_status,
     spdy_channels,
-    status_bytes,
     websocket_channels,
 )
 from serving.byte_streams import CLIENT_LINGER_SECONDS, ClientStream
@@ -103,7 +103,7 @@ class StreamingServer:
         self._requests[token] = StreamRequest(kind, target, streams, tuple(command), tuple(ports), now + TOKEN_LIFETIME)
         return f"{self._base_url}/{kind}/{token}"
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard) -> None:
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: ConnectionGuard) -> None:
         connection = ConnectionPipe(reader, writer)
         linger = REJECTED_LINGER_SECONDS
         try:
@@ -121,7 +121,7 @@ class StreamingServer:
                 await _send_error(connection, 400, "the request must upgrade to SPDY/3.1 or websocket")
             if request is not None:
                 linger = CLIENT_LINGER_SECONDS
-        except HeadError as error:
+        except InvalidRequestHeadError as error:
             with contextlib.suppress(ConnectionError):
                 await _send_error(connection, error.status, str(error))
         except (ConnectionError, EOFError, TimeoutError, WebSocketException) as error:
@@ -142,7 +142,9 @@ class StreamingServer:
             replace(request, log_offset=int(log_offset)) if log_offset != query and log_offset.isdecimal() else request
         )
 
-    async def _serve_websocket(self, head: StreamHead, request: StreamRequest, connection: ConnectionPipe) -> None:
+    async def _serve_websocket(
+        self, head: ParsedRequestHead, request: StreamRequest, connection: ConnectionPipe
+    ) -> None:
         pipe = WebSocketPipe(connection)
         forwarding = request.kind == "portforward"
         offered = port_forward.WEBSOCKET_VERSIONS if forwarding else WEBSOCKET_VERSIONS
@@ -159,7 +161,7 @@ class StreamingServer:
             await self._serve_command(request, await websocket_channels(pipe, request.streams, version), version)
         await pipe.close()
 
-    async def _serve_spdy(self, head: StreamHead, request: StreamRequest, connection: ConnectionPipe) -> None:
+    async def _serve_spdy(self, head: ParsedRequestHead, request: StreamRequest, connection: ConnectionPipe) -> None:
         supported = ("portforward.k8s.io",) if request.kind == "portforward" else SPDY_VERSIONS
         offered = [
             name.strip() for name in head.headers.get("x-stream-protocol-version", "").split(",") if name.strip()
@@ -202,7 +204,7 @@ class StreamingServer:
                 else:
                     failure = f"error attaching to container: {error}"
             with contextlib.suppress(ConnectionError):
-                await channels.finish(status_bytes(exit_code, failure, version))
+                await channels.finish(encode_exec_exit_status(exit_code, failure, version))
 
 
 async def _send_error(connection: ConnectionPipe, code: int, message: str) -> None:

@@ -28,7 +28,7 @@ from mypyc.build import mypycify
 from setuptools import Distribution, Extension
 from setuptools.command.build_ext import build_ext
 
-from component_base.compiled import DIRECTORY, MANIFEST, ROOT, checksum, install_finder
+from component_base.compiled import DIRECTORY, MANIFEST, ROOT, install_finder, source_checksum
 
 HOT = {
     "component_base": ("deadlines", "distribution", "varints"),
@@ -86,7 +86,7 @@ def main() -> None:
     inputs = {*sources, *imported(sources), *([] if FOR_WHEEL else [LIST])}
     manifest = {
         "suffix": suffix,
-        "sources": {source: checksum(source) for source in sorted(inputs)},
+        "sources": {source: source_checksum(source) for source in sorted(inputs)},
         "modules": {file.removesuffix(suffix).replace("/", "."): f"{made.name}/{file}" for file in files},
     }
     # Written last and in one step, so that an unfinished result is never used.

@@ -133,7 +133,7 @@ def _group_children(level: list[tuple[bytes, int]]) -> Iterator[list[tuple[bytes
     yield group
 
 
-class Writer:
+class BoltWriter:
     """Writes a bbolt database file, etcd's on-disk format.
 
     Each bucket is given as a function that yields the same items, sorted by key, on every call. Exhaust `measure`
@@ -179,11 +179,11 @@ class Writer:
         yield self._root
 
 
-class DatabaseError(ValueError):
+class BoltDatabaseError(ValueError):
     """The bytes are not a database, or a damaged one."""
 
 
-class Reader:
+class BoltReader:
     """Reads a bbolt database, etcd's on-disk format, from bytes or a memory map.
 
     Raises BoltDatabaseError for damaged data, also during iteration.
@@ -195,10 +195,10 @@ class Reader:
         offsets = (0, *(1 << shift for shift in range(10, 17)))
         metas = [meta for meta in map(self._read_meta, offsets) if meta is not None]
         if not metas:
-            raise DatabaseError("it has no valid meta page")
+            raise BoltDatabaseError("it has no valid meta page")
         _, _, self._page_size, _, self._root, _, _, self._high_water, _ = max(metas, key=lambda meta: meta[8])
         if self._high_water * self._page_size > len(self._data):
-            raise DatabaseError(f"it should have {self._high_water} pages, but is shorter")
+            raise BoltDatabaseError(f"it should have {self._high_water} pages, but is shorter")
         self._visits_left = 2 * self._high_water + 64
 
     def _read_meta(self, offset: int) -> tuple[int, ...] | None:
@@ -227,7 +227,7 @@ class Reader:
     def _walk_page(self, page: int, depth: int) -> Iterator[tuple[bytes, memoryview, int]]:
         self._visits_left -= 1
         if not 1 < page < self._high_water or depth > _MAX_DEPTH or self._visits_left < 0:
-            raise DatabaseError(f"its tree leads to page {page}, which cannot be part of it")
+            raise BoltDatabaseError(f"its tree leads to page {page}, which cannot be part of it")
         start = page * self._page_size
         pages = 1 + _HEADER.unpack_from(self._data, start)[3]
         return self._walk(self._data[start : start + pages * self._page_size], depth)
@@ -241,11 +241,11 @@ class Reader:
                     kind, offset, key_size, size = _LEAF_ELEMENT.unpack_from(node, position)
                     key = position + offset
                     if key + key_size + size > len(node):
-                        raise DatabaseError("an element reaches beyond its page")
+                        raise BoltDatabaseError("an element reaches beyond its page")
                     yield bytes(node[key : key + key_size]), node[key + key_size : key + key_size + size], kind
                 elif flags & _BRANCH:
                     yield from self._walk_page(_BRANCH_ELEMENT.unpack_from(node, position)[2], depth + 1)
                 else:
-                    raise DatabaseError(f"a page of its tree has flags {flags:#x}")
+                    raise BoltDatabaseError(f"a page of its tree has flags {flags:#x}")
         except struct.error:
-            raise DatabaseError("a page of its tree is truncated") from None
+            raise BoltDatabaseError("a page of its tree is truncated") from None

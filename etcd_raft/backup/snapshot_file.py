@@ -11,8 +11,8 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 
 from component_base import flags
-from etcd_raft.backup.bolt import DatabaseError, Reader
-from etcd_raft.backup.contents import load
+from etcd_raft.backup.bolt import BoltDatabaseError, BoltReader
+from etcd_raft.backup.etcd_buckets import load_store_from_database
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.hashing import hash_steps
 
@@ -25,7 +25,7 @@ class SnapshotFileError(Exception):
     """An etcd snapshot file is unusable. The message gives the reason."""
 
 
-def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> StoreMachine:
+def read_snapshot_file(path: Path, applied_index: int, skip_hash_check: bool = False) -> StoreMachine:
     """Loads the datastore's state from an etcd snapshot file, after verifying its checksum.
 
     Raises SnapshotFileError or OSError.
@@ -47,8 +47,8 @@ def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> Store
     if not skip_hash_check and hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
         raise SnapshotFileError(f"{path} is damaged: checksum mismatch; use another copy")
     try:
-        return load(Reader(memoryview(data)[:end]), applied_index)
-    except (DatabaseError, DecodeError) as error:
+        return load_store_from_database(BoltReader(memoryview(data)[:end]), applied_index)
+    except (BoltDatabaseError, DecodeError) as error:
         raise SnapshotFileError(
             f"{path} is not an etcd database ({error}); it is damaged, or was saved by a version of this store "
             "older than that format: save it again from a running member"
@@ -64,7 +64,7 @@ def main(arguments: list[str]) -> None:
         sys.exit("usage: python -m etcd_raft status FILE")
     path = Path(arguments[0])
     try:
-        keyspace = read(path, 0).keyspace
+        keyspace = read_snapshot_file(path, 0).keyspace
     except (SnapshotFileError, OSError) as error:
         flags.fail("etcd_raft status", str(error))
     *_, crc = hash_steps(keyspace, keyspace.revision)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from component_base.flags import FlagError, FlagSet, Values
+from component_base.flags import FlagError, FlagSet, FlagValues
 
 if TYPE_CHECKING:
     # Imported late: only listeners with such checks read certificates, and the library takes 8 MB.
@@ -82,7 +82,7 @@ def add_flags(flags: FlagSet) -> None:
     flags.string("peer-crl-file", "", "peer certificate revocation list (CRL)")
 
 
-def policy_from_flags(values: Values, prefix: str) -> CertificatePolicy:
+def policy_from_flags(values: FlagValues, prefix: str) -> CertificatePolicy:
     """The checks for the client listeners, or for the peer listeners (`peer-`). Raises FlagError."""
     common_name = values["peer-cert-allowed-cn"] if prefix else ""
     hosts = values[f"{prefix or 'client-'}cert-allowed-hostname"]
@@ -93,7 +93,7 @@ def policy_from_flags(values: Values, prefix: str) -> CertificatePolicy:
     return CertificatePolicy(common_name, hosts, _crl_path(values, f"{prefix or 'client-'}crl-file"))
 
 
-def _crl_path(values: Values, flag: str) -> Path | None:
+def _crl_path(values: FlagValues, flag: str) -> Path | None:
     if not values[flag]:
         return None
     file = Path(values[flag])

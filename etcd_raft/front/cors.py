@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from component_base.flags import FlagSet
-from component_base.http2.plain import TEXT, PlainHandler, PlainRequest, PlainResponse
+from component_base.http2.plain import TEXT, NonGrpcRequest, NonGrpcResponse, PlainHandler
 
 _CORS_HEADERS: Final = (
     ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
@@ -28,11 +28,11 @@ class CorsPolicy:
     hosts: Sequence[str] = ()
 
     def wrap(self, serve: PlainHandler) -> PlainHandler:
-        async def guarded(request: PlainRequest) -> PlainResponse:
+        async def guarded(request: NonGrpcRequest) -> NonGrpcResponse:
             name = request.headers.get("host", "").rpartition(":")[0] or request.headers.get("host", "")
             if not (request.is_tls or _is_allowed(self.hosts, name)):
-                return PlainResponse(421, TEXT, f"{name!r} is not in --host-whitelist; use TLS or add it\n".encode())
-            response = PlainResponse(200, TEXT, b"") if request.method == "OPTIONS" else await serve(request)
+                return NonGrpcResponse(421, TEXT, f"{name!r} is not in --host-whitelist; use TLS or add it\n".encode())
+            response = NonGrpcResponse(200, TEXT, b"") if request.method == "OPTIONS" else await serve(request)
             origin = "*" if _is_allowed(self.origins, "*") else request.headers.get("origin", "")
             if not _is_allowed(self.origins, origin):
                 return response

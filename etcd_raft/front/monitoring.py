@@ -7,7 +7,7 @@ import resource
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-from component_base.http2.plain import TEXT, PlainRequest, PlainResponse, not_found
+from component_base.http2.plain import TEXT, NonGrpcRequest, NonGrpcResponse, not_found
 from component_base.metric_types import Gauge
 from etcd_raft.front.server.maintenance import API_VERSION, STORAGE_VERSION
 from etcd_raft.interfaces import EtcdError, ReplicatedLog
@@ -19,7 +19,7 @@ UNHEALTHY = Gauge("etcd_server_health_failures", "Failed health checks.")
 Check = Callable[[], Awaitable[str]]
 
 
-class Monitoring:
+class MonitoringEndpoints:
     """Handles a member's health, metrics and version endpoints."""
 
     def __init__(
@@ -28,7 +28,7 @@ class Monitoring:
         self._node = node
         self._exposition = exposition
         self._alarms = alarms
-        self._routes: dict[str, Callable[[str], Awaitable[PlainResponse]]] = {
+        self._routes: dict[str, Callable[[str], Awaitable[NonGrpcResponse]]] = {
             "/metrics": self._metrics,
             "/health": self._health,
             "/version": self._version,
@@ -45,23 +45,23 @@ class Monitoring:
             },
         )
 
-    async def handle(self, request: PlainRequest) -> PlainResponse:
+    async def handle(self, request: NonGrpcRequest) -> NonGrpcResponse:
         route = self._routes.get(request.path)
         if route is None:
             return await not_found(request)
         if request.method not in ("GET", "HEAD"):
-            return PlainResponse(405, TEXT, b"Method Not Allowed\n")
+            return NonGrpcResponse(405, TEXT, b"Method Not Allowed\n")
         return await route(request.query)
 
-    async def _metrics(self, query: str) -> PlainResponse:
-        return PlainResponse(200, "text/plain; version=0.0.4; charset=utf-8", self._exposition())
+    async def _metrics(self, query: str) -> NonGrpcResponse:
+        return NonGrpcResponse(200, "text/plain; version=0.0.4; charset=utf-8", self._exposition())
 
-    async def _version(self, query: str) -> PlainResponse:
+    async def _version(self, query: str) -> NonGrpcResponse:
         return _json_response(
             200, {"etcdserver": API_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
         )
 
-    async def _debug_vars(self, query: str) -> PlainResponse:
+    async def _debug_vars(self, query: str) -> NonGrpcResponse:
         """What etcd publishes there, except about Go. The command line contains no secrets, only names of files."""
         node = self._node
         raft = {
@@ -75,7 +75,7 @@ class Monitoring:
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         return _json_response(200, {"cmdline": sys.argv, "file_descriptor_limit": limit, "raft.status": raft})
 
-    async def _health(self, query: str) -> PlainResponse:
+    async def _health(self, query: str) -> NonGrpcResponse:
         reason = await self._unhealthy_reason(query)
         (UNHEALTHY if reason else HEALTHY).add()
         return _json_response(503 if reason else 200, {"health": "false" if reason else "true", "reason": reason})
@@ -119,7 +119,7 @@ class Monitoring:
         for name, check in checks.items():
             self._routes[f"{path}/{name}"] = functools.partial(self._run_checks, {name: check})
 
-    async def _run_checks(self, checks: Mapping[str, Check], query: str) -> PlainResponse:
+    async def _run_checks(self, checks: Mapping[str, Check], query: str) -> NonGrpcResponse:
         options = query.split("&")
         report = ""
         status = 200
@@ -130,11 +130,11 @@ class Monitoring:
             report += f"[-]{name} failed: {failure}\n" if failure else f"[+]{name} ok\n"
             status = 503 if failure else status
         if status != 200:
-            return PlainResponse(status, TEXT, f"{report}\n".encode())
+            return NonGrpcResponse(status, TEXT, f"{report}\n".encode())
         is_verbose = any(option.partition("=")[0] == "verbose" for option in options)
-        return PlainResponse(200, TEXT, f"{report if is_verbose else ''}ok\n".encode())
+        return NonGrpcResponse(200, TEXT, f"{report if is_verbose else ''}ok\n".encode())
 
 
-def _json_response(status: int, content: Mapping[str, object]) -> PlainResponse:
+def _json_response(status: int, content: Mapping[str, object]) -> NonGrpcResponse:
     """Without spaces, as scripts expect that search for a part of the text."""
-    return PlainResponse(status, "application/json", json.dumps(content, separators=(",", ":")).encode())
+    return NonGrpcResponse(status, "application/json", json.dumps(content, separators=(",", ":")).encode())

@@ -12,23 +12,23 @@ from pathlib import Path
 from typing import Final
 
 from component_base import flags
-from component_base.flags import FlagError, FlagSet, Values
+from component_base.flags import FlagError, FlagSet, FlagValues
 from etcd_raft.backup import snapshot_file
 from etcd_raft.backup.snapshot_file import SnapshotFileError
 from etcd_raft.front import settings
 from etcd_raft.interfaces import Member
 from etcd_raft.member import roster
 from etcd_raft.member.roster import MemberRoster
-from etcd_raft.member.storage import Storage
-from etcd_raft.raft.membership import Configuration
+from etcd_raft.member.storage import RaftStorage
+from etcd_raft.raft.membership import MembershipConfig
 from etcd_raft.raft.messages import SnapshotMeta
 from etcd_raft.wal.filesystem import DiskFileSystem
-from etcd_raft.wal.records import Identity
+from etcd_raft.wal.records import MemberIdentity
 
 PROGRAM: Final = "etcd_raft restore"
 
 
-def restore(path: Path, values: Values) -> str:
+def restore(path: Path, values: FlagValues) -> str:
     """Creates a data directory from a snapshot and returns a summary. Raises `SnapshotFileError`, FlagError
     or OSError.
     """
@@ -42,17 +42,17 @@ def restore(path: Path, values: Values) -> str:
         Member(roster.member_id(urls, token), name, urls, ()) for name, urls in settings.initial_cluster(values).items()
     ]
     local_id = next(member.id for member in members if member.name == values["name"])
-    machine = snapshot_file.read(path, len(members), values["skip-hash-check"])
+    machine = snapshot_file.read_snapshot_file(path, len(members), values["skip-hash-check"])
     if bump := values["bump-revision"]:
         machine.keyspace.bump_revision(max(machine.keyspace.revision + bump, values["least-revision"]))
     staging_dir = data_dir.with_name(data_dir.name + ".part")
     shutil.rmtree(staging_dir, ignore_errors=True)
-    storage = Storage(DiskFileSystem(), str(staging_dir))
+    storage = RaftStorage(DiskFileSystem(), str(staging_dir))
     ids = [member.id for member in members]
-    identity = Identity(roster.cluster_id(ids, token), local_id)
+    identity = MemberIdentity(roster.cluster_id(ids, token), local_id)
     unnamed_members = {member.id: Member(member.id, "", member.peer_urls, ()) for member in members}
     storage.create(identity, list(unnamed_members.values()))
-    meta = SnapshotMeta(len(members), 1, Configuration(voters=frozenset(ids)))
+    meta = SnapshotMeta(len(members), 1, MembershipConfig(voters=frozenset(ids)))
     writer = storage.create_snapshot(meta, MemberRoster(unnamed_members).encode())
     for chunk in machine.snapshot():
         writer.write(chunk)

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from component_base.durations import parse_duration
-from component_base.flags import Flag, FlagError, FlagSet, Values
-from component_base.http2.pings import Keepalive
+from component_base.flags import Flag, FlagError, FlagSet, FlagValues
+from component_base.http2.pings import KeepaliveSettings
 from component_base.rpc import ClientTls, ServerTls
 from component_base.tls_options import TlsOptions, parse_suites
-from etcd_raft.front import accepted_flags, certificates, cors
+from etcd_raft.front import certificates, compatibility_flags, cors
 from etcd_raft.front.certificates import CertificatePolicy
 from etcd_raft.store.auth.jwt_tokens import SigningError, SigningOptions, parse_token_flag
 from etcd_raft.transport.addresses import Address, parse_url
@@ -26,7 +26,7 @@ class StoreSettings:
     """The validated configuration of a member, from etcd's flags."""
 
     #: By the names of the flags, for those that are used as they were given.
-    values: Values
+    values: FlagValues
     name: str
     data_dir: Path
     #: Whether the WAL is fsynced before a write is acknowledged.
@@ -43,7 +43,7 @@ class StoreSettings:
     client_tls: ServerTls | None
     peer_tls: ServerTls | None
     peer_client_tls: ClientTls | None
-    client_keepalive: Keepalive
+    client_keepalive: KeepaliveSettings
     client_cert_policy: CertificatePolicy
     peer_cert_policy: CertificatePolicy
     heartbeat_seconds: float
@@ -132,7 +132,7 @@ def flag_set() -> FlagSet:
         flags.duration(f"{prefix}corrupt-check-time", 0.0, "interval of cluster corruption checks; 0 disables them")
     cors.add_flags(flags)
     _declare_tls_flags(flags)
-    accepted_flags.add_flags(flags)
+    compatibility_flags.add_flags(flags)
     return flags
 
 
@@ -151,8 +151,8 @@ def parse(arguments: Sequence[str] | None = None) -> StoreSettings:
         raise SystemExit(2) from None
 
 
-def _build_settings(values: Values) -> StoreSettings:
-    accepted_flags.check(values)
+def _build_settings(values: FlagValues) -> StoreSettings:
+    compatibility_flags.reject_unsupported_flags(values)
     heartbeat = values["heartbeat-interval"]
     election = values["election-timeout"]
     if election < 5 * heartbeat:
@@ -190,7 +190,9 @@ def _build_settings(values: Values) -> StoreSettings:
         client_tls=_server_tls(values, "", client),
         peer_tls=_server_tls(values, "peer-", peer),
         peer_client_tls=_peer_client_tls(values),
-        client_keepalive=Keepalive(interval, timeout, min_ping_seconds=values["grpc-keepalive-min-time"] or 300.0),
+        client_keepalive=KeepaliveSettings(
+            interval, timeout, min_ping_seconds=values["grpc-keepalive-min-time"] or 300.0
+        ),
         client_cert_policy=certificates.policy_from_flags(values, ""),
         peer_cert_policy=certificates.policy_from_flags(values, "peer-"),
         heartbeat_seconds=heartbeat / 1000,
@@ -215,7 +217,7 @@ def _parse_address(flag: str, url: str) -> Address:
         raise FlagError(f"--{flag}: {error}") from None
 
 
-def _listen_addresses(values: Values, flag: str, plaintext: bool) -> tuple[Address, ...]:
+def _listen_addresses(values: FlagValues, flag: str, plaintext: bool) -> tuple[Address, ...]:
     unix_prefix = "unix:///"
     addresses = tuple(
         Address(url[len(unix_prefix) - 1 :], 0, False) if url.startswith(unix_prefix) else _parse_address(flag, url)
@@ -227,7 +229,7 @@ def _listen_addresses(values: Values, flag: str, plaintext: bool) -> tuple[Addre
     return addresses
 
 
-def initial_cluster(values: Values) -> dict[str, tuple[str, ...]]:
+def initial_cluster(values: FlagValues) -> dict[str, tuple[str, ...]]:
     """Peer URLs by member name, from --initial-cluster, checked against related flags. Raises FlagError."""
     name = values["name"]
     own_urls = values["initial-advertise-peer-urls"]
@@ -254,14 +256,14 @@ def initial_cluster(values: Values) -> dict[str, tuple[str, ...]]:
     return members
 
 
-def _existing_file(values: Values, flag: str) -> Path:
+def _existing_file(values: FlagValues, flag: str) -> Path:
     path = Path(values[flag])
     if not path.is_file():
         raise FlagError(f"--{flag}: there is no file {path}")
     return path
 
 
-def _server_tls(values: Values, prefix: str, addresses: Sequence[Address]) -> ServerTls | None:
+def _server_tls(values: FlagValues, prefix: str, addresses: Sequence[Address]) -> ServerTls | None:
     options = _tls_options(values)
     if not any(address.is_tls for address in addresses):
         return None
@@ -279,14 +281,14 @@ def _server_tls(values: Values, prefix: str, addresses: Sequence[Address]) -> Se
     )
 
 
-def _signed_tokens(values: Values) -> SigningOptions | None:
+def _signed_tokens(values: FlagValues) -> SigningOptions | None:
     try:
         return parse_token_flag(values["auth-token"])
     except SigningError as error:
         raise FlagError(f"--auth-token: {error}") from None
 
 
-def _peer_client_tls(values: Values) -> ClientTls | None:
+def _peer_client_tls(values: FlagValues) -> ClientTls | None:
     if not values["peer-trusted-ca-file"]:
         return None
     prefix = "peer-client-" if values["peer-client-cert-file"] else "peer-"
@@ -300,7 +302,7 @@ def _peer_client_tls(values: Values) -> ClientTls | None:
     )
 
 
-def _retention(values: Values) -> float:
+def _retention(values: FlagValues) -> float:
     text = values["auto-compaction-retention"]
     if text.startswith("-"):
         raise FlagError("--auto-compaction-retention must not be negative")
@@ -321,7 +323,7 @@ def _declare_tls_flags(flags: FlagSet) -> None:
     flags.add(Flag("cipher-suites", (), help_text, "strings", parse_suites, repeated=True))
 
 
-def _tls_options(values: Values) -> TlsOptions:
+def _tls_options(values: FlagValues) -> TlsOptions:
     """Returns the TLS options of client and peer listeners. Raises FlagError."""
     min_version = values["tls-min-version"]
     max_version = values["tls-max-version"]

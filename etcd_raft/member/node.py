@@ -19,20 +19,20 @@ from etcd_raft.interfaces import (
     EtcdError,
     LeadershipCallback,
     Member,
-    Waiter,
+    ProposalWaiter,
     failed_precondition,
-    unavailable,
+    unavailable_error,
 )
-from etcd_raft.member import changes
+from etcd_raft.member import membership_checks
 from etcd_raft.member.failure_detector import FailureDetector, Reachability
-from etcd_raft.member.proposals import FutureWaiter, Proposals
+from etcd_raft.member.proposals import FutureWaiter, ProposalQueue
 from etcd_raft.member.reads import LeaderLease, ReadIndexBatcher
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.roster import ConfChangeContext, encode_context, member_id
 from etcd_raft.member.snapshotting import SnapshotPolicy, Snapshotter
-from etcd_raft.member.wal_writer import DISK_BUCKETS, StoppedError, WalWriter
+from etcd_raft.member.wal_writer import DISK_BUCKETS, MemberStoppedError, WalWriter
 from etcd_raft.raft.log import LostEntriesError
-from etcd_raft.raft.membership import Change, ChangeKind
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind
 from etcd_raft.raft.messages import CHANGES, EntryKind, Message, MessageType, ReadState, Ready, Role
 
 log = logging.getLogger(__name__)
@@ -100,7 +100,7 @@ class RaftNode:
         self._wake = asyncio.Event()
         # After a restart, earlier entries are applied again: their numbers must differ from those of new requests.
         first_number = rng.getrandbits(31) << 32
-        self._proposals = Proposals(replica, clock, options.request_seconds, first_number, self._wake)
+        self._proposals = ProposalQueue(replica, clock, options.request_seconds, first_number, self._wake)
         lease = LeaderLease(self._raw, options.tick_seconds)
         self._reads = ReadIndexBatcher(replica.member_id, first_number, self._raw.read_index, lease)
         self._snapshotter = Snapshotter(replica, options.snapshots, self._wal_writer, clock)
@@ -113,7 +113,7 @@ class RaftNode:
         self._roster_version = -1
         self._failure = ""
         #: Why this member cannot continue, once that is known.
-        self._fatal_error: StoppedError | None = None
+        self._fatal_error: MemberStoppedError | None = None
         #: Called if the state machine has changes that may not have reached the disk: nobody may see them from then on.
         self.disconnect_clients: Callable[[], None] = lambda: None
         self._unknown_peers: dict[int, Member] = {}
@@ -129,14 +129,14 @@ class RaftNode:
                 group.create_task(self._tick_loop(), name="raft-ticks")
                 group.create_task(self._ready_loop(), name="raft-work")
         except ExceptionGroup as errors:
-            if errors.split(StoppedError)[1] is not None:
+            if errors.split(MemberStoppedError)[1] is not None:
                 raise
             self._failure = self._failure or "the write-ahead log failed"
             fatal_error = errors.exceptions[0]
         finally:
             self._failure = self._failure or "server stopped"
-            self._proposals.fail_all(lambda: unavailable(self._failure))
-            self._reads.fail_all(lambda: unavailable(self._failure))
+            self._proposals.fail_all(lambda: unavailable_error(self._failure))
+            self._reads.fail_all(lambda: unavailable_error(self._failure))
             self._wal_writer.close()
         if fatal_error is not None:
             raise fatal_error
@@ -264,7 +264,7 @@ class RaftNode:
 
         try:
             self._wal_writer.persist_now(ready, apply)
-        except StoppedError:
+        except MemberStoppedError:
             self.disconnect_clients()
             raise
         self._complete_requests(results)
@@ -341,13 +341,15 @@ class RaftNode:
         peers.update(self._unknown_peers)
         self._transport.set_peers([member for member in peers.values() if member.id != self.member_id])
 
-    def _mark_removed(self) -> StoppedError:
+    def _mark_removed(self) -> MemberStoppedError:
         self._failure = "the member has been permanently removed from the cluster"
-        return StoppedError("this member has been removed from the cluster; its data directory can no longer be used")
+        return MemberStoppedError(
+            "this member has been removed from the cluster; its data directory can no longer be used"
+        )
 
     # -- Proposals
 
-    def propose_nowait(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
+    def propose_nowait(self, data: bytes, waiter: ProposalWaiter, deferrable: bool = False) -> None:
         self._check_running()
         if len(data) > self._options.max_request_bytes:
             raise EtcdError(Code.INVALID_ARGUMENT, "etcdserver: request is too large")
@@ -360,12 +362,12 @@ class RaftNode:
 
     def _check_running(self) -> None:
         if self._failure:
-            raise unavailable(self._failure)
+            raise unavailable_error(self._failure)
 
     def _timeout_error(self, since: float | None = None) -> EtcdError:
         if since is not None and self._leader_lost_at >= since:
-            return unavailable("request timed out, possibly due to previous leader failure")
-        return unavailable("request timed out")
+            return unavailable_error("request timed out, possibly due to previous leader failure")
+        return unavailable_error("request timed out")
 
     # -- Reads
 
@@ -402,7 +404,7 @@ class RaftNode:
 
     def _on_lost_entries(self, error: LostEntriesError) -> None:
         self._failure = "the member has lost a part of its log"
-        self._fatal_error = StoppedError(
+        self._fatal_error = MemberStoppedError(
             f"this member has lost log entries that it acknowledged: {error}; the disk lost them, or an old copy of "
             "the data directory was put back. Remove the member with `etcdctl member remove` and add it again with an "
             "empty data directory"
@@ -446,16 +448,16 @@ class RaftNode:
 
     async def add_member(self, peer_urls: Sequence[str], is_learner: bool = False) -> Member:
         self._check_running()
-        changes.check_add(self.members(), is_learner, self._reachable_members())
+        membership_checks.check_member_addition(self.members(), is_learner, self._reachable_members())
         new_id = member_id(peer_urls, str(self.cluster_id), str(self._clock.now()))
-        kind = ChangeKind.ADD_LEARNER if is_learner else ChangeKind.ADD_VOTER
+        kind = ConfChangeKind.ADD_LEARNER if is_learner else ConfChangeKind.ADD_VOTER
         await self._proposals.change(kind, new_id, tuple(peer_urls))
         return self._replica.roster.get(new_id) or Member(new_id, "", tuple(peer_urls), (), is_learner)
 
     async def remove_member(self, member_id: int) -> None:
         self._check_running()
-        changes.check_remove(self.members(), member_id, self._reachable_members())
-        await self._proposals.change(ChangeKind.REMOVE, member_id)
+        membership_checks.check_member_removal(self.members(), member_id, self._reachable_members())
+        await self._proposals.change(ConfChangeKind.REMOVE, member_id)
 
     def _reachable_members(self) -> set[int]:
         return {self.member_id, *(m.id for m in self.members() if self._transport.is_connected(m.id))}
@@ -463,16 +465,16 @@ class RaftNode:
     async def promote_member(self, member_id: int) -> None:
         self._check_running()
         if not self.leader_id:
-            raise unavailable("no leader")
+            raise unavailable_error("no leader")
         if not self.is_leader:
             await self._transport.promote(self.leader_id, member_id)
             return
-        changes.check_promote(self._replica, member_id)
-        await self._proposals.change(ChangeKind.ADD_VOTER, member_id)
+        membership_checks.check_learner_promotion(self._replica, member_id)
+        await self._proposals.change(ConfChangeKind.ADD_VOTER, member_id)
 
     async def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
         self._check_running()
-        await self._proposals.change(ChangeKind.UPDATE, member_id, tuple(peer_urls), EntryKind.ATTRIBUTES)
+        await self._proposals.change(ConfChangeKind.UPDATE, member_id, tuple(peer_urls), EntryKind.ATTRIBUTES)
 
     def _publish_attributes(self, now: float) -> None:
         """Publishes our name and client addresses to the cluster, once and after each change."""
@@ -484,7 +486,7 @@ class RaftNode:
             return
         self._published_at = now
         context = encode_context(ConfChangeContext(0, 0, options.name, (), options.client_urls))
-        self._raw.propose_change(Change(ChangeKind.UPDATE, self.member_id, context), EntryKind.ATTRIBUTES)
+        self._raw.propose_change(ConfChange(ConfChangeKind.UPDATE, self.member_id, context), EntryKind.ATTRIBUTES)
 
     async def transfer_leader(self, to: int) -> None:
         if not self.is_leader:
@@ -498,7 +500,7 @@ class RaftNode:
         deadline = self._clock.monotonic() + self._options.request_seconds
         while self.leader_id != to:
             if self._clock.monotonic() >= deadline:
-                raise unavailable("request timed out, leader transfer took too long")
+                raise unavailable_error("request timed out, leader transfer took too long")
             await self._clock.sleep(self._options.tick_seconds / 2)
 
     async def transfer_leadership_before_stop(self) -> None:
@@ -561,7 +563,7 @@ class RaftNode:
         # WAL concurrently.
         writing = self._tasks.create_task(self._snapshotter.write(is_awaited=True), name="snapshot")
         if error := await asyncio.shield(writing):
-            raise unavailable(f"cannot write a snapshot: {error}")
+            raise unavailable_error(f"cannot write a snapshot: {error}")
 
     def is_removed_member(self, member: int) -> bool:
         return member in self._replica.roster.removed
@@ -593,4 +595,4 @@ def _observe_apply_duration(seconds: float) -> None:
 
 
 def _partition_error() -> EtcdError:
-    return unavailable("request timed out, possibly due to connection lost")
+    return unavailable_error("request timed out, possibly due to connection lost")

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterable
 from component_base.clock import Clock
 from component_base.metric_types import Counter
 from component_base.rpc import Code
-from etcd_raft.interfaces import AppliedProposal, EtcdError, Waiter
-from etcd_raft.member import changes
+from etcd_raft.interfaces import AppliedProposal, EtcdError, ProposalWaiter
+from etcd_raft.member import membership_checks
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.roster import ConfChangeContext, encode_context
-from etcd_raft.raft.membership import Change, ChangeKind, MembershipError
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind, MembershipError
 from etcd_raft.raft.messages import EntryKind, Role
 
 BATCH_BYTES = 8 << 20
@@ -29,7 +29,7 @@ FAILED = Counter("etcd_server_proposals_failed_total", "Proposals that were reje
 
 
 class FutureWaiter:
-    """A `Waiter` for a task that awaits the result."""
+    """A `ProposalWaiter` for a task that awaits the result."""
 
     __slots__ = ("future",)
 
@@ -48,7 +48,7 @@ class FutureWaiter:
             self.future.set_exception(error)
 
 
-class Proposals:
+class ProposalQueue:
     """The queue of pending Raft proposals. `wake` is set when there are new ones; `submit` passes them to the core.
 
     `first_number` must differ from the request numbers of earlier runs: their entries are applied again after a
@@ -64,11 +64,11 @@ class Proposals:
         self._request = first_number
         self._wake = wake
         #: For each request, since when it waits, and its waiter; oldest first.
-        self._waiting: dict[int, tuple[float, Waiter]] = {}
+        self._waiting: dict[int, tuple[float, ProposalWaiter]] = {}
         self._queue: list[tuple[int, bytes]] = []
         self._forwarded: list[tuple[bytes, EntryKind]] = []
         self._forwarded_since = 0.0
-        self._changes: list[tuple[int, Change, EntryKind]] = []
+        self._changes: list[tuple[int, ConfChange, EntryKind]] = []
         #: The last request sent to the leader without a result yet; 0 if there is none.
         self._last_forwarded = 0
         #: The last request that the core took in each term, as long as somebody may wait for it.
@@ -86,7 +86,7 @@ class Proposals:
     def has_forwarded(self) -> bool:
         return bool(self._forwarded)
 
-    def enqueue(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
+    def enqueue(self, data: bytes, waiter: ProposalWaiter, deferrable: bool = False) -> None:
         """Queues a proposal, whose result goes to `waiter`. Raises EtcdError if too many are pending.
 
         With `deferrable` it is deferred until a normal proposal arrives, enough have accumulated, or the next tick.
@@ -100,18 +100,22 @@ class Proposals:
         self._forwarded += entries
 
     async def change(
-        self, change: ChangeKind, member: int, peer_urls: tuple[str, ...] = (), kind: EntryKind = EntryKind.MEMBERSHIP
+        self,
+        change: ConfChangeKind,
+        member: int,
+        peer_urls: tuple[str, ...] = (),
+        kind: EntryKind = EntryKind.MEMBERSHIP,
     ) -> None:
         """Proposes a change of the membership, or of a member's URLs. Raises EtcdError."""
         waiter = FutureWaiter()
         request = self._admit(waiter)
         context = ConfChangeContext(self._replica.member_id, request, "", peer_urls, ())
-        self._changes.append((request, Change(change, member, encode_context(context)), kind))
+        self._changes.append((request, ConfChange(change, member, encode_context(context)), kind))
         result = await waiter.future
         if isinstance(result, MembershipError):
-            raise changes.to_etcd_error(result)
+            raise membership_checks.to_etcd_error(result)
 
-    def _admit(self, waiter: Waiter, deferrable: bool = False) -> int:
+    def _admit(self, waiter: ProposalWaiter, deferrable: bool = False) -> int:
         if len(self._waiting) >= MAX_WAITING:
             raise EtcdError(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
         self._request += 1
@@ -204,7 +208,7 @@ class Proposals:
         self._fail_requests(list(self._waiting.items()), lambda since: make_error())
 
     def _fail_requests(
-        self, waiting: Iterable[tuple[int, tuple[float, Waiter]]], make_error: Callable[[float], EtcdError]
+        self, waiting: Iterable[tuple[int, tuple[float, ProposalWaiter]]], make_error: Callable[[float], EtcdError]
     ) -> None:
         for request, (since, waiter) in waiting:
             del self._waiting[request]

@@ -14,9 +14,9 @@ Requests travel as `batches` says; member id and request number tell the propose
 from collections.abc import Callable, Sequence
 
 from etcd_raft.interfaces import AppliedEntry, AppliedProposal, StateMachine
-from etcd_raft.member.batches import pack_entries, unpack_entry
+from etcd_raft.member.proposal_batching import pack_entries, unpack_entry
 from etcd_raft.member.roster import MemberRoster, decode_context
-from etcd_raft.member.storage import RecoveredState, Storage
+from etcd_raft.member.storage import RaftStorage, RecoveredState
 from etcd_raft.raft.core import RaftConfig, RandomSource
 from etcd_raft.raft.membership import MembershipError, decode_change
 from etcd_raft.raft.messages import CHANGES, EntryKind, LogEntry, Ready, Role, SnapshotMeta
@@ -32,7 +32,7 @@ class Replica:
         self,
         config: RaftConfig,
         rng: RandomSource,
-        storage: Storage,
+        storage: RaftStorage,
         recovered: RecoveredState,
         state_machine: StateMachine,
     ) -> None:
@@ -178,7 +178,7 @@ class Replica:
         return SnapshotMeta(self.applied_index, self.applied_term, self.raft.configuration)
 
     def on_snapshot_durable(self, meta: SnapshotMeta) -> None:
-        """Compacts the in-memory Raft log. Call it after `Storage.mark_snapshot` has returned."""
+        """Compacts the in-memory Raft log. Call it after `RaftStorage.mark_snapshot` has returned."""
         self.raft.compact(meta)
         self.snapshot_index = max(self.snapshot_index, meta.index)
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from etcd_raft.interfaces import MEMBER_NOT_FOUND, Member
-from etcd_raft.raft.membership import Change, ChangeKind, MembershipError
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind, MembershipError
 
 ID_REMOVED = NOT_FOUND = MEMBER_NOT_FOUND
 ID_EXISTS = "etcdserver: member ID already exist"
@@ -66,23 +66,23 @@ class MemberRoster:
     def members(self) -> list[Member]:
         return sorted(self._members.values(), key=lambda m: m.id)
 
-    def check(self, change: Change) -> None:
+    def check(self, change: ConfChange) -> None:
         """Raises MembershipError, with etcd's message, if the change contradicts this roster."""
         context = decode_context(change.context)
         old = self._members.get(change.member_id)
         if change.member_id in self.removed:
             raise MembershipError(ID_REMOVED)
-        if change.kind in (ChangeKind.REMOVE, ChangeKind.UPDATE):
+        if change.kind in (ConfChangeKind.REMOVE, ConfChangeKind.UPDATE):
             if old is None:
                 raise MembershipError(NOT_FOUND)
         elif old is not None:
-            if change.kind is ChangeKind.ADD_LEARNER or context.peer_urls:
+            if change.kind is ConfChangeKind.ADD_LEARNER or context.peer_urls:
                 raise MembershipError(ID_EXISTS)
             if not old.is_learner:
                 raise MembershipError(NOT_LEARNER)
         elif not context.peer_urls:
             raise MembershipError(NOT_FOUND)
-        if change.kind is ChangeKind.ADD_LEARNER:
+        if change.kind is ConfChangeKind.ADD_LEARNER:
             learners = sum(member.is_learner for member in self._members.values())
             if learners >= MAX_LEARNERS:
                 raise MembershipError(TOO_MANY_LEARNERS)
@@ -92,17 +92,17 @@ class MemberRoster:
         if used_urls & set(context.peer_urls):
             raise MembershipError(URLS_EXIST)
 
-    def apply(self, change: Change) -> None:
+    def apply(self, change: ConfChange) -> None:
         context = decode_context(change.context)
         old = self._members.get(change.member_id)
-        if change.kind is ChangeKind.REMOVE:
+        if change.kind is ConfChangeKind.REMOVE:
             self._members.pop(change.member_id, None)
             self.removed.add(change.member_id)
             return
         if change.member_id in self.removed:
             return  # ids are never reused; a late update must not restore a removed member
-        is_learner = change.kind is ChangeKind.ADD_LEARNER
-        if change.kind is ChangeKind.UPDATE:
+        is_learner = change.kind is ConfChangeKind.ADD_LEARNER
+        if change.kind is ConfChangeKind.UPDATE:
             if old is None:
                 return
             is_learner = old.is_learner

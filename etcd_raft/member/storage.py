@@ -14,13 +14,13 @@ from collections.abc import Callable, Container, Iterator, Sequence
 import msgspec
 
 from etcd_raft.interfaces import Member
-from etcd_raft.member.batches import pack_entries
+from etcd_raft.member.proposal_batching import pack_entries
 from etcd_raft.member.roster import ConfChangeContext, encode_context
-from etcd_raft.raft.membership import Change, ChangeKind, encode_change
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind, encode_change
 from etcd_raft.raft.messages import NO_MEMBER, EntryKind, HardState, LogEntry, Ready, SnapshotMeta
 from etcd_raft.wal.filesystem import FileSystem
 from etcd_raft.wal.log import SEGMENT_BYTES, RecoveredWal, WriteAheadLog
-from etcd_raft.wal.records import RECOVERY_HINT, CorruptionError, Identity, SnapshotMarker
+from etcd_raft.wal.records import RECOVERY_HINT, CorruptionError, MemberIdentity, SnapshotMarker
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotHeader, SnapshotStore, SnapshotWriter
 from etcd_raft.wal.watermark import Watermark
 
@@ -32,7 +32,7 @@ class RecoveredState(msgspec.Struct, frozen=True):
     entries.
     """
 
-    identity: Identity
+    identity: MemberIdentity
     snapshot: SnapshotFile | None
     hard_state: HardState
     entries: tuple[LogEntry, ...]
@@ -55,7 +55,7 @@ def _was_restored(log: RecoveredWal) -> bool:
     return bool(covered) and all(entry.kind == EntryKind.MEMBERSHIP for entry in covered)
 
 
-class Storage:
+class RaftStorage:
     """The WAL and snapshot files in a member's data directory."""
 
     def __init__(
@@ -69,7 +69,7 @@ class Storage:
         #: Set by `create` and `open`.
         self.wal: WriteAheadLog
         self.snapshots: SnapshotStore
-        self._identity = Identity(0, 0)
+        self._identity = MemberIdentity(0, 0)
         #: Index and term of the valid snapshots.
         self._marked: set[tuple[int, int]] = set()
 
@@ -83,7 +83,7 @@ class Storage:
         except FileNotFoundError:
             return False
 
-    def create(self, identity: Identity, bootstrap: Sequence[Member] = ()) -> RecoveredState:
+    def create(self, identity: MemberIdentity, bootstrap: Sequence[Member] = ()) -> RecoveredState:
         """Creates a new member. The log of a new cluster begins by adding its members, the same on all of them."""
         self._identity = identity
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
@@ -94,7 +94,7 @@ class Storage:
         entries = []
         for index, member in enumerate(sorted(bootstrap, key=lambda m: m.id), 1):
             context = encode_context(ConfChangeContext(0, 0, member.name, member.peer_urls, member.client_urls))
-            change = encode_change(Change(ChangeKind.ADD_VOTER, member.id, context))
+            change = encode_change(ConfChange(ConfChangeKind.ADD_VOTER, member.id, context))
             entries.append(LogEntry(index, 1, change, EntryKind.MEMBERSHIP))
         hard_state = HardState(term=1 if entries else 0, commit=len(entries))
         if entries:
@@ -151,7 +151,7 @@ class Storage:
             )
         return RecoveredState(replayed.identity, snapshot, replayed.hard_state, entries, replayed.last_stub_index)
 
-    def force_commit(self, recovered: RecoveredState, changes: Sequence[Change], request: bytes) -> RecoveredState:
+    def force_commit(self, recovered: RecoveredState, changes: Sequence[ConfChange], request: bytes) -> RecoveredState:
         """Marks the whole log as committed and appends membership changes and a request, for --force-new-cluster."""
         base = recovered.entries[-1].index if recovered.entries else recovered.meta.index
         term = recovered.hard_state.term

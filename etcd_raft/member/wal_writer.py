@@ -22,7 +22,7 @@ FSYNC_DURATION = DurationHistogram(
 )
 
 
-class StoppedError(Exception):
+class MemberStoppedError(Exception):
     """The member cannot continue; the text is one sentence that says why."""
 
 
@@ -139,7 +139,7 @@ def _stop_on_disk_error() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise StoppedError(
+        raise MemberStoppedError(
             "cannot write the log, and what reached the disk is unknown now: "
             f"{error.strerror or error}; free space or repair the disk, then restart"
         ) from None

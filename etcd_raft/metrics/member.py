@@ -7,7 +7,7 @@ import os
 import resource
 from collections.abc import Iterator
 
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.http2.calls import HostedMethod
 from component_base.http2.server import GrpcServer
 from component_base.metric_types import DEFAULT_BUCKETS
@@ -18,7 +18,7 @@ from etcd_raft.metrics.store import single_sample
 _LABELS = ("grpc_method", "grpc_service", "grpc_type")
 
 
-def collect(node: ReplicatedLog) -> Iterator[MetricFamily]:
+def collect_raft_metrics(node: ReplicatedLog) -> Iterator[MetricFamily]:
     for name, help_text, value in (
         ("etcd_server_has_leader", "1 if a leader is known.", node.leader_id != 0),
         ("etcd_server_is_leader", "1 if this member leads.", node.is_leader),
@@ -47,7 +47,7 @@ def _method_labels(method: HostedMethod) -> str:
 
 def record_durations(server: GrpcServer) -> None:
     for method in server.methods.values():
-        method.durations = Distribution(DEFAULT_BUCKETS)
+        method.durations = HistogramBuckets(DEFAULT_BUCKETS)
 
 
 def collect_grpc(server: GrpcServer) -> Iterator[MetricFamily]:

@@ -9,7 +9,7 @@ from etcd_raft.interfaces import ReplicatedLog
 from etcd_raft.store.machine import StoreMachine
 
 
-def collect(node: ReplicatedLog, store: StoreMachine, limits: StoreLimits) -> Iterator[MetricFamily]:
+def collect_store_metrics(node: ReplicatedLog, store: StoreMachine, limits: StoreLimits) -> Iterator[MetricFamily]:
     keyspace = store.keyspace
     on_disk = max(node.stored_bytes, keyspace.size)
     quota = 0.0 if limits.quota == float("inf") else limits.quota

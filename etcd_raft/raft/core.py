@@ -14,9 +14,9 @@ from typing import Protocol
 
 from etcd_raft.raft import following, leading, voting
 from etcd_raft.raft.log import RaftLog
-from etcd_raft.raft.membership import Change, apply_conf_change
+from etcd_raft.raft.membership import ConfChange, apply_conf_change
 from etcd_raft.raft.messages import NO_MEMBER, EntryKind, HardState, LogEntry, Message, MessageType, ReadState, Role
-from etcd_raft.raft.progress import Progress
+from etcd_raft.raft.progress import FollowerProgress
 from etcd_raft.raft.reading import ReadQueue
 
 
@@ -75,7 +75,7 @@ class Raft:
         self.leader = NO_MEMBER
         self.role = Role.FOLLOWER
         self.configuration = log.snapshot.configuration
-        self.progress: dict[int, Progress] = {}
+        self.progress: dict[int, FollowerProgress] = {}
         self.votes: dict[int, bool] = {}
         self.transferee = NO_MEMBER
         #: A leadership transfer was started in this term, so earlier promises not to vote may be broken.
@@ -147,7 +147,9 @@ class Raft:
         for member in self.configuration.members():
             progress = old.get(member)
             if progress is None:
-                progress = Progress(self.log.last_index + 1, self.config.max_inflight, self.config.max_inflight_bytes)
+                progress = FollowerProgress(
+                    self.log.last_index + 1, self.config.max_inflight, self.config.max_inflight_bytes
+                )
                 progress.recently_active = True
             progress.is_learner = member in self.configuration.learners
             self.progress[member] = progress
@@ -171,7 +173,7 @@ class Raft:
     def campaign(self) -> None:
         """Starts a Raft leader election without waiting for the election timeout."""
         if self.role is not Role.LEADER and self.is_promotable():
-            voting.campaign(self, voting.Campaign.PRE_VOTE if self.config.pre_vote else voting.Campaign.VOTE)
+            voting.campaign(self, voting.ElectionKind.PRE_VOTE if self.config.pre_vote else voting.ElectionKind.VOTE)
 
     def trim_log(self) -> None:
         """Drops old entries from the in-memory Raft log, except those that active followers still need.
@@ -237,7 +239,7 @@ class Raft:
             if message.term > self.term and not self._handle_higher_term(message):
                 return
         if message.kind is MessageType.VOTE or message.kind is MessageType.PRE_VOTE:
-            voting.handle_request(self, message)
+            voting.handle_vote_request(self, message)
             return
         handler = HANDLERS[self.role].get(message.kind)
         if handler is not None:
@@ -292,7 +294,7 @@ class Raft:
 
     def transfer_leader(self, to: int) -> None:
         if self.role is Role.LEADER:
-            leading.transfer(self, to)
+            leading.transfer_leadership(self, to)
         elif self.leader != NO_MEMBER:
             self.send(Message(MessageType.TRANSFER_LEADER, self.leader, to, self.term))
 
@@ -307,7 +309,7 @@ class Raft:
     def is_committed_in_term(self) -> bool:
         return self.log.term(self.log.committed) == self.term
 
-    def apply_change(self, change: Change) -> None:
+    def apply_change(self, change: ConfChange) -> None:
         """Applies a committed membership change."""
         configuration = self.configuration = apply_conf_change(self.configuration, change)
         if self.role is not Role.LEADER:
@@ -341,8 +343,8 @@ HANDLERS: dict[Role, dict[MessageType, Handler]] = {
         # No READ_INDEX: the response cannot be routed back through a third member, so the requester retries.
         MessageType.READ_INDEX_RESPONSE: following.handle_read_response,
     },
-    Role.PRE_CANDIDATE: {**_FROM_LEADER, MessageType.PRE_VOTE_RESPONSE: voting.handle_response},
-    Role.CANDIDATE: {**_FROM_LEADER, MessageType.VOTE_RESPONSE: voting.handle_response},
+    Role.PRE_CANDIDATE: {**_FROM_LEADER, MessageType.PRE_VOTE_RESPONSE: voting.handle_vote_response},
+    Role.CANDIDATE: {**_FROM_LEADER, MessageType.VOTE_RESPONSE: voting.handle_vote_response},
     Role.LEADER: {
         MessageType.PROPOSE: lambda raft, message: leading.propose(
             raft, [(entry.data, entry.kind) for entry in message.entries]
@@ -350,6 +352,6 @@ HANDLERS: dict[Role, dict[MessageType, Handler]] = {
         MessageType.APPEND_RESPONSE: leading.handle_append_response,
         MessageType.HEARTBEAT_RESPONSE: leading.handle_heartbeat_response,
         MessageType.READ_INDEX: lambda raft, message: leading.read_index(raft, message.sender, message.context),
-        MessageType.TRANSFER_LEADER: lambda raft, message: leading.transfer(raft, message.sender),
+        MessageType.TRANSFER_LEADER: lambda raft, message: leading.transfer_leadership(raft, message.sender),
     },
 }

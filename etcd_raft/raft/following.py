@@ -67,7 +67,7 @@ def handle_snapshot(raft: Raft, message: Message) -> None:
 
 def handle_timeout_now(raft: Raft, message: Message) -> None:
     if raft.is_promotable():
-        voting.campaign(raft, voting.Campaign.TRANSFER)
+        voting.campaign(raft, voting.ElectionKind.TRANSFER)
 
 
 def handle_read_response(raft: Raft, message: Message) -> None:

@@ -242,7 +242,7 @@ def _confirm_read(raft: Raft, member: int, context: bytes) -> None:
 # -- Transfer of leadership
 
 
-def transfer(raft: Raft, to: int) -> None:
+def transfer_leadership(raft: Raft, to: int) -> None:
     if to == raft.id or to not in raft.configuration.voters or raft.transferee == to:
         return
     raft.transferee = to

@@ -10,7 +10,7 @@ from enum import IntEnum
 import msgspec
 
 
-class ChangeKind(IntEnum):
+class ConfChangeKind(IntEnum):
     #: Also promotes a learner.
     ADD_VOTER = 0
     ADD_LEARNER = 1
@@ -19,16 +19,16 @@ class ChangeKind(IntEnum):
     UPDATE = 3
 
 
-class Change(msgspec.Struct, frozen=True, array_like=True):
+class ConfChange(msgspec.Struct, frozen=True, array_like=True):
     """A Raft membership change that affects one member, like etcd's ConfChange."""
 
-    kind: ChangeKind
+    kind: ConfChangeKind
     member_id: int
     #: Data of the proposer about the change; the core passes them through.
     context: bytes = b""
 
 
-class Configuration(msgspec.Struct, frozen=True):
+class MembershipConfig(msgspec.Struct, frozen=True):
     """The IDs of a Raft cluster's voters and learners."""
 
     voters: frozenset[int] = frozenset()
@@ -43,10 +43,10 @@ class MembershipError(ValueError):
 
 
 encode_change = msgspec.msgpack.Encoder().encode
-decode_change = msgspec.msgpack.Decoder(Change).decode
+decode_change = msgspec.msgpack.Decoder(ConfChange).decode
 
 
-def apply_conf_change(configuration: Configuration, change: Change) -> Configuration:
+def apply_conf_change(configuration: MembershipConfig, change: ConfChange) -> MembershipConfig:
     """Returns the Raft voters and learners after applying a membership change.
 
     A change that is already in effect is a no-op.
@@ -57,19 +57,19 @@ def apply_conf_change(configuration: Configuration, change: Change) -> Configura
     if member_id <= 0:
         raise MembershipError(f"member id {member_id} is not a member id")
     match change.kind:
-        case ChangeKind.ADD_VOTER:
+        case ConfChangeKind.ADD_VOTER:
             voters = voters | {member_id}
             learners = learners - {member_id}
-        case ChangeKind.ADD_LEARNER:
+        case ConfChangeKind.ADD_LEARNER:
             if member_id in voters:
                 raise MembershipError(f"member {member_id:x} votes already: it cannot become a learner")
             learners = learners | {member_id}
-        case ChangeKind.REMOVE:
+        case ConfChangeKind.REMOVE:
             if voters == {member_id}:
                 raise MembershipError(f"member {member_id:x} is the last voter: it cannot be removed")
             voters = voters - {member_id}
             learners = learners - {member_id}
-        case ChangeKind.UPDATE:
+        case ConfChangeKind.UPDATE:
             return configuration
     assert len(configuration.voters ^ voters) <= 1, "single-step changes alter one voter at most"
-    return Configuration(voters=voters, learners=learners)
+    return MembershipConfig(voters=voters, learners=learners)

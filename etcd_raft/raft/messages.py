@@ -7,7 +7,7 @@ from enum import Enum, IntEnum
 
 import msgspec
 
-from etcd_raft.raft.membership import Configuration
+from etcd_raft.raft.membership import MembershipConfig
 
 #: A member id that no member has: no known leader, or no vote.
 NO_MEMBER = 0
@@ -53,7 +53,7 @@ class SnapshotMeta(msgspec.Struct, frozen=True, gc=False):
 
     index: int = 0
     term: int = 0
-    configuration: Configuration = Configuration()
+    configuration: MembershipConfig = MembershipConfig()
 
 
 class MessageType(IntEnum):

@@ -15,7 +15,7 @@ class ProgressState(Enum):
     SNAPSHOT = "snapshot"
 
 
-class Progress:
+class FollowerProgress:
     """The leader's replication progress and flow control for one follower."""
 
     def __init__(self, next_index: int, max_inflight: int, max_inflight_bytes: int = 1 << 30) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from etcd_raft.raft import leading
 from etcd_raft.raft.core import Raft, RaftConfig, RandomSource
 from etcd_raft.raft.log import RaftLog
-from etcd_raft.raft.membership import Change, encode_change
+from etcd_raft.raft.membership import ConfChange, encode_change
 from etcd_raft.raft.messages import (
     CHANGES,
     EntryKind,
@@ -46,7 +46,7 @@ class RawNode(Raft):
 
     # -- Inputs
 
-    def propose_change(self, change: Change, kind: EntryKind = EntryKind.MEMBERSHIP) -> bool:
+    def propose_change(self, change: ConfChange, kind: EntryKind = EntryKind.MEMBERSHIP) -> bool:
         return self.propose([(encode_change(change), kind)])
 
     def report_unreachable(self, member: int) -> None:

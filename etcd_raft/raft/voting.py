@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 TRANSFER = b"transfer"
 
 
-class Campaign(Enum):
+class ElectionKind(Enum):
     """The kind of an election: pre-vote, normal, or leadership transfer."""
 
     PRE_VOTE = "pre-vote"
@@ -26,10 +26,10 @@ class Campaign(Enum):
     TRANSFER = "transfer"
 
 
-def campaign(raft: "Raft", kind: Campaign) -> None:
+def campaign(raft: "Raft", kind: ElectionKind) -> None:
     if any(entry.kind is EntryKind.MEMBERSHIP for entry in raft.log.unapplied()):
         return  # it would count votes for an outdated configuration
-    if kind is Campaign.PRE_VOTE:
+    if kind is ElectionKind.PRE_VOTE:
         raft.become_pre_candidate()
         request = MessageType.PRE_VOTE
         term = raft.term + 1
@@ -39,7 +39,7 @@ def campaign(raft: "Raft", kind: Campaign) -> None:
         term = raft.term
     if _record_vote(raft, raft.id, granted=True):
         return
-    context = TRANSFER if kind is Campaign.TRANSFER else b""
+    context = TRANSFER if kind is ElectionKind.TRANSFER else b""
     for voter in sorted(raft.configuration.voters):
         if voter != raft.id:
             last = raft.log.last_index
@@ -56,18 +56,18 @@ def _record_vote(raft: "Raft", voter: int, granted: bool) -> bool:
     if result is VoteResult.LOST:
         raft.become_follower(raft.term, NO_MEMBER)
     elif raft.role is Role.PRE_CANDIDATE:
-        campaign(raft, Campaign.VOTE)
+        campaign(raft, ElectionKind.VOTE)
     else:
         raft.become_leader()
         leading.broadcast_append(raft)
     return True
 
 
-def handle_response(raft: "Raft", message: Message) -> None:
+def handle_vote_response(raft: "Raft", message: Message) -> None:
     _record_vote(raft, message.sender, granted=not message.reject)
 
 
-def handle_request(raft: "Raft", message: Message) -> None:
+def handle_vote_request(raft: "Raft", message: Message) -> None:
     is_pre_vote = message.kind is MessageType.PRE_VOTE
     response = MessageType.PRE_VOTE_RESPONSE if is_pre_vote else MessageType.VOTE_RESPONSE
     can_vote = (

@@ -35,7 +35,7 @@ class CompactionSchedule:
         return min(self.seconds, 3600.0) / SAMPLES if self.seconds else REVISION_PERIOD
 
 
-class Retention:
+class HistoryRetention:
     """Decides up to which revision history can be removed; call `observe` once per period."""
 
     def __init__(self, schedule: CompactionSchedule) -> None:
@@ -56,7 +56,7 @@ async def run_auto_compaction(
 ) -> None:
     if not schedule.revisions and not schedule.seconds:
         return
-    retention = Retention(schedule)
+    retention = HistoryRetention(schedule)
     while True:
         await clock.sleep(schedule.period)
         target = retention.observe(store.keyspace.revision)

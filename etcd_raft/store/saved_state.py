@@ -42,15 +42,17 @@ class SavedState:
 def save(
     keyspace: Keyspace, applied_index: int, leases: list[LeaseRow], alarms: set[tuple[int, int]], accounts: AccountsDump
 ) -> Iterator[bytes]:
-    return dump.dump(keyspace, msgspec.msgpack.encode(_Meta(_FORMAT, applied_index, leases, sorted(alarms), accounts)))
+    return dump.dump_keyspace(
+        keyspace, msgspec.msgpack.encode(_Meta(_FORMAT, applied_index, leases, sorted(alarms), accounts))
+    )
 
 
 def load(chunks: Iterable[bytes], recent: RecentRecords | None = None, pause: Pause = tuple) -> SavedState:
     """Decodes a member's state from snapshot chunks. Raises ValueError if they are not a snapshot of this datastore."""
-    stream = loading.items(chunks)
+    stream = loading.iter_snapshot_items(chunks)
     buffer, start, end = next(stream)
     meta = msgspec.msgpack.decode(buffer[start:end], type=_Meta)
     if meta.format not in _READABLE:
         raise ValueError(f"the snapshot has format {meta.format}; this version reads format {_READABLE[-1]}")
-    keyspace = loading.load(stream, recent, pause)
+    keyspace = loading.load_keyspace(stream, recent, pause)
     return SavedState(keyspace, meta.applied_index, meta.leases, set(meta.alarms), meta.accounts)

@@ -51,7 +51,7 @@ def parse_url(url: str) -> Address:
     return Address(parts.hostname, port, parts.scheme == "https")
 
 
-def other_hosts(path: Path | None, own_urls: Sequence[str]) -> list[str]:
+def read_other_peer_hosts(path: Path | None, own_urls: Sequence[str]) -> list[str]:
     """Reads a file with one peer URL per line and returns their hosts, excluding `own_urls`.
 
     Returns an empty list if the file is missing or malformed.

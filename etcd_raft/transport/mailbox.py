@@ -10,7 +10,7 @@ from typing import Any, Final
 WORK_BYTES: Final = 1024
 
 
-class Mailbox:
+class CrossThreadMailbox:
     """A size-limited queue of callbacks for another thread's event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, max_bytes: int, on_error: Callable[[Exception], None]) -> None:

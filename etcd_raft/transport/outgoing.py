@@ -20,11 +20,11 @@ from component_base.metric_types import Counter, DurationHistogram
 from component_base.rpc import ClientTls, RpcError
 from component_base.tasks import spawn
 from component_base.tcp_liveness import ACK_TIMEOUT_SECONDS, is_peer_unreachable
-from etcd_raft.interfaces import Member, unavailable
+from etcd_raft.interfaces import Member, unavailable_error
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.transport import wire
 from etcd_raft.transport.addresses import parse_url
-from etcd_raft.transport.mailbox import Mailbox
+from etcd_raft.transport.mailbox import CrossThreadMailbox
 from etcd_raft.transport.peer_queries import call_peer
 from etcd_raft.transport.snapshot_stream import iter_snapshot_parts
 from etcd_raft.wal.records import CorruptionError
@@ -148,8 +148,8 @@ class PeerTransport:
         self.own_urls: Sequence[str] = ()
         #: Called before there is a peer, unless a second thread runs; that sets the two mailboxes.
         self.on_first_peer: Callable[[], None] = lambda: None
-        self.to_peers: Mailbox | None = None
-        self.to_node: Mailbox | None = None
+        self.to_peers: CrossThreadMailbox | None = None
+        self.to_node: CrossThreadMailbox | None = None
 
     def _run_on_peer_thread(self, work: Callable[[], None]) -> None:
         if self.to_peers is None:
@@ -214,7 +214,7 @@ class PeerTransport:
     async def promote(self, leader: int, member_id: int) -> None:
         peer = self._peers.get(leader)
         if peer is None:
-            raise unavailable("no leader")
+            raise unavailable_error("no leader")
         await call_peer(peer.url, self.tls, PEER, "Promote", peer_pb2.PromoteRequest(member_id=member_id), 7.0)
 
     def is_connected(self, member: int) -> bool:

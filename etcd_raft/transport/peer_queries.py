@@ -7,7 +7,7 @@ from google.protobuf.descriptor import ServiceDescriptor
 
 from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel
 from component_base.rpc import CallContext, ClientTls, Code, RpcError
-from etcd_raft.interfaces import Member, ReplicatedLog, unavailable
+from etcd_raft.interfaces import Member, ReplicatedLog, unavailable_error
 from etcd_raft.transport.addresses import parse_url
 from skiff_pb.raft import peer_pb2
 
@@ -67,11 +67,11 @@ class PeerQueries:
         """Fetches a lease's remaining seconds from the leader; negative if it does not exist. Raises EtcdError."""
         leader = next((m for m in self._node.members() if m.id == self._node.leader_id), None)
         if leader is None:
-            raise unavailable("no leader")
+            raise unavailable_error("no leader")
         url = leader.peer_urls[0]
         request = peer_pb2.LeaseRequest(id=lease_id)
         try:
             reply = await call_peer(url, self._tls, PEER_STORE, "LeaseRemaining", request, LEASE_SECONDS)
         except RpcError as error:
-            raise unavailable(f"request timed out: the request to the leader failed: {error.message}") from None
+            raise unavailable_error(f"request timed out: the request to the leader failed: {error.message}") from None
         return float(reply.remaining)

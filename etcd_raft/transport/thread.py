@@ -3,8 +3,8 @@
 That thread owns the peer port and each `_Peer`: sockets, TLS and its certificates, HTTP/2, outboxes, encoding, decoding
 and the send metrics. The main thread owns the node, `PeerHandler` and `PeerQueries`, and makes the rare unary calls
 (`call_peer`). Worker threads read and write snapshot files. Data passed between the threads is never modified and goes
-through a `Mailbox`; otherwise the node only reads the attributes that `_Peer` lists. The HTTP/2 and task modules share
-only constants, `lru_cache`s and a set whose operations are atomic.
+through a `CrossThreadMailbox`; otherwise the node only reads the attributes that `_Peer` lists. The HTTP/2 and task
+modules share only constants, `lru_cache`s and a set whose operations are atomic.
 
 If the main thread falls behind, the peer thread blocks and TCP applies backpressure. The main thread never waits: it
 drops messages, as for a slow peer. Heartbeats, receipts and responses all originate in the main thread, so a member
@@ -24,7 +24,7 @@ from component_base.http2.server import GrpcServer
 from component_base.http2.streaming import iter_messages
 from component_base.rpc import CallContext, DirectStream, RpcService, handler_name
 from component_base.tasks import new_loop, spawn
-from etcd_raft.transport.mailbox import Mailbox
+from etcd_raft.transport.mailbox import CrossThreadMailbox
 from etcd_raft.transport.outgoing import OUTBOX_BYTES, PeerTransport
 from etcd_raft.transport.receiving import DecodedEnvelope, decode_envelope
 
@@ -50,8 +50,8 @@ class PeerThread:
         """
         main_loop = asyncio.get_running_loop()
         to_node, to_peers = (
-            Mailbox(main_loop, INBOX_BYTES, self._request_stop),
-            Mailbox(new_loop(), OUTBOX_BYTES, self._request_stop),
+            CrossThreadMailbox(main_loop, INBOX_BYTES, self._request_stop),
+            CrossThreadMailbox(new_loop(), OUTBOX_BYTES, self._request_stop),
         )
         thread_server = server.clone_with_listeners(
             [RpcService(service.descriptor, _Relay(service, to_node, to_peers)) for service in services]
@@ -102,7 +102,7 @@ class PeerThread:
 class _Relay:
     """Stands in for a handler on the second thread. Handlers must not use the context of their calls."""
 
-    def __init__(self, service: RpcService, to_node: Mailbox, to_peers: Mailbox) -> None:
+    def __init__(self, service: RpcService, to_node: CrossThreadMailbox, to_peers: CrossThreadMailbox) -> None:
         self._handler: Any = service.handler
         self._to_node = to_node
         self._to_peers = to_peers

@@ -17,7 +17,7 @@ from component_base.failpoints import failpoint
 from etcd_raft.raft.messages import CHANGES, HardState, LogEntry
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import File, FileSystem
-from etcd_raft.wal.records import RECOVERY_HINT, CorruptionError, Identity, SnapshotMarker
+from etcd_raft.wal.records import RECOVERY_HINT, CorruptionError, MemberIdentity, SnapshotMarker
 from etcd_raft.wal.watermark import Watermark
 
 SEGMENT_BYTES = 16 << 20
@@ -32,7 +32,7 @@ _SEGMENT_NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.wal$")
 class RecoveredWal(NamedTuple):
     """The result of reading the log at the start."""
 
-    identity: Identity
+    identity: MemberIdentity
     hard_state: HardState
     #: Contiguous, after all replacements.
     entries: tuple[LogEntry, ...]
@@ -57,7 +57,7 @@ class _Replay:
         self._held_bytes = 0
         #: The number of entries without their data.
         self.stub_count = 0
-        self.identity: Identity | None = None
+        self.identity: MemberIdentity | None = None
         self.hard_state = HardState()
         self.entries: list[LogEntry] = []
         self.markers: dict[int, SnapshotMarker] = {}
@@ -112,7 +112,7 @@ class WriteAheadLog:
         #: Up to here the segment's blocks have been written, with frames or zeros.
         self._written = 0
         self._sequence = 1
-        self._identity = Identity(0, 0)
+        self._identity = MemberIdentity(0, 0)
         self._hard_state = HardState()
         self._marker = SnapshotMarker(0, 0)
         self._last_index = 0
@@ -130,7 +130,7 @@ class WriteAheadLog:
         cls,
         filesystem: FileSystem,
         directory: str,
-        identity: Identity,
+        identity: MemberIdentity,
         segment_bytes: int = SEGMENT_BYTES,
         watermark: Watermark | None = None,
     ) -> "WriteAheadLog":

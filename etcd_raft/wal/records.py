@@ -59,14 +59,14 @@ class SnapshotMarker:
     term: int
 
 
-class Identity(NamedTuple):
+class MemberIdentity(NamedTuple):
     """The cluster and the member to which the log belongs."""
 
     cluster_id: int
     member_id: int
 
 
-Record = LogEntry | HardState | SnapshotMarker | Identity
+Record = LogEntry | HardState | SnapshotMarker | MemberIdentity
 
 
 class Frame(NamedTuple):
@@ -96,7 +96,7 @@ def encode_marker(marker: SnapshotMarker) -> bytes:
     return _SNAPSHOT.pack(RecordType.SNAPSHOT, marker.index, marker.term)
 
 
-def encode_identity(identity: Identity) -> bytes:
+def encode_identity(identity: MemberIdentity) -> bytes:
     return _IDENTITY.pack(RecordType.IDENTITY, identity.cluster_id, identity.member_id, VERSION)
 
 
@@ -161,7 +161,7 @@ def decode_records(payload: bytes) -> Iterator[Record]:
                 _, cluster, member, version = _IDENTITY.unpack_from(payload, offset)
                 if version != VERSION:
                     raise ValueError(f"the log's format is version {version}, this program reads version {VERSION}")
-                yield Identity(cluster, member)
+                yield MemberIdentity(cluster, member)
                 offset += _IDENTITY.size
             else:
                 raise ValueError(f"unknown record type {kind}")

@@ -20,7 +20,7 @@ import msgspec
 
 from etcd_raft.raft.messages import SnapshotMeta
 from etcd_raft.wal.filesystem import File, FileSystem
-from etcd_raft.wal.records import CorruptionError, Identity
+from etcd_raft.wal.records import CorruptionError, MemberIdentity
 
 MAGIC = b"SKSNAP01"
 RETAINED_SNAPSHOTS = 2
@@ -35,7 +35,7 @@ _NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.snap$")
 class SnapshotHeader(msgspec.Struct, frozen=True):
     """A snapshot file's owner, last log entry and membership."""
 
-    identity: Identity
+    identity: MemberIdentity
     meta: SnapshotMeta
     #: The members' names and addresses at that point, encoded by the node.
     membership: bytes

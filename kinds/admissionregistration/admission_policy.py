@@ -20,7 +20,7 @@ from kinds.admissionregistration.webhook_configuration import (
     validate_unreserved_name,
 )
 from kinds.parts.fields import semantic_equal
-from kinds.parts.formats import Rule
+from kinds.parts.format_validators import Rule
 from kinds.parts.table_cells import AGE, NAME, UNSET, Cells, format_param_ref
 
 if TYPE_CHECKING:

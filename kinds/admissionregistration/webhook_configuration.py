@@ -4,11 +4,11 @@ from collections.abc import Mapping
 
 from apimachinery import Obj, features
 from apimachinery.fields import Errors, Path, invalid, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.authorization.reviews import REVIEW_RESOURCE_NAMES
-from kinds.parts.formats import Rule
+from kinds.parts.format_validators import Rule
 from kinds.parts.table_cells import AGE, NAME
-from kinds.parts.webhooks import validate_client_config, validate_review_versions
+from kinds.parts.webhook_validation import validate_client_config, validate_review_versions
 
 #: Names with this suffix are reserved for static manifests, which the apiserver loads at startup.
 STATIC_MANIFEST_SUFFIX = ".static.k8s.io"
@@ -64,7 +64,7 @@ PARTS: Mapping[str, Rule] = {
     "WebhookClientConfig": validate_client_config,
 }
 #: Also used by policies and their bindings, which replace `parts`.
-COMMON_RULES = Rules(
+COMMON_RULES = ValidationRules(
     parts=PARTS, create=validate_unreserved_name, create_on_update=False, meta_on_update=True, core_finalizers=False
 )
 

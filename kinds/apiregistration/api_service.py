@@ -3,7 +3,7 @@
 from apimachinery import Obj, names
 from apimachinery.conditions import find_condition
 from apimachinery.fields import SPEC, Errors, Path, invalid, quote, required
-from apimachinery.kind import USER_METADATA_FIELDS, Kind, Rules
+from apimachinery.kind import USER_METADATA_FIELDS, Kind, ValidationRules
 from kinds.parts.table_cells import AGE, NAME, Cells
 
 LOCAL_AVAILABLE_CONDITION = {
@@ -55,7 +55,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 API_SERVICE = Kind(
     "apiregistration.k8s.io/v1 apiservices APIService c all cat=api-extensions status:status "
     "key=apiregistration.k8s.io/apiservices",
-    rules=Rules(name=names.path_segment, create=validate, meta_on_update=True, core_finalizers=False),
+    rules=ValidationRules(name=names.path_segment, create=validate, meta_on_update=True, core_finalizers=False),
     columns=(
         NAME,
         "Service|string||0|The Service that serves this API.",

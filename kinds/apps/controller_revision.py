@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.metadata import IMMUTABLE
 from kinds.parts.table_cells import AGE, NAME, NONE, Cells
 
@@ -28,7 +28,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 CONTROLLER_REVISION = Kind(
     "apps/v1 controllerrevisions ControllerRevision n all",
-    rules=Rules(create=validate, update=validate_update, create_on_update=False, meta_on_update=True),
+    rules=ValidationRules(create=validate, update=validate_update, create_on_update=False, meta_on_update=True),
     columns=(
         NAME,
         "Controller|string||0|Controller of the object",

@@ -3,7 +3,7 @@
 from apimachinery import Obj, errors
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.integers import parse_int64
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts import table_cells
 from kinds.parts.fields import semantic_equal
 from kinds.parts.table_cells import AGE, NAME
@@ -70,7 +70,7 @@ def _validate_update_strategy(strategy: Obj, strategy_path: Path) -> Errors:
 DAEMON_SET = Kind(
     "apps/v1 daemonsets DaemonSet n all short=ds cat=all status:status",
     defaults=set_defaults,
-    rules=Rules(parts={"DaemonSetUpdateStrategy": _validate_update_strategy}, create=validate),
+    rules=ValidationRules(parts={"DaemonSetUpdateStrategy": _validate_update_strategy}, create=validate),
     warnings=api_warnings.changed_template_warnings,
     columns=(
         NAME,

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts import table_cells
 from kinds.parts.table_cells import AGE, NAME, TEMPLATE_COLUMNS
 from kinds.podspec import api_warnings, defaults
@@ -33,7 +33,7 @@ def _validate_strategy(strategy: Obj, path: Path) -> Errors:
 DEPLOYMENT = Kind(
     "apps/v1 deployments Deployment n all short=deploy cat=all scale:status:Scale:autoscaling/v1 status:status",
     defaults=lambda obj: defaults.set_template_defaults(obj["spec"]),
-    rules=Rules(create=validate, parts={"DeploymentStrategy": _validate_strategy}),
+    rules=ValidationRules(create=validate, parts={"DeploymentStrategy": _validate_strategy}),
     warnings=api_warnings.workload_warnings,
     columns=(
         NAME,
@@ -55,7 +55,7 @@ DEPLOYMENT = Kind(
 REPLICA_SET = Kind(
     "apps/v1 replicasets ReplicaSet n all short=rs cat=all scale:status:Scale:autoscaling/v1 status:status",
     defaults=lambda obj: defaults.set_template_defaults(obj["spec"]),
-    rules=Rules(create=validate),
+    rules=ValidationRules(create=validate),
     warnings=api_warnings.workload_warnings,
     columns=(
         NAME,

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, Warnings, forbidden, invalid
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts import table_cells
 from kinds.parts.fields import semantic_equal
 from kinds.parts.metadata import validate_annotations, validate_labels
@@ -98,7 +98,7 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
 STATEFUL_SET = Kind(
     "apps/v1 statefulsets StatefulSet n all short=sts cat=all scale:status:Scale:autoscaling/v1 status:status",
     defaults=set_defaults,
-    rules=Rules(
+    rules=ValidationRules(
         name=names.dns1123_label,
         parts={"RollingUpdateStatefulSetStrategy": _validate_rolling_update},
         create=validate_create,

@@ -43,7 +43,7 @@ class _Field(Struct, frozen=True):
     star: bool
 
 
-class Schedule(Struct, frozen=True):
+class CronSchedule(Struct, frozen=True):
     """A parsed cron schedule: calendar fields, or a fixed interval in seconds."""
 
     fields: tuple[_Field, ...] = ()
@@ -91,7 +91,7 @@ def _normalize_local_time(moment: datetime, zone: tzinfo) -> datetime:
     return moment.astimezone(UTC).astimezone(zone)
 
 
-def parse(text: str) -> Schedule:
+def parse(text: str) -> CronSchedule:
     """Parses a cron schedule. Raises ValueError with upstream's message. The caller applies a `TZ=` prefix."""
     if not text:
         raise ValueError("empty spec string")
@@ -103,14 +103,14 @@ def parse(text: str) -> Schedule:
                 length = durations.parse_nanoseconds(text.removeprefix("@every "))
             except ValueError as error:
                 raise ValueError(f"failed to parse duration {text}: {error}") from None
-            return Schedule(every=max(1, length // durations.SECOND))
+            return CronSchedule(every=max(1, length // durations.SECOND))
         if text not in _DESCRIPTORS:
             raise ValueError(f"unrecognized descriptor: {text}")
         text = _DESCRIPTORS[text]
     parts = text.split()
     if len(parts) != len(_FIELDS):
         raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]")
-    return Schedule(tuple(_parse_field(part, *bounds) for part, bounds in zip(parts, _FIELDS, strict=True)))
+    return CronSchedule(tuple(_parse_field(part, *bounds) for part, bounds in zip(parts, _FIELDS, strict=True)))
 
 
 def _parse_field(text: str, low: int, high: int, names: dict[str, int]) -> _Field:

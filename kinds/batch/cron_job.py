@@ -4,7 +4,7 @@ import re
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, not_supported
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.batch import cron
 from kinds.batch.job import kind, validation
 from kinds.batch.job.validation import NAME
@@ -80,7 +80,9 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
 CRON_JOB = Kind(
     "batch/v1 cronjobs CronJob n all short=cj cat=all status:status",
     defaults=lambda obj: defaults.set_template_defaults(obj["spec"]["jobTemplate"]["spec"]),
-    rules=Rules(create=validate, update=validate_spec, create_on_update=False, core_finalizers_in_status=False),
+    rules=ValidationRules(
+        create=validate, update=validate_spec, create_on_update=False, core_finalizers_in_status=False
+    ),
     warnings=warnings,
     columns=(
         table_cells.NAME,

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, duplicate, forbidden, invalid, not_supported, quote, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.selectable import selectable_spec_fields
 from kinds.parts import ages
 from kinds.parts.fields import copy_field, format_diff, semantic_equal
@@ -194,7 +194,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 CERTIFICATE_SIGNING_REQUEST = Kind(
     "certificates.k8s.io/v1 certificatesigningrequests CertificateSigningRequest c all short=csr "
     "approval:status status:status",
-    rules=Rules(
+    rules=ValidationRules(
         name=allow_any_name,
         validate_generate_name=False,
         create=_validate,

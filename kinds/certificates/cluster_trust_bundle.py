@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, invalid, too_long
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.selectable import selectable_spec_fields
 from kinds.certificates.certificate_signing_request import PemBlock, allow_any_name, pem_blocks
 from kinds.parts.metadata import METADATA, validate_immutable
@@ -93,7 +93,7 @@ def _anchor_error(block: PemBlock) -> str:
 
 CLUSTER_TRUST_BUNDLE = Kind(
     "certificates.k8s.io/v1 clustertrustbundles ClusterTrustBundle c all",
-    rules=Rules(
+    rules=ValidationRules(
         name=allow_any_name,
         validate_generate_name=False,
         create=validate,

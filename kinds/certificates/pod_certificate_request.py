@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from apimachinery import Obj, timestamps
 from apimachinery.fields import OMITTED, SPEC, STATUS, Errors, FieldError, invalid, not_supported, required, too_long
-from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
+from apimachinery.kind import RESET_BY_STATUS, Kind, ValidationRules
 from apimachinery.selectable import selectable_spec_fields
 from kinds.certificates.certificate_signing_request import pem_blocks
 from kinds.parts.fields import semantic_equal
@@ -164,7 +164,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 POD_CERTIFICATE_REQUEST = Kind(
     "certificates.k8s.io/v1 podcertificaterequests PodCertificateRequest n all status:status",
-    rules=Rules(create=validate, create_on_update=False, subresources={"status": validate_status}),
+    rules=ValidationRules(create=validate, create_on_update=False, subresources={"status": validate_status}),
     columns=(
         NAME,
         "PodName|string||0|PodCertificateRequestSpec.podName|spec.podName",

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, not_supported
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.table_cells import AGE, NAME
 
 
@@ -14,7 +14,7 @@ def validate(obj: Obj) -> Errors:
 
 LEASE = Kind(
     "coordination.k8s.io/v1 leases Lease n all",
-    rules=Rules(create=validate, core_finalizers=False),
+    rules=ValidationRules(create=validate, core_finalizers=False),
     columns=(NAME, "Holder|string||0|LeaseSpec.holderIdentity|spec.holderIdentity", AGE),
     allow_create_on_update=True,
     requires_resource_version=True,

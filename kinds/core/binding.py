@@ -2,7 +2,7 @@
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, not_supported, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.metadata import METADATA, validate_annotations, validate_labels
 
 
@@ -20,4 +20,4 @@ def validate(obj: Obj) -> Errors:
     yield from validate_labels(metadata.get("labels"), METADATA.child("labels"))
 
 
-BINDING = Kind("v1 bindings Binding n create", rules=Rules(create=validate, core_finalizers=False))
+BINDING = Kind("v1 bindings Binding n create", rules=ValidationRules(create=validate, core_finalizers=False))

@@ -2,8 +2,8 @@
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, Warnings, required
-from apimachinery.kind import Kind, Rules
-from kinds.parts.addresses import TRUSTED_CONTROLLERS, ip_warnings
+from apimachinery.kind import Kind, ValidationRules
+from kinds.parts.ip_validation import TRUSTED_CONTROLLERS, ip_warnings
 from kinds.parts.table_cells import AGE, NAME, NONE, Cells, format_truncated_list
 
 
@@ -38,7 +38,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 ENDPOINTS = Kind(
     "v1 endpoints Endpoints n all short=ep singular=endpoints list=EndpointsList key=services/endpoints",
-    rules=Rules(parts={"EndpointSubset": _validate_subset}, meta_on_update=True),
+    rules=ValidationRules(parts={"EndpointSubset": _validate_subset}, meta_on_update=True),
     warnings=warnings,
     columns=(NAME, "Endpoints|string||0|Endpoints.subsets", AGE),
     row=table_row,

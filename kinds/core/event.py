@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, required
-from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import Metadata, Selectable
+from apimachinery.kind import Kind, ValidationRules
+from apimachinery.selectable import Metadata, SelectableFields
 from kinds.core.namespace import validate_kube_finalizers
 from kinds.parts import ages
 from kinds.parts.metadata import validate_immutable, validate_object_meta
@@ -57,7 +57,7 @@ def _selectable_fields(event: Event) -> dict[str, str]:
     }
 
 
-SELECTABLE = Selectable(Event, _selectable_fields, is_lazy=True)
+SELECTABLE = SelectableFields(Event, _selectable_fields, is_lazy=True)
 SELECTABLE_IN_EVENTS_GROUP = replace(
     SELECTABLE,
     only_aliases=True,
@@ -104,8 +104,8 @@ def _validate_short_field(text: str, field_path: Path) -> Errors:
     )
 
 
-def validate_strictly(event: Obj) -> Errors:
-    yield from validate(to_core(event), "reportingController")
+def validate_events_v1_event(event: Obj) -> Errors:
+    yield from validate(to_core_v1(event), "reportingController")
     yield from validate_object_meta(event.get("metadata") or {}, True, names.dns1123_subdomain)
     yield from validate_kube_finalizers(event.get("metadata") or {})
     kind = event.get("type") or ""
@@ -120,7 +120,7 @@ def validate_strictly(event: Obj) -> Errors:
 
 
 def validate_update(new: Obj, old: Obj) -> Errors:
-    yield from validate(to_core(new), "reportingController")
+    yield from validate(to_core_v1(new), "reportingController")
     yield from validate_kube_finalizers(new.get("metadata") or {})
     for name in _IMMUTABLE_FIELDS:
         field = _NEW_NAMES.get(name, name)
@@ -128,12 +128,12 @@ def validate_update(new: Obj, old: Obj) -> Errors:
         yield from validate_immutable(new.get(field, absent), old.get(field, absent), Path(name))
 
 
-def to_events(obj: dict[str, Any]) -> dict[str, Any]:
+def to_events_v1(obj: dict[str, Any]) -> dict[str, Any]:
     """Converts an Event from `v1` to `events.k8s.io/v1`, which omits empty strings."""
     return {_NEW_NAMES.get(name, name): value for name, value in obj.items() if value != ""}
 
 
-def to_core(obj: dict[str, Any]) -> dict[str, Any]:
+def to_core_v1(obj: dict[str, Any]) -> dict[str, Any]:
     """Converts an Event from `events.k8s.io/v1` to `v1`, which always has reportingComponent and reportingInstance."""
     return {"reportingComponent": "", "reportingInstance": ""} | {
         _OLD_NAMES.get(name, name): value for name, value in obj.items()
@@ -145,13 +145,13 @@ def table_row(obj: Obj, now: float) -> Cells:
     subject = obj.get("involvedObject") or {}
     series = obj.get("series")
     source = obj.get("source") or {}
-    first_seen = ages.since(obj.get("firstTimestamp") or obj.get("eventTime"), now)
+    first_seen = ages.format_age(obj.get("firstTimestamp") or obj.get("eventTime"), now)
     last_seen = first_seen
     count = obj.get("count") or 1
     if obj.get("lastTimestamp"):
-        last_seen = ages.since(obj["lastTimestamp"], now)
+        last_seen = ages.format_age(obj["lastTimestamp"], now)
     if series is not None:
-        last_seen = ages.since(series.get("lastObservedTime"), now)
+        last_seen = ages.format_age(series.get("lastObservedTime"), now)
         count = series.get("count") or 0
     kind = (subject.get("kind") or "").lower()
     component = source.get("component") or obj.get("reportingComponent") or ""
@@ -176,11 +176,11 @@ _COLUMNS = (
 
 EVENT = Kind(
     "v1 events Event n all short=ev",
-    rules=Rules(create=validate, metadata=False),
+    rules=ValidationRules(create=validate, metadata=False),
     columns=_COLUMNS,
     row=table_row,
     allow_create_on_update=True,
-    conversions={"v1": to_core, "events.k8s.io/v1": to_events},
+    conversions={"v1": to_core_v1, "events.k8s.io/v1": to_events_v1},
     selectable=SELECTABLE,
     expires=True,
     group_in_errors="",
@@ -189,6 +189,8 @@ EVENT = Kind(
 EVENTS_V1_EVENT = replace(
     EVENT,
     resources="events.k8s.io/v1 events Event n all short=ev stored=v1",
-    rules=Rules(create=validate_strictly, update=validate_update, create_on_update=False, metadata=False),
+    rules=ValidationRules(
+        create=validate_events_v1_event, update=validate_update, create_on_update=False, metadata=False
+    ),
     selectable=SELECTABLE_IN_EVENTS_GROUP,
 )

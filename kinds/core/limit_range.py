@@ -2,7 +2,7 @@
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, required, validate_unique
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.quantity import Quantity
 from kinds.parts.resource_validation import may_overcommit, validate_container_resource_name, validate_resource_name
 
@@ -92,7 +92,7 @@ def _validate_ordering(name: str, quantities: dict[str, Quantity], path: Path) -
 LIMIT_RANGE = Kind(
     "v1 limitranges LimitRange n all short=limits",
     defaults=set_defaults,
-    rules=Rules(create=validate, meta_on_update=True),
+    rules=ValidationRules(create=validate, meta_on_update=True),
     allow_create_on_update=True,
     prepare_for_create=prepare_for_create,
 )

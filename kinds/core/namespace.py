@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.selectable import selectable_status_fields
 from kinds.parts.fields import copy_field
 from kinds.parts.metadata import METADATA
@@ -67,7 +67,7 @@ def validate_status(new: Obj, old: Obj) -> Errors:
 NAMESPACE = Kind(
     "v1 namespaces Namespace c single short=ns finalize:update status:status",
     defaults=set_defaults,
-    rules=Rules(
+    rules=ValidationRules(
         name=names.dns1123_label,
         create=validate,
         create_on_update=False,

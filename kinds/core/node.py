@@ -6,11 +6,11 @@ from dataclasses import replace
 from apimachinery import Obj, names
 from apimachinery.conditions import find_condition
 from apimachinery.fields import SPEC, STATUS, Errors, Path, Warnings, duplicate, forbidden, internal, invalid, quote
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.selectable import PEER_ANNOTATION, TO_BE_DELETED_TAINT, ZONE, selectable_spec_fields
-from kinds.parts.addresses import cidr_warnings
 from kinds.parts.field_rules import TypeValidator
 from kinds.parts.fields import sync_singular_and_plural
+from kinds.parts.ip_validation import cidr_warnings
 from kinds.parts.metadata import METADATA, POSITIVE
 from kinds.parts.resource_validation import validate_resource_quantity
 from kinds.parts.table_cells import AGE, NAME, NONE, Cells, spec_and_status
@@ -168,7 +168,9 @@ def _network_view(node: Obj) -> Obj:
 NODE = Kind(
     "v1 nodes Node c all short=no proxy:proxy:NodeProxyOptions status:status key=minions",
     defaults=set_defaults,
-    rules=Rules(create=validate, update=validate_update, meta_on_update=True, subresources={"status": validate_update}),
+    rules=ValidationRules(
+        create=validate, update=validate_update, meta_on_update=True, subresources={"status": validate_update}
+    ),
     warnings=warnings,
     columns=(
         NAME,

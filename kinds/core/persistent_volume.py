@@ -5,8 +5,8 @@ import posixpath
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, Warnings, forbidden, invalid, not_supported, required
-from apimachinery.kind import Kind, Rules
-from kinds.parts import node_labels, table_cells
+from apimachinery.kind import Kind, ValidationRules
+from kinds.parts import deprecated_node_labels, table_cells
 from kinds.parts.field_rules import TypeValidator
 from kinds.parts.fields import copy_field, format_diff, semantic_equal
 from kinds.parts.metadata import IMMUTABLE, validate_immutable
@@ -14,8 +14,8 @@ from kinds.parts.resource_validation import validate_positive_quantity
 from kinds.parts.table_cells import AGE, NAME, Cells
 from kinds.podspec import api_warnings, defaults, in_tree_volumes
 from kinds.podspec.api_warnings import DEPRECATED_VOLUMES
-from kinds.podspec.placement import validate_node_selector
 from kinds.podspec.pvc_validation import validate_access_modes
+from kinds.podspec.scheduling_validation import validate_node_selector
 from kinds.podspec.volumes import FIELD_NAMES_IN_ERRORS, validate_nfs
 
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
@@ -138,7 +138,7 @@ def validate_update(new: Obj, old: Obj) -> Errors:
     affinity = spec.get("nodeAffinity")
     old_affinity = old_spec.get("nodeAffinity")
     if old_affinity is not None and not semantic_equal(
-        affinity, node_labels.replace_deprecated_labels(old_affinity, affinity)
+        affinity, deprecated_node_labels.replace_deprecated_labels(old_affinity, affinity)
     ):
         yield invalid(Path("nodeAffinity"), affinity, f"{IMMUTABLE}, except for updating from beta label to GA")
     if old_spec.get("volumeAttributesClassName") is not None and spec.get("volumeAttributesClassName") is None:
@@ -160,7 +160,7 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
     if spec.get("persistentVolumeReclaimPolicy") == "Recycle":
         detail = "The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic"
         yield f"spec.persistentVolumeReclaimPolicy: {detail} provisioning."
-    yield from node_labels.required_term_warnings(
+    yield from deprecated_node_labels.required_term_warnings(
         spec.get("nodeAffinity") or {}, "required", path.child("nodeAffinity")
     )
     old = DEPRECATED_VOLUMES.keys() & spec.keys() - _NO_DEPRECATION_WARNING
@@ -196,7 +196,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 PERSISTENT_VOLUME = Kind(
     "v1 persistentvolumes PersistentVolume c all short=pv status:status",
     defaults=set_defaults,
-    rules=Rules(parts=PARTS, create=validate, update=validate_update, meta_on_update=True),
+    rules=ValidationRules(parts=PARTS, create=validate, update=validate_update, meta_on_update=True),
     warnings=warnings,
     columns=(
         NAME,

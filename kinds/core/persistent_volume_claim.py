@@ -4,7 +4,7 @@ import copy
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, FieldError, Path, forbidden, invalid, not_supported, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.quantity import ZERO, Quantity
 from kinds.core.persistent_volume import (
     CLASS_ANNOTATION,
@@ -15,7 +15,7 @@ from kinds.core.persistent_volume import (
 )
 from kinds.parts.fields import format_diff, semantic_equal
 from kinds.parts.metadata import IMMUTABLE, validate_immutable
-from kinds.parts.resource_validation import is_native
+from kinds.parts.resource_validation import is_native_resource
 from kinds.parts.table_cells import AGE, NAME, Cells, format_access_modes
 from kinds.podspec import api_warnings
 from kinds.podspec.pvc_validation import PARTS
@@ -116,7 +116,7 @@ def _validate_quantity(text: str, path: Path) -> Errors:
 
 def _validate_resource_key(name: str, path: Path) -> list[FieldError]:
     errors = [invalid(path, name, text) for text in names.qualified_name(name)]
-    if not errors and is_native(name) and name != "storage":
+    if not errors and is_native_resource(name) and name != "storage":
         errors.append(not_supported(path, name, ["storage"]))
     return errors
 
@@ -135,7 +135,9 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 PERSISTENT_VOLUME_CLAIM = Kind(
     "v1 persistentvolumeclaims PersistentVolumeClaim n all short=pvc status:status",
-    rules=Rules(parts=PARTS, update=validate_update, meta_on_update=True, subresources={"status": validate_status}),
+    rules=ValidationRules(
+        parts=PARTS, update=validate_update, meta_on_update=True, subresources={"status": validate_status}
+    ),
     warnings=warnings,
     columns=(
         NAME,

@@ -114,7 +114,7 @@ def scope_selectors(quota: Obj) -> list[Obj]:
     return named + list((spec.get("scopeSelector") or {}).get("matchExpressions") or ())
 
 
-def has_same_usage(old: Obj, new: Obj) -> bool:
+def has_same_pvc_usage(old: Obj, new: Obj) -> bool:
     """Returns whether a PVC status change leaves its quota usage and matching scopes unchanged."""
     return _pvc_usage(old) == _pvc_usage(new) and _attributes_classes(old) == _attributes_classes(new)
 
@@ -161,7 +161,7 @@ def _pvc_usage(claim: Obj) -> ResourceList:
     annotations = (claim.get("metadata") or {}).get("annotations") or {}
     storage_class = annotations.get("volume.beta.kubernetes.io/storage-class") or spec.get("storageClassName") or ""
     sizes = parse_resource_list((spec.get("resources") or {}).get("requests"))
-    resources.merge_max(sizes, parse_resource_list((claim.get("status") or {}).get("allocatedResources")))
+    resources.merge_max_resources(sizes, parse_resource_list((claim.get("status") or {}).get("allocatedResources")))
     size = sizes.get("storage", ZERO)
     used["requests.storage"] = storage = Quantity.of(size.value(), size.format)  # whole bytes, which 1.1Gi is not
     if storage_class:
@@ -199,21 +199,21 @@ def _owner_pod_usage(claim: Obj, now: float, context: ResourceClaimContext) -> R
 
     A forged claim gets no discount: it must be the one in the pod's status, or else the pod's oldest.
     """
-    owner = owner_pod(claim)
+    owner = extended_claim_owner_pod(claim)
     pod = context.pod(owner["name"]) if owner else None
     if pod is None or pod["metadata"]["uid"] != owner["uid"]:
         return {}
     claim_name = claim["metadata"]["name"]
     pod_claim_name = ((pod.get("status") or {}).get("extendedResourceClaimStatus") or {}).get("resourceClaimName")
     if not pod_claim_name:
-        candidates = [other["metadata"] for other in context.claims() if owner_pod(other) == owner]
+        candidates = [other["metadata"] for other in context.claims() if extended_claim_owner_pod(other) == owner]
         pod_claim_name = min(
             ((other["creationTimestamp"], other["name"]) for other in candidates), default=("", claim_name)
         )[1]
     return usage("", "pods", pod, now) if pod_claim_name == claim_name else {}
 
 
-def owner_pod(claim: Obj) -> Obj:
+def extended_claim_owner_pod(claim: Obj) -> Obj:
     """Returns the pod owner reference of a ResourceClaim for extended resources; empty for other claims."""
     metadata = claim["metadata"]
     if (metadata.get("annotations") or {}).get("resource.kubernetes.io/extended-resource-claim") != "true":

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.selectable import selectable_status_fields
 from kinds.parts import table_cells
 from kinds.parts.table_cells import AGE, NAME
@@ -43,7 +43,7 @@ REPLICATION_CONTROLLER = Kind(
     "v1 replicationcontrollers ReplicationController n all short=rc cat=all "
     "scale:status:Scale:autoscaling/v1 status:status key=controllers",
     defaults=set_defaults,
-    rules=Rules(create=validate, validate_generate_name=False),
+    rules=ValidationRules(create=validate, validate_generate_name=False),
     warnings=api_warnings.workload_warnings,
     columns=(
         NAME,
@@ -63,7 +63,7 @@ REPLICATION_CONTROLLER = Kind(
 POD_TEMPLATE = Kind(
     "v1 podtemplates PodTemplate n all",
     defaults=defaults.set_template_defaults,
-    rules=Rules(create=lambda obj: validate_pod_template(obj.get("template") or {}, Path("template"))),
+    rules=ValidationRules(create=lambda obj: validate_pod_template(obj.get("template") or {}, Path("template"))),
     warnings=lambda obj, old: api_warnings.changed_template_warnings({**obj, "spec": obj}, old, Path("template")),
     columns=(
         NAME,

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.quantity import Quantity
 from kinds.parts.metadata import IMMUTABLE
 from kinds.parts.resource_validation import QUOTA_RESOURCES
@@ -104,7 +104,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 RESOURCE_QUOTA = Kind(
     "v1 resourcequotas ResourceQuota n all short=quota status:status",
-    rules=Rules(parts={"ResourceQuotaSpec": _validate_spec}, update=validate_update),
+    rules=ValidationRules(parts={"ResourceQuotaSpec": _validate_spec}, update=validate_update),
     warnings=warnings,
     columns=(
         NAME,

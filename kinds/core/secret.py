@@ -6,10 +6,10 @@ from msgspec import Struct
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, forbidden, invalid, required, too_long
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.schema import json_body
 from apimachinery.schema.nodes import json_type_name
-from apimachinery.selectable import Metadata, Selectable
+from apimachinery.selectable import Metadata, SelectableFields
 from kinds.parts.fields import copy_field, semantic_equal
 from kinds.parts.metadata import validate_immutable
 from kinds.parts.table_cells import AGE, NAME
@@ -124,7 +124,7 @@ class _SecretView(Struct, gc=False):
 SECRET = Kind(
     "v1 secrets Secret n all",
     defaults=merge_string_data,
-    rules=Rules(
+    rules=ValidationRules(
         create=validate_secret,
         update=lambda new, old: [
             *validate_immutable(new.get("type"), old.get("type"), Path("type")),
@@ -136,7 +136,7 @@ SECRET = Kind(
     columns=(NAME, "Type|string||0|Secret.type|type", "Data|string||0|Secret.data|#data", AGE),
     prepare_for_create=lambda obj, now: merge_string_data(obj),
     prepare_for_update=prepare_for_update,
-    selectable=Selectable(_SecretView, lambda view: {"type": view.type or ""}),
+    selectable=SelectableFields(_SecretView, lambda view: {"type": view.type or ""}),
 )
 
 
@@ -158,7 +158,7 @@ def validate_config_map(obj: Obj) -> Errors:
 
 CONFIG_MAP = Kind(
     "v1 configmaps ConfigMap n all short=cm",
-    rules=Rules(
+    rules=ValidationRules(
         create=validate_config_map,
         update=lambda new, old: validate_immutable_data(new, old, "data", "binaryData"),
         meta_on_update=True,

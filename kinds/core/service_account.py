@@ -1,7 +1,7 @@
 """ServiceAccounts: write strategy, warnings and table columns."""
 
 from apimachinery import Obj
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.table_cells import AGE, NAME
 
 _MOUNTABLE = "kubernetes.io/enforce-mountable-secrets"
@@ -26,7 +26,7 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
 
 SERVICE_ACCOUNT = Kind(
     "v1 serviceaccounts ServiceAccount n all short=sa token:create:TokenRequest:authentication.k8s.io/v1",
-    rules=Rules(meta_on_update=True),
+    rules=ValidationRules(meta_on_update=True),
     warnings=warnings,
     columns=(NAME, AGE),
     return_deleted_object=True,

@@ -43,11 +43,11 @@ def validate(value: Any, schema: Schema, old: Any = ABSENT, base_path: str = "")
     With `old`, errors in unchanged parts are ignored (ratcheting). `base_path` is the field path of `value`, if it is
     not the whole object.
     """
-    errors = Validator(base_path).check(value, schema, "", old)
+    errors = CrdSchemaValidator(base_path).check(value, schema, "", old)
     return list({(error.kind, str(error)): error for error in errors}.values())
 
 
-class Validator:
+class CrdSchemaValidator:
     """Validates values against the OpenAPI constraints of a CRD schema."""
 
     def __init__(self, base_path: str = "") -> None:

@@ -2,9 +2,9 @@
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, Warnings, invalid, required
-from apimachinery.kind import Kind, Rules
-from kinds.parts.addresses import TRUSTED_CONTROLLERS, ip_warnings, validate_endpoint_ip
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.fields import semantic_equal
+from kinds.parts.ip_validation import TRUSTED_CONTROLLERS, ip_warnings, validate_endpoint_ip
 from kinds.parts.table_cells import AGE, NAME, Cells, format_truncated_list
 
 _HOSTNAME = "kubernetes.io/hostname"
@@ -85,7 +85,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 ENDPOINT_SLICE = Kind(
     "discovery.k8s.io/v1 endpointslices EndpointSlice n all",
-    rules=Rules(create=validate, update=validate_update, create_on_update=False, meta_on_update=True),
+    rules=ValidationRules(create=validate, update=validate_update, create_on_update=False, meta_on_update=True),
     warnings=warnings,
     columns=(
         NAME,

@@ -8,7 +8,7 @@ import orjson
 from apimachinery import Obj, names
 from apimachinery.conditions import find_condition
 from apimachinery.fields import Errors, Path, forbidden, invalid, not_supported
-from apimachinery.kind import ALL_METADATA, Kind, Rules
+from apimachinery.kind import ALL_METADATA, Kind, ValidationRules
 from kinds.parts.table_cells import AGE, NAME, Cells, object_name
 
 #: Every request must match something, so these two are in force even if their objects were deleted.
@@ -17,7 +17,7 @@ VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "proxy"
 _NAMESPACE = "each member of this list must be '*' or a DNS-1123 label; "
 
 
-def built_in(kind: str) -> dict[str, Obj]:
+def built_in_flowcontrol_objects(kind: str) -> dict[str, Obj]:
     """Returns the default FlowSchemas or PriorityLevelConfigurations, according to `kind`, by name."""
     objects = orjson.loads(File(__file__).with_name("built_in.json").read_bytes())
     return {obj["metadata"]["name"]: obj for obj in objects if obj["kind"] == kind}
@@ -26,7 +26,7 @@ def built_in(kind: str) -> dict[str, Obj]:
 def _validate_mandatory_spec(obj: Obj) -> Errors:
     """Rejects changes to a mandatory object's spec, which the server would revert; only `spec.exempt` may change."""
     if object_name(obj) in MANDATORY:
-        spec, expected = obj.get("spec") or {}, built_in(obj["kind"])[object_name(obj)]["spec"]
+        spec, expected = obj.get("spec") or {}, built_in_flowcontrol_objects(obj["kind"])[object_name(obj)]["spec"]
         if {**spec, "exempt": None} != {**expected, "exempt": None}:
             exception = " except the 'spec.exempt' field" if "exempt" in expected else ""
             yield invalid(Path("spec"), spec, f"spec of '{object_name(obj)}'{exception} must equal the fixed value")
@@ -72,7 +72,7 @@ def _validate_resource_rule(rule: Obj, path: Path) -> Errors:
 PARTS = {"NonResourcePolicyRule": _validate_non_resource_rule, "ResourcePolicyRule": _validate_resource_rule}
 
 
-def precedence(obj: Obj) -> tuple[int, str]:
+def flow_schema_sort_key(obj: Obj) -> tuple[int, str]:
     """Returns the sort key by which FlowSchemas are matched: matchingPrecedence, then name."""
     return (obj.get("spec") or {}).get("matchingPrecedence") or 0, object_name(obj)
 
@@ -83,7 +83,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 FLOW_SCHEMA = Kind(
     "flowcontrol.apiserver.k8s.io/v1 flowschemas FlowSchema c all status:status",
-    rules=Rules(parts=PARTS, create=_validate_mandatory_spec, meta_on_update=True),
+    rules=ValidationRules(parts=PARTS, create=_validate_mandatory_spec, meta_on_update=True),
     columns=(
         NAME,
         "PriorityLevel|string||0|PriorityLevelConfigurationReference.name|spec.priorityLevelConfiguration.name",
@@ -96,7 +96,7 @@ FLOW_SCHEMA = Kind(
     initial_status={},
     generation_fields=("spec",),
     preserved_on_status_update=ALL_METADATA,
-    row_order=precedence,
+    row_order=flow_schema_sort_key,
 )
 
 HASH_BITS = 60
@@ -120,7 +120,9 @@ def _validate_queuing(queuing: Obj, path: Path) -> Errors:
 
 PRIORITY_LEVEL_CONFIGURATION = Kind(
     "flowcontrol.apiserver.k8s.io/v1 prioritylevelconfigurations PriorityLevelConfiguration c all status:status",
-    rules=Rules(parts={"QueuingConfiguration": _validate_queuing}, create=validate_priority_level, meta_on_update=True),
+    rules=ValidationRules(
+        parts={"QueuingConfiguration": _validate_queuing}, create=validate_priority_level, meta_on_update=True
+    ),
     columns=(
         NAME,
         "Type|string||0|PriorityLevelConfigurationSpec.type|spec.type",

@@ -2,9 +2,9 @@
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid
-from apimachinery.kind import Kind, Rules
-from kinds.parts.addresses import format_load_balancer_addresses, validate_load_balancer_status
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.field_rules import TypeValidator
+from kinds.parts.ip_validation import format_load_balancer_addresses, validate_load_balancer_status
 from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, NONE, Cells, name_with_default_marker
 
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
@@ -77,7 +77,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 INGRESS = Kind(
     "networking.k8s.io/v1 ingresses Ingress n all short=ing status:status key=ingress",
-    rules=Rules(
+    rules=ValidationRules(
         parts=PARTS,
         create=validate,
         create_on_update=False,
@@ -99,7 +99,7 @@ INGRESS = Kind(
 )
 
 
-def class_row(obj: Obj, now: float) -> Cells:
+def ingress_class_table_row(obj: Obj, now: float) -> Cells:
     name_cell = name_with_default_marker(obj, "ingressclass.kubernetes.io/is-default-class")
     target = NONE
     if (parameters := (obj.get("spec") or {}).get("parameters")) is not None:
@@ -110,13 +110,13 @@ def class_row(obj: Obj, now: float) -> Cells:
 
 INGRESS_CLASS = Kind(
     "networking.k8s.io/v1 ingressclasses IngressClass c all",
-    rules=Rules(meta_on_update=True),
+    rules=ValidationRules(meta_on_update=True),
     columns=(
         MARKED_NAME,
         "Controller|string||0|The controller which handles this class.|spec.controller",
         "Parameters|string||0|The object with additional parameters.",
         AGE,
     ),
-    row=class_row,
+    row=ingress_class_table_row,
     generation_fields=("spec",),
 )

@@ -2,9 +2,9 @@
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, not_supported
-from apimachinery.kind import Kind, Rules
-from kinds.networking.service_ranges import contains, parse_cidrs
-from kinds.parts import addresses
+from apimachinery.kind import Kind, ValidationRules
+from kinds.networking.service_ranges import cidr_contains, parse_cidrs
+from kinds.parts import ip_validation
 from kinds.parts.table_cells import AGE, NAME
 
 
@@ -25,7 +25,7 @@ def _validate_ip_block(block: Obj, path: Path) -> Errors:
     for field_path, part in path.child("except").items(block.get("except") if cidr else ()):
         yield from [invalid(field_path, part, message) for message in names.legacy_cidr(part)]
         for outer, inner in zip(parse_cidrs([cidr]), parse_cidrs([part]), strict=False):
-            if not contains(outer, inner) or inner.prefixlen == outer.prefixlen:
+            if not cidr_contains(outer, inner) or inner.prefixlen == outer.prefixlen:
                 yield invalid(field_path, part, "must be a strict subset of `cidr`")
 
 
@@ -55,14 +55,14 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
             for peer_path, peer in item_path.each(rule, peers):
                 block = peer.get("ipBlock") or {}
                 field_path = peer_path.child("ipBlock")
-                yield from addresses.cidr_warnings(block.get("cidr") or "", field_path.child("cidr"))
+                yield from ip_validation.cidr_warnings(block.get("cidr") or "", field_path.child("cidr"))
                 for except_path, cidr in field_path.each(block, "except"):
-                    yield from addresses.cidr_warnings(cidr, except_path)
+                    yield from ip_validation.cidr_warnings(cidr, except_path)
 
 
 NETWORK_POLICY = Kind(
     "networking.k8s.io/v1 networkpolicies NetworkPolicy n all short=netpol",
-    rules=Rules(parts=PARTS),
+    rules=ValidationRules(parts=PARTS),
     warnings=warnings,
     columns=(NAME, "Pod-Selector|string||0|NetworkPolicySpec.podSelector|?spec.podSelector=<none>", AGE),
     generation_fields=("spec",),

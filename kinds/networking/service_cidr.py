@@ -2,7 +2,7 @@
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, invalid, required
-from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
+from apimachinery.kind import RESET_BY_STATUS, Kind, ValidationRules
 from kinds.networking.service_ranges import parse_cidrs
 from kinds.parts import ages
 from kinds.parts.metadata import IMMUTABLE
@@ -43,7 +43,7 @@ def validate_update(new: Obj, old: Obj) -> Errors:
 
 SERVICE_CIDR = Kind(
     "networking.k8s.io/v1 servicecidrs ServiceCIDR c all status:status",
-    rules=Rules(create=validate, update=validate_update, create_on_update=False),
+    rules=ValidationRules(create=validate, update=validate_update, create_on_update=False),
     columns=(NAME, "CIDRs|string||0|ServiceCIDRSpec.cidrs|spec.cidrs", AGE),
     initial_status={},
     preserved_on_status_update=RESET_BY_STATUS,
@@ -64,7 +64,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 IP_ADDRESS = Kind(
     "networking.k8s.io/v1 ipaddresses IPAddress c all short=ip",
-    rules=Rules(name=names.canonical_ip_address, meta_on_update=True),
+    rules=ValidationRules(name=names.canonical_ip_address, meta_on_update=True),
     columns=(NAME, "ParentRef|string||0|IPAddressSpec.parentRef"),
     row=table_row,
     generate_name_is_name=True,

@@ -16,7 +16,7 @@ def parse_cidrs(cidrs: Iterable[str]) -> Iterator[Network]:
             continue
 
 
-def has_address(network: Network, address: Address) -> bool:
+def is_allocatable_service_ip(network: Network, address: Address) -> bool:
     """Returns whether an IP can be allocated to a Service from `network`.
 
     The network address and the IPv4 broadcast address cannot.
@@ -26,5 +26,5 @@ def has_address(network: Network, address: Address) -> bool:
     return network.version == 6 or address != network.broadcast_address
 
 
-def contains(outer: Network, inner: Network) -> bool:
+def cidr_contains(outer: Network, inner: Network) -> bool:
     return outer.version == inner.version and inner.network_address in outer and outer.prefixlen <= inner.prefixlen

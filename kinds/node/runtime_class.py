@@ -2,12 +2,12 @@
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, duplicate
-from apimachinery.kind import Kind, Rules
-from kinds.parts import node_labels
+from apimachinery.kind import Kind, ValidationRules
+from kinds.parts import deprecated_node_labels
 from kinds.parts.fields import duplicate_indexes
 from kinds.parts.resource_validation import validate_requirements
 from kinds.parts.table_cells import AGE, NAME
-from kinds.podspec import placement
+from kinds.podspec import scheduling_validation
 
 #: Tolerations that differ only in tolerationSeconds are duplicates.
 _TOLERATION_KEY_FIELDS = ("key", "operator", "value", "effect")
@@ -22,7 +22,7 @@ def _validate_scheduling(scheduling: Obj, path: Path) -> Errors:
 
 
 PARTS = {
-    **placement.PARTS,
+    **scheduling_validation.PARTS,
     "Overhead": lambda overhead, path: validate_requirements({"limits": overhead.get("podFixed") or {}}, (), path),
     "Scheduling": _validate_scheduling,
 }
@@ -31,15 +31,15 @@ PARTS = {
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
     node_selector = (obj.get("scheduling") or {}).get("nodeSelector") or ()
     return [
-        f"scheduling.nodeSelector: {node_labels.DEPRECATED_LABELS[label]}"
+        f"scheduling.nodeSelector: {deprecated_node_labels.DEPRECATED_LABELS[label]}"
         for label in node_selector
-        if label in node_labels.DEPRECATED_LABELS
+        if label in deprecated_node_labels.DEPRECATED_LABELS
     ]
 
 
 RUNTIME_CLASS = Kind(
     "node.k8s.io/v1 runtimeclasses RuntimeClass c all",
-    rules=Rules(parts=PARTS, meta_on_update=True, core_finalizers=False),
+    rules=ValidationRules(parts=PARTS, meta_on_update=True, core_finalizers=False),
     warnings=warnings,
     columns=(NAME, "Handler|string||0|RuntimeClass.handler|handler", AGE),
     allow_create_on_update=True,

@@ -43,7 +43,7 @@ def _format_two_units(large: int, large_unit: str, small: int, small_unit: str) 
     return f"{large}{large_unit}{small}{small_unit}" if small else f"{large}{large_unit}"
 
 
-def since(text: Any, now: float) -> str:
+def format_age(text: Any, now: float) -> str:
     """Formats the time elapsed between an API timestamp and `now` as in kubectl's AGE column, such as `5m3s`."""
     if not text:
         return UNKNOWN
@@ -55,4 +55,4 @@ def since(text: Any, now: float) -> str:
 
 def object_age(obj: dict[str, Any], now: float) -> str:
     """Formats the time since an object's creationTimestamp for the AGE column, such as `2d4h`."""
-    return since((obj.get("metadata") or {}).get("creationTimestamp"), now)
+    return format_age((obj.get("metadata") or {}).get("creationTimestamp"), now)

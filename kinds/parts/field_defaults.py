@@ -18,7 +18,7 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, field_tags
 from apimachinery.schema.nodes import QuantityNode
-from kinds.parts.field_predicates import active_lines, compile_predicate, is_pointer
+from kinds.parts.field_predicates import active_rule_lines, compile_predicate, is_go_pointer_field
 from kinds.parts.quantities import round_quantities
 
 Defaulter = Callable[[Any], None]
@@ -31,7 +31,7 @@ def _load_defaults() -> dict[str, list[tuple[str, str, Any]]]:
     """Type -> field, condition and value: JSON, or a text without quotes."""
     by_type: dict[str, list[tuple[str, str, Any]]] = {}
     names: list[str] = []
-    for line in active_lines(Path(__file__).with_suffix(".txt").read_text()):
+    for line in active_rule_lines(Path(__file__).with_suffix(".txt").read_text()):
         if (match := _LINE.fullmatch(line)) is None:
             names = line.split()
             continue
@@ -54,7 +54,7 @@ def defaulter_for(node: SchemaNode | None, ancestors: tuple[SchemaNode, ...] = (
         return None
     tags = field_tags.by_name(node.name)
     defaults = [
-        (name.split("."), test and compile_predicate(node, test), value, is_pointer(node, name.split(".")))
+        (name.split("."), test and compile_predicate(node, test), value, is_go_pointer_field(node, name.split(".")))
         for name, test, value in _load_defaults().get(node.name.removeprefix("io.k8s.api."), ())
     ]
     nested = [

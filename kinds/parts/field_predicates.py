@@ -12,14 +12,14 @@ _WHEN = re.compile(r"  when\((\S+)\) (.*)")
 _TERM = re.compile(r"(!?)([\w.]+)(?:([=>])([\w,./*-]+))?")
 
 
-def active_lines(text: str) -> Iterator[str]:
+def active_rule_lines(text: str) -> Iterator[str]:
     """Yields the lines of a declarative validation or defaulting file, skipping lines whose `when(...)` feature
     condition is false.
     """
     for line in text.splitlines():
         if (match := _WHEN.fullmatch(line)) is None:
             yield line
-        elif features.holds(match[1]):
+        elif features.is_condition_met(match[1]):
             yield f"  {match[2]}"
 
 
@@ -32,7 +32,7 @@ def field_getter(path: str) -> Callable[[Obj], Any]:
     return lambda obj: inner(obj.get(first) or {})
 
 
-def is_pointer(node: SchemaNode, names: list[str]) -> bool:
+def is_go_pointer_field(node: SchemaNode, names: list[str]) -> bool:
     """Returns whether the API field at the path `names` below `node` is a pointer in upstream's Go type, so that an
     empty value differs from an unset one.
     """
@@ -44,7 +44,7 @@ def is_pointer(node: SchemaNode, names: list[str]) -> bool:
 
 def is_set_predicate(node: SchemaNode, name: str) -> Predicate:
     read = field_getter(name)
-    if is_pointer(node, name.split(".")):
+    if is_go_pointer_field(node, name.split(".")):
         return lambda obj: read(obj) is not None
     return lambda obj: bool(read(obj))
 

@@ -11,7 +11,7 @@ replaces its message. Rules that no tag can express are functions, of the kind o
 | `immutable`, `update=NoModify` | must not change; must not change to another value |
 | `monotonic` | must not decrease |
 | `final` | must not change; if it does, no other error is reported |
-| `format=NAME`, `enum=A,B` | has a form of `formats.py`; is one of these, or of those in `enums.json` |
+| `format=NAME`, `enum=A,B` | has a form of `format_validators.py`; is one of these, or of those in `enums.json` |
 | `minimum=`, `maximum=`, `maxItems=`, `maxBytes=` | has these bounds |
 | `unique=KEY,...` | has no item twice, by these fields |
 | `unique=.KEY`, `unique=.KEY?` | the same, but errors name the item's field; with `?`, several items may omit it |
@@ -63,9 +63,9 @@ from apimachinery.fields import (
 )
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, definitions, field_tags, types
 from apimachinery.schema.nodes import AnyNode
-from kinds.parts.field_predicates import active_lines, compile_predicate, field_getter, is_set_predicate
+from kinds.parts.field_predicates import active_rule_lines, compile_predicate, field_getter, is_set_predicate
 from kinds.parts.fields import semantic_equal
-from kinds.parts.formats import FORMATS, Rule
+from kinds.parts.format_validators import FORMATS, Rule
 from kinds.parts.metadata import IMMUTABLE
 
 #: (value, the stored one or NEW, path) -> errors.
@@ -141,7 +141,7 @@ def _load_rules() -> tuple[dict[str, dict[str, str]], dict[str, list[tuple[str, 
     tags_by_type: dict[str, dict[str, str]] = orjson.loads(definitions.read_data_file("rules.json"))["rules"]
     conditional: dict[str, list[tuple[str, str]]] = {}
     current_types: list[str] = []
-    for line in active_lines(File(__file__).with_suffix(".txt").read_text()):
+    for line in active_rule_lines(File(__file__).with_suffix(".txt").read_text()):
         names, _, tags = line.strip().partition(" ")
         if names == "#":
             continue

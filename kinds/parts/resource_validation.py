@@ -26,19 +26,19 @@ def is_huge_page(name: str) -> bool:
     return name.startswith("hugepages-")
 
 
-def is_native(name: str) -> bool:
+def is_native_resource(name: str) -> bool:
     return "/" not in name or name.partition("/")[0].endswith("kubernetes.io")
 
 
-def is_extended(name: str) -> bool:
+def is_extended_resource(name: str) -> bool:
     """Returns whether a name is an extended resource, such as `example.com/gpu`."""
-    if is_native(name) or name.startswith("requests."):
+    if is_native_resource(name) or name.startswith("requests."):
         return False
     return not names.qualified_name(f"requests.{name}")
 
 
 def may_overcommit(name: str) -> bool:
-    return is_native(name) and not is_huge_page(name)
+    return is_native_resource(name) and not is_huge_page(name)
 
 
 def validate_resource_name(name: str, path: Path) -> Errors:
@@ -57,7 +57,7 @@ def validate_container_resource_name(name: str, path: Path) -> Errors:
     if "/" not in name:
         if name not in CONTAINER_RESOURCES and not is_huge_page(name):
             return [*errors, invalid(path, name, "must be a standard resource for containers")]
-    elif not is_native(name) and not is_extended(name):
+    elif not is_native_resource(name) and not is_extended_resource(name):
         return [*errors, invalid(path, name, "doesn't follow extended resource name standard")]
     return errors
 
@@ -78,7 +78,7 @@ def validate_quota_resource_name(name: str, path: Path) -> Errors:
 def validate_resource_quantity(name: str, text: Any, path: Path) -> Errors:
     """Validates a resource quantity: not negative, and an integer if the resource is countable."""
     yield from validate_non_negative_quantity(text, path)
-    if (name in INTEGER_RESOURCES or is_extended(name)) and not Quantity.parse(text).is_integral:
+    if (name in INTEGER_RESOURCES or is_extended_resource(name)) and not Quantity.parse(text).is_integral:
         yield invalid(path, text, "must be an integer")
 
 

@@ -8,8 +8,8 @@ from operator import itemgetter
 from apimachinery import Obj, names
 from apimachinery.fields import TEMPLATE, Path, Warnings, quote, to_json
 from apimachinery.quantity import Quantity
-from kinds.parts import node_labels
-from kinds.parts.addresses import ip_warnings
+from kinds.parts import deprecated_node_labels
+from kinds.parts.ip_validation import ip_warnings
 from kinds.podspec.security import APP_ARMOR_DETAIL, APP_ARMOR_PREFIX, SECCOMP_CONTAINER, SECCOMP_POD
 from kinds.podspec.validation import each_container
 
@@ -146,21 +146,23 @@ def pod_spec_warnings(spec: Obj, annotations: Obj, path: Path | None) -> Warning
 
 def _scheduling_warnings(spec: Obj, path: Path) -> Warnings:
     for label in spec.get("nodeSelector") or ():
-        if label in node_labels.DEPRECATED_LABELS:
-            yield f"{path.child('nodeSelector').key(label)}: {node_labels.DEPRECATED_LABELS[label]}"
+        if label in deprecated_node_labels.DEPRECATED_LABELS:
+            yield f"{path.child('nodeSelector').key(label)}: {deprecated_node_labels.DEPRECATED_LABELS[label]}"
     affinity, field_path = (spec.get("affinity") or {}).get("nodeAffinity"), path.child("affinity", "nodeAffinity")
     if affinity is not None:
-        yield from node_labels.required_term_warnings(
+        yield from deprecated_node_labels.required_term_warnings(
             affinity, "requiredDuringSchedulingIgnoredDuringExecution", field_path
         )
         field = "preferredDuringSchedulingIgnoredDuringExecution"
         for term_path, term in field_path.each(affinity, field):
             item_path = term_path.child("preference")
-            yield from node_labels.match_expression_warnings(term.get("preference") or {}, item_path, values=True)
+            yield from deprecated_node_labels.match_expression_warnings(
+                term.get("preference") or {}, item_path, values=True
+            )
     for item_path, constraint in path.each(spec, "topologySpreadConstraints"):
         key = constraint.get("topologyKey") or ""
-        if key in node_labels.DEPRECATED_LABELS:
-            yield f"{item_path.child('topologyKey')}: {key} is {node_labels.DEPRECATED_LABELS[key]}"
+        if key in deprecated_node_labels.DEPRECATED_LABELS:
+            yield f"{item_path.child('topologyKey')}: {key} is {deprecated_node_labels.DEPRECATED_LABELS[key]}"
         if constraint.get("labelSelector") is None:
             yield f"{item_path.child('labelSelector')}: {_MATCHES_NOTHING}"
 

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from apimachinery import Obj, features, names
 from apimachinery.fields import Errors, Path, forbidden, invalid, not_found, not_supported, required, validate_one_of
-from kinds.parts.formats import Rule, validate_relative_path
+from kinds.parts.format_validators import Rule, validate_relative_path
 
 ENVIRONMENT_FIELDS = {
     "metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName",

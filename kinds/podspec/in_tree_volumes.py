@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, not_supported, required
-from kinds.parts.formats import Rule
+from kinds.parts.format_validators import Rule
 
 _REGISTRY = "must be a host:port pair or multiple pairs separated by commas"
 _MANAGED = "/subscriptions/{sub-id}/resourcegroups/{group-name}/providers/microsoft.compute/disks/{disk-id}"

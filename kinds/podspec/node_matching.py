@@ -14,15 +14,15 @@ from apimachinery.integers import parse_int64
 NAME_FIELD = "metadata.name"
 
 
-class Requirement(Struct, frozen=True):
+class SelectorRequirement(Struct, frozen=True):
     key: str
     operator: str
     values: list[str] = field(default_factory=list)
 
 
 class NodeSelectorTerm(Struct, frozen=True):
-    matchExpressions: list[Requirement] = field(default_factory=list)
-    matchFields: list[Requirement] = field(default_factory=list)
+    matchExpressions: list[SelectorRequirement] = field(default_factory=list)
+    matchFields: list[SelectorRequirement] = field(default_factory=list)
 
 
 class NodeSelector(Struct, frozen=True):
@@ -56,7 +56,7 @@ def pod_affinity_terms(affinity: Obj) -> Iterator[Obj]:
         yield from part.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
 
 
-def requirement_matches(requirement: Requirement, values: Mapping[str, str]) -> bool:
+def requirement_matches(requirement: SelectorRequirement, values: Mapping[str, str]) -> bool:
     """Returns whether labels satisfy a node selector requirement.
 
     NotIn also matches an absent label. Gt and Lt compare integers and are false for other values.

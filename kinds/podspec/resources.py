@@ -32,7 +32,7 @@ def add_resources(total: dict[str, Number], part: Mapping[str, Number]) -> None:
         total[name] = amount if current is None else current + amount
 
 
-def merge_max(total: dict[str, Number], part: Mapping[str, Number]) -> None:
+def merge_max_resources(total: dict[str, Number], part: Mapping[str, Number]) -> None:
     for name, amount in part.items():
         current = total.get(name)
         if current is None or amount > current:
@@ -54,11 +54,11 @@ def aggregate_containers(
     for part, restartable in init:
         step_total = dict(sidecars)
         add_resources(step_total, part)
-        merge_max(peak, step_total)
+        merge_max_resources(peak, step_total)
         if restartable:
             sidecars = step_total
     add_resources(total, sidecars)
-    merge_max(total, peak)
+    merge_max_resources(total, peak)
     return total
 
 
@@ -66,7 +66,7 @@ def is_sidecar(container: Mapping[str, Any]) -> bool:
     return container.get("restartPolicy") == "Always"
 
 
-def is_pod_level(name: str) -> bool:
+def is_pod_level_resource(name: str) -> bool:
     """Whether a resource may be set for the pod as a whole."""
     return name in {"cpu", "memory"} or name.startswith("hugepages-")
 
@@ -96,7 +96,7 @@ def _effective_resources(
         allocated = parse_resource_list(status.get("allocatedResources")) if field == "requests" else {}
         if status.get("resources") is not None:
             pod_level = _max_during_resize(pod, pod_level, actual, allocated)
-    total.update((name, amount) for name, amount in pod_level.items() if is_pod_level(name))
+    total.update((name, amount) for name, amount in pod_level.items() if is_pod_level_resource(name))
     if with_overhead:
         overhead = parse_resource_list(spec.get("overhead"))
         if field == "limits":
@@ -138,8 +138,8 @@ def _max_during_resize(
     """
     is_infeasible = find_condition(dict(pod), "PodResizePending").get("reason") == "Infeasible"
     result = dict(actual if is_infeasible else desired)
-    merge_max(result, actual)
-    merge_max(result, allocated)
+    merge_max_resources(result, actual)
+    merge_max_resources(result, allocated)
     return result
 
 
@@ -162,10 +162,10 @@ def set_pod_level_defaults(spec: Obj) -> None:
     for name, amount in _totals_or_empty(spec, "requests").items():
         # Only for resources that can be overcommitted: for huge pages and extended resources, request and limit are
         # equal anyway.
-        if is_pod_level(name) and not name.startswith("hugepages-"):
+        if is_pod_level_resource(name) and not name.startswith("hugepages-"):
             request.setdefault(name, str(amount))
     for name, text in limit.items():
-        if is_pod_level(name):
+        if is_pod_level_resource(name):
             request.setdefault(name, text)
     if request:
         pod_level["requests"] = request
@@ -189,7 +189,7 @@ def qos_class(pod: Mapping[str, Any]) -> str:
 def compute_qos(spec: Mapping[str, Any]) -> str:
     """Computes the QoS class from requests and limits; ephemeral containers have none and do not count."""
     pod_level = spec.get("resources") or {}
-    if any(is_pod_level(name) for field in ("requests", "limits") for name in pod_level.get(field) or ()):
+    if any(is_pod_level_resource(name) for field in ("requests", "limits") for name in pod_level.get(field) or ()):
         return _qos_of(pod_level)
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     classes = {_qos_of(container.get("resources") or {}) for container in containers} or {BEST_EFFORT}

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, quote, required
-from kinds.parts.formats import Rule, validate_relative_path
+from kinds.parts.format_validators import Rule, validate_relative_path
 from kinds.podspec import windows
 
 #: Followed by a container's name; old manifests use this instead of `appArmorProfile`.

@@ -12,7 +12,7 @@ from apimachinery.fields import Errors, Path, forbidden, invalid, not_found, not
 from kinds.parts import resource_validation
 from kinds.parts.field_rules import NULL_PATH, TypeValidator
 from kinds.parts.metadata import validate_annotations, validate_label_key, validate_labels
-from kinds.podspec import containers, placement, resources, security, windows
+from kinds.podspec import containers, resources, scheduling_validation, security, windows
 from kinds.podspec.security import APP_ARMOR_PREFIX
 from kinds.podspec.volumes import validate_volumes
 
@@ -50,7 +50,9 @@ def _validate_os_name(pod_os: Obj, path: Path) -> Errors:
     return [not_supported(path, pod_os["name"], supported)] if pod_os.get("name") not in (None, "", *supported) else []
 
 
-_validate_fields = TypeValidator("core.v1.PodSpec", {**placement.PARTS, **security.PARTS, "PodOS": _validate_os_name})
+_validate_fields = TypeValidator(
+    "core.v1.PodSpec", {**scheduling_validation.PARTS, **security.PARTS, "PodOS": _validate_os_name}
+)
 _valid_specs: ContentCache[bool] = ContentCache()
 _TOKEN_VOLUME, _ANY_TOKEN_VOLUME = re.compile("kube-api-access-[a-z0-9]{5}"), b'"kube-api-access-00000"'
 
@@ -118,7 +120,7 @@ def _validate_uncached(spec: Obj, path: Path, options: PodValidationOptions) -> 
     for field_path, gate in path.each(spec, "schedulingGates"):
         yield from validate_label_key(gate.get("name") or "", field_path)
     constraints = spec.get("topologySpreadConstraints") or ()
-    yield from placement.validate_spread_constraints(constraints, path.child("topologySpreadConstraints"))
+    yield from scheduling_validation.validate_spread_constraints(constraints, path.child("topologySpreadConstraints"))
     yield from windows.validate_host_process(spec, each_container(spec, path), path)
     yield from _validate_os_fields(spec, path)
     if spec.get("overhead") is not None:

@@ -6,7 +6,7 @@ from apimachinery import Obj, names
 from apimachinery.fields import Errors, FieldError, Path, duplicate, forbidden, invalid, required
 from apimachinery.quantity import ZERO, Quantity
 from kinds.parts.field_rules import TypeValidator
-from kinds.parts.formats import validate_unreserved_path
+from kinds.parts.format_validators import validate_unreserved_path
 from kinds.parts.signers import max_expiration_seconds
 from kinds.podspec import in_tree_volumes, pvc_validation
 from kinds.podspec.environment import DOWNWARD_FIELDS, validate_field_ref, validate_resource_field_ref

@@ -1,11 +1,11 @@
 """PodDisruptionBudgets: the `Kind` declaration with its table columns."""
 
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.table_cells import AGE, NAME
 
 POD_DISRUPTION_BUDGET = Kind(
     "policy/v1 poddisruptionbudgets PodDisruptionBudget n all short=pdb status:status",
-    rules=Rules(metadata=False),
+    rules=ValidationRules(metadata=False),
     columns=(
         NAME,
         "Min Available|string||0|How many pods must stay available.|'spec.minAvailable=N/A",

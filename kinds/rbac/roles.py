@@ -4,7 +4,7 @@ from functools import partial
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, not_supported, required, validate_one_of
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.metadata import validate_label_selector
 from kinds.parts.table_cells import AGE, NAME, Cells
 
@@ -28,13 +28,15 @@ def _validate_aggregation_rule(aggregation: Obj, path: Path) -> Errors:
 
 ROLE = Kind(
     "rbac.authorization.k8s.io/v1 roles Role n all",
-    rules=Rules(name=names.path_segment, create=validate_role, meta_on_update=True),
+    rules=ValidationRules(name=names.path_segment, create=validate_role, meta_on_update=True),
     allow_create_on_update=True,
 )
 
 CLUSTER_ROLE = Kind(
     "rbac.authorization.k8s.io/v1 clusterroles ClusterRole c all",
-    rules=Rules(name=names.path_segment, parts={"AggregationRule": _validate_aggregation_rule}, meta_on_update=True),
+    rules=ValidationRules(
+        name=names.path_segment, parts={"AggregationRule": _validate_aggregation_rule}, meta_on_update=True
+    ),
     allow_create_on_update=True,
 )
 
@@ -67,7 +69,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 def _binding_kind(name: str, scope: str) -> Kind:
     return Kind(
         f"rbac.authorization.k8s.io/v1 {name.lower()}s {name} {scope} all",
-        rules=Rules(
+        rules=ValidationRules(
             name=names.path_segment, create=partial(_validate_binding, namespaced=scope == "n"), meta_on_update=True
         ),
         columns=(

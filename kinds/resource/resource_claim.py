@@ -5,10 +5,10 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import STATUS, Errors, Path, forbidden, invalid
-from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
-from kinds.parts.formats import Rule
+from apimachinery.kind import RESET_BY_STATUS, Kind, ValidationRules
+from kinds.parts.format_validators import Rule
 from kinds.parts.table_cells import AGE, NAME, Cells
-from kinds.podspec.placement import validate_node_selector
+from kinds.podspec.scheduling_validation import validate_node_selector
 from kinds.resource.conversion import CONVERSIONS
 
 
@@ -142,7 +142,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 RESOURCE_CLAIM = Kind(
     "resource.k8s.io/v1 resourceclaims ResourceClaim n all status:status",
     defaults=lambda obj: set_request_defaults(obj["spec"]),
-    rules=Rules(parts=CLAIM_PARTS, meta_on_update=True, subresources={"status": validate_status}),
+    rules=ValidationRules(parts=CLAIM_PARTS, meta_on_update=True, subresources={"status": validate_status}),
     columns=(NAME, "State|string||0|Allocated, pending, reserved, ...", AGE),
     row=table_row,
     initial_status={},
@@ -156,7 +156,7 @@ RESOURCE_CLAIM = Kind(
 RESOURCE_CLAIM_TEMPLATE = Kind(
     "resource.k8s.io/v1 resourceclaimtemplates ResourceClaimTemplate n all",
     defaults=lambda obj: set_request_defaults(obj["spec"]["spec"]),
-    rules=Rules(parts=CLAIM_PARTS, meta_on_update=True),
+    rules=ValidationRules(parts=CLAIM_PARTS, meta_on_update=True),
     columns=(NAME, AGE),
     return_deleted_object=True,
     is_slow_to_validate=True,
@@ -171,7 +171,7 @@ def opaque_parameters(obj: Obj) -> list[Any]:
 
 DEVICE_CLASS = Kind(
     "resource.k8s.io/v1 deviceclasses DeviceClass c all",
-    rules=Rules(parts=DEVICE_PARTS, validate_generate_name=False),
+    rules=ValidationRules(parts=DEVICE_PARTS, validate_generate_name=False),
     columns=(NAME, AGE),
     generation_fields=("spec",),
     return_deleted_object=True,

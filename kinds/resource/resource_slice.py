@@ -7,7 +7,7 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, quote, required, too_many
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.quantity import Quantity
 from apimachinery.selectable import selectable_spec_fields
 from kinds.parts.metadata import NOT_NEGATIVE
@@ -216,7 +216,7 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
 
 RESOURCE_SLICE = Kind(
     "resource.k8s.io/v1 resourceslices ResourceSlice c all",
-    rules=Rules(parts=PARTS),
+    rules=ValidationRules(parts=PARTS),
     warnings=warnings,
     columns=(
         NAME,

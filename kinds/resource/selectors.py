@@ -71,7 +71,7 @@ def device_matches(
     return _programs.get(text, budget).run({"device": TypedObject("kubernetes.DRADevice", device)}, budget) is True
 
 
-class ProgramCache:
+class DeviceSelectorCache:
     """An LRU cache of compiled device selectors, bounded by their total length."""
 
     def __init__(self) -> None:
@@ -91,7 +91,7 @@ class ProgramCache:
         return program
 
 
-_programs = ProgramCache()
+_programs = DeviceSelectorCache()
 
 
 def _by_domain(driver: str, entries: Mapping[str, Obj], convert: Callable[[Obj], Any]) -> _Domains:

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, forbidden
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.parts.table_cells import AGE, NAME
 
 SYSTEM_PREFIX = "system-"
@@ -28,7 +28,7 @@ def validate_update(new: Obj, old: Obj) -> Errors:
 
 PRIORITY_CLASS = Kind(
     "scheduling.k8s.io/v1 priorityclasses PriorityClass c all short=pc",
-    rules=Rules(create=validate, update=validate_update, create_on_update=False),
+    rules=ValidationRules(create=validate, update=validate_update, create_on_update=False),
     columns=(
         NAME,
         "Value|integer||0|PriorityClass.value|value",

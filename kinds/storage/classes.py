@@ -4,8 +4,8 @@ from collections.abc import Iterable, Sequence
 
 from apimachinery import Obj, timestamps
 from apimachinery.fields import Errors, Path, Warnings, duplicate, forbidden
-from apimachinery.kind import Kind, Rules
-from kinds.parts import node_labels
+from apimachinery.kind import Kind, ValidationRules
+from kinds.parts import deprecated_node_labels
 from kinds.parts.fields import semantic_equal
 from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, Cells, name_with_default_marker
 
@@ -34,11 +34,11 @@ def validate(obj: Obj) -> Errors:
 def class_warnings(obj: Obj, old: Obj | None) -> Warnings:
     for term_path, term in Path("allowedTopologies").items(obj.get("allowedTopologies")):
         for item_path, expression in term_path.each(term, "matchLabelExpressions"):
-            if expression.get("key") in node_labels.DEPRECATED_LABELS:
-                yield f"{item_path.child('key')}: {node_labels.DEPRECATED_LABELS[expression['key']]}"
+            if expression.get("key") in deprecated_node_labels.DEPRECATED_LABELS:
+                yield f"{item_path.child('key')}: {deprecated_node_labels.DEPRECATED_LABELS[expression['key']]}"
 
 
-def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
+def newest_default_class(classes: Iterable[Obj], *annotations: str) -> str:
     """Returns the name of the newest class object, such as a StorageClass, that one of `annotations` marks as default;
     "" if there is none.
 
@@ -55,7 +55,7 @@ def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
 
 def mark_effective_default(rows: Sequence[tuple[Obj, Cells]]) -> None:
     """Removes "(default)" from all table rows except the newest default StorageClass, which alone takes effect."""
-    default_name = newest_default((obj for obj, _ in rows), *DEFAULT_CLASS_ANNOTATIONS)
+    default_name = newest_default_class((obj for obj, _ in rows), *DEFAULT_CLASS_ANNOTATIONS)
     for obj, cells in rows:
         if (name := obj["metadata"].get("name", "")) != default_name:  # a bookmark has none
             cells[0] = name
@@ -63,7 +63,7 @@ def mark_effective_default(rows: Sequence[tuple[Obj, Cells]]) -> None:
 
 STORAGE_CLASS = Kind(
     "storage.k8s.io/v1 storageclasses StorageClass c all short=sc",
-    rules=Rules(create=validate, meta_on_update=True),
+    rules=ValidationRules(create=validate, meta_on_update=True),
     warnings=class_warnings,
     columns=(
         MARKED_NAME,
@@ -89,7 +89,7 @@ def validate_update(new: Obj, old: Obj) -> Errors:
 
 VOLUME_ATTRIBUTES_CLASS = Kind(
     "storage.k8s.io/v1 volumeattributesclasses VolumeAttributesClass c all short=vac",
-    rules=Rules(update=validate_update, meta_on_update=True),
+    rules=ValidationRules(update=validate_update, meta_on_update=True),
     columns=(NAME, "DriverName|string||0|VolumeAttributesClass.driverName|driverName", AGE),
     return_deleted_object=True,
 )
@@ -98,14 +98,14 @@ VOLUME_ATTRIBUTES_CLASS = Kind(
 def capacity_warnings(obj: Obj, old: Obj | None) -> Warnings:
     topology = obj.get("nodeTopology") or {}
     path = Path("nodeTopology")
-    yield from node_labels.match_expression_warnings(topology, path)
-    for label in node_labels.DEPRECATED_LABELS.keys() & (topology.get("matchLabels") or {}).keys():
-        yield f"{path.child('matchLabels', label)}: {node_labels.DEPRECATED_LABELS[label]}"
+    yield from deprecated_node_labels.match_expression_warnings(topology, path)
+    for label in deprecated_node_labels.DEPRECATED_LABELS.keys() & (topology.get("matchLabels") or {}).keys():
+        yield f"{path.child('matchLabels', label)}: {deprecated_node_labels.DEPRECATED_LABELS[label]}"
 
 
 CSI_STORAGE_CAPACITY = Kind(
     "storage.k8s.io/v1 csistoragecapacities CSIStorageCapacity n all",
-    rules=Rules(meta_on_update=True),
+    rules=ValidationRules(meta_on_update=True),
     warnings=capacity_warnings,
     requires_resource_version=True,
 )

@@ -5,7 +5,7 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, duplicate, invalid, required, too_long
-from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
+from apimachinery.kind import RESET_BY_STATUS, Kind, ValidationRules
 from kinds.core import persistent_volume
 from kinds.parts.fields import duplicate_indexes, semantic_equal
 from kinds.parts.metadata import validate_immutable, validate_label_key, validate_object_meta
@@ -27,7 +27,7 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
 
 CSI_DRIVER = Kind(
     "storage.k8s.io/v1 csidrivers CSIDriver c all",
-    rules=Rules(
+    rules=ValidationRules(
         update=lambda new, old: validate_immutable(
             new["spec"].get("attachRequired"), old["spec"].get("attachRequired"), SPEC.child("attachedRequired")
         )
@@ -79,7 +79,9 @@ def validate_csi_node_update(new: Obj, old: Obj) -> Errors:
 
 CSI_NODE = Kind(
     "storage.k8s.io/v1 csinodes CSINode c all",
-    rules=Rules(parts={"CSINodeDriver": _validate_node_driver}, update=validate_csi_node_update, meta_on_update=True),
+    rules=ValidationRules(
+        parts={"CSINodeDriver": _validate_node_driver}, update=validate_csi_node_update, meta_on_update=True
+    ),
     columns=(NAME, "Drivers|integer||0|How many CSI drivers the node has.|#spec.drivers", AGE),
     requires_resource_version=True,
     return_deleted_object=True,
@@ -112,7 +114,7 @@ def validate_status(new: Obj, old: Obj) -> Errors:
 
 VOLUME_ATTACHMENT = Kind(
     "storage.k8s.io/v1 volumeattachments VolumeAttachment c all status:status",
-    rules=Rules(
+    rules=ValidationRules(
         parts={"VolumeAttachmentSource": _validate_attachment_source},
         meta_on_update=True,
         subresources={"status": validate_status},

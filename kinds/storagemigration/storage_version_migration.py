@@ -4,7 +4,7 @@ import re
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
-from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
+from apimachinery.kind import RESET_BY_STATUS, Kind, ValidationRules
 from kinds.parts.table_cells import Cells, spec_and_status
 
 
@@ -43,7 +43,7 @@ def table_row(obj: Obj, now: float) -> Cells:
 
 STORAGE_VERSION_MIGRATION = Kind(
     "storagemigration.k8s.io/v1 storageversionmigrations StorageVersionMigration c all status:status",
-    rules=Rules(subresources={"status": validate_status}),
+    rules=ValidationRules(subresources={"status": validate_status}),
     initial_status={},
     preserved_on_status_update=RESET_BY_STATUS,
     requires_resource_version=True,

@@ -33,7 +33,7 @@ def decode(info: ResourceInfo, value: bytes) -> Obj:
         if not obj.get("metadata", {}).get("name"):
             raise ValueError("the object has no name")
         apply_defaults(info, obj)
-        read_defaults.apply(obj)
+        read_defaults.apply_read_defaults(obj)
     except (ValueError, DecodeError) as error:
         raise StorageDecodeError(str(error)) from None
     except (LookupError, TypeError, AttributeError, RecursionError) as error:  # conversions run before type checks
@@ -54,7 +54,7 @@ def _schema(info: ResourceInfo, api_version: str, kind: str) -> tuple[str, Objec
 
 
 def _from_protobuf(info: ResourceInfo, value: bytes) -> Obj:
-    stored_version, kind, message = protobuf.open_envelope(value)
+    stored_version, kind, message = protobuf.unwrap_envelope(value)
     api_version, node = _schema(info, stored_version, kind)
     obj = protobuf.decode_message(api_version, kind, message)
     unknown = unknown_fields(node, message)

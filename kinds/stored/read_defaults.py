@@ -6,7 +6,7 @@ Upstream: `defaultOnRead` in pkg/registry/core/service/storage and pkg/registry/
 from apimachinery import Obj
 
 
-def apply(obj: Obj) -> None:
+def apply_read_defaults(obj: Obj) -> None:
     """Fills in fields that old stored objects may lack, in place: a Service's IP families and a PVC's data source."""
     if obj["kind"] == "Service":
         _default_ip_families(obj["spec"])

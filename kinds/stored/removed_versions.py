@@ -79,7 +79,7 @@ def convert(obj: Obj, stored_version: str) -> None:
 
 
 def _int_or_string(message: bytes) -> int | str:
-    parts = {number: (start, end) for number, _, start, end in wire.fields(message, 0, len(message))}
+    parts = {number: (start, end) for number, _, start, end in wire.iter_wire_fields(message, 0, len(message))}
     is_string = parts[1][0]
     return message[slice(*parts[3])].decode() if is_string else parts[2][0]
 

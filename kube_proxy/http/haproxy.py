@@ -1,8 +1,8 @@
 """Renders HAProxy's configuration from the published routes, without side effects.
 
 Each listener port has a frontend, and each combination of Service and connection settings a backend section. A
-frontend's rules are fixed: they look up the backend in the tables of `tables.py`. So user input is never part of a
-rule.
+frontend's rules are fixed: they look up the backend in the tables of `routing_tables.py`. So user input is never part
+of a rule.
 """
 
 import re
@@ -12,7 +12,7 @@ from pathlib import Path
 from string import Template
 
 from kube_proxy.entry import ADMIN_SOCKET
-from kube_proxy.http.tables import (
+from kube_proxy.http.routing_tables import (
     EXACT_PATH_SUFFIX,
     PATH_MAP_FILE,
     PER_ATTEMPT_SUFFIX,
@@ -20,9 +20,9 @@ from kube_proxy.http.tables import (
     BackendSection,
     RoutingTables,
     build_routing_tables,
-    digest,
     is_shared_tls_port,
     safe_token,
+    short_sha256,
     tls_terminators,
 )
 from kubeclient.contracts.routes import APR1, ClientCertValidation, ProxyListener, RouteBackend, RoutesDocument
@@ -149,7 +149,7 @@ def build_config(
     userlists = []
     for auth_users in routing.users:
         user_lines = [safe_token(line).replace(":", " password ") for line in auth_users.lines if APR1 not in line]
-        userlists.append("\n    user ".join((f"\nuserlist {digest(repr(auth_users))}", *user_lines)))
+        userlists.append("\n    user ".join((f"\nuserlist {short_sha256(repr(auth_users))}", *user_lines)))
     internal = _render_template("inside", bind=setup.internal_bind("inside"), address=setup.internal_address("inside"))
     contents[CONFIG_FILE] = "".join((_render_global(setup), *sorted(userlists), "\n", *frontends, internal))
     sections = (
@@ -157,7 +157,7 @@ def build_config(
         | routing.backends
     )
     for tls in filter(None, {section.backend.tls for section in sections.values()}):
-        contents |= {f"{digest(pem)}.pem": pem for pem in (tls.authorities, tls.client) if pem}
+        contents |= {f"{short_sha256(pem)}.pem": pem for pem in (tls.authorities, tls.client) if pem}
     servers = {
         name: assign_slots(before.servers.get(name, ()), get_endpoints(section.backend))
         for name, section in sections.items()
@@ -292,7 +292,7 @@ def _tls_bind_options(listeners: Sequence[ProxyListener], name: str, contents: d
     rest = [f"{directory}/{DEFAULT_CERT_FILE}"]
     for listener in listeners:
         for certificate in listener.certificates:
-            file = f"{digest(certificate.pem)}.pem"
+            file = f"{short_sha256(certificate.pem)}.pem"
             contents[file] = certificate.pem
             cert_path = f"{directory}/{file}"
             if not certificate.hosts:
@@ -301,7 +301,7 @@ def _tls_bind_options(listeners: Sequence[ProxyListener], name: str, contents: d
     contents[f"{name}.list"] = "\n".join(dict.fromkeys((*lines, *rest))) + "\n"
     options = f" ssl crt-list {directory}/{name}.list"
     if (check := listeners[0].clients) is not None:
-        file = f"{digest(check.authorities)}.pem"
+        file = f"{short_sha256(check.authorities)}.pem"
         contents[file] = check.authorities
         mode = "required" if check.required else "optional ca-ignore-err all crt-ignore-err all"
         options += f" ca-file {directory}/{file} verify {mode}"
@@ -327,7 +327,7 @@ def _render_backend(name: str, slots: Slots, section: BackendSection, setup: Hap
         lines.append(f"    timeout connect {section.connect}")
     if section.cookie:  # each endpoint has a value of its own, made from its address
         # Another application of the same host may have a cookie of this name, and HAProxy sets no path.
-        cookie = f"{section.cookie}-{digest(repr(section.backend))[:8]}"
+        cookie = f"{section.cookie}-{short_sha256(repr(section.backend))[:8]}"
         lines += [f"    cookie {cookie} insert indirect nocache httponly dynamic", "    dynamic-cookie-key skiff"]
     if section.retry is not None:
         codes = " ".join(str(code) for code in section.retry.codes if code in RETRYABLE_CODES)
@@ -335,9 +335,9 @@ def _render_backend(name: str, slots: Slots, section: BackendSection, setup: Hap
         lines.append(f"    retry-on conn-failure empty-response response-timeout {codes}")
     options = _SERVER_OPTIONS.get(section.backend.protocol, "")
     if (tls := section.backend.tls) is not None:
-        ca_file = f"{setup.directory}/{digest(tls.authorities)}.pem" if tls.authorities else "@system-ca"
+        ca_file = f"{setup.directory}/{short_sha256(tls.authorities)}.pem" if tls.authorities else "@system-ca"
         options = f" ssl verify required ca-file {ca_file} sni str({tls.host})"
-        options += f" crt {setup.directory}/{digest(tls.client)}.pem" if tls.client else ""
+        options += f" crt {setup.directory}/{short_sha256(tls.client)}.pem" if tls.client else ""
         options += "" if is_tcp else _ALPN_OPTIONS
     for index, target in enumerate(slots):
         lines.append(f"    server s{index} {target or '192.0.2.1:1 disabled'}{options}")

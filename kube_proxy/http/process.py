@@ -30,15 +30,15 @@ _BIND_FAILURE = re.compile(r"frontend port-(\d+)\b.*cannot bind")
 TIMEOUT_SECONDS, POLL_SECONDS = 10.0, 0.02
 
 
-class ProxyError(Exception):
+class HaproxyError(Exception):
     """An HAProxy operation failed. The message is one sentence, with the start of HAProxy's output."""
 
 
-class InvalidConfigError(ProxyError):
+class InvalidConfigError(HaproxyError):
     pass
 
 
-class PortsInUseError(ProxyError):
+class PortsInUseError(HaproxyError):
     def __init__(self, ports: Collection[int]) -> None:
         super().__init__(f"ports already in use on this node: {', '.join(map(str, sorted(ports)))}")
         self.ports = frozenset(ports)
@@ -105,12 +105,12 @@ class HaproxyProcess:
                 raise PortsInUseError(set(map(int, ports)))
             await asyncio.sleep(POLL_SECONDS)
         message = f"haproxy did not load its new configuration within {TIMEOUT_SECONDS:.0f} s"
-        raise ProxyError(f"{message}; {self.recent_alerts()}")
+        raise HaproxyError(f"{message}; {self.recent_alerts()}")
 
     async def _wait_for_master(self) -> None:
         """Waits for HAProxy's master process, which restarts on each reload and loses signals until it is ready."""
         for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS) if (self.directory / MASTER_SOCKET).exists() else 0):
-            with contextlib.suppress(ProxyError):
+            with contextlib.suppress(HaproxyError):
                 if "# workers" in await self.command("show proc", MASTER_SOCKET):
                     return
             await asyncio.sleep(POLL_SECONDS)
@@ -127,7 +127,7 @@ class HaproxyProcess:
         """Returns the PID of the worker that serves the Runtime API, or ""."""
         try:
             response = await self.command("show info")
-        except ProxyError:
+        except HaproxyError:
             return ""
         return next((line.removeprefix("Pid: ") for line in response.splitlines() if line.startswith("Pid: ")), "")
 
@@ -156,14 +156,14 @@ class HaproxyProcess:
                     env={**os.environ, "MALLOC_TRIM_THRESHOLD_": str(MALLOC_TRIM_BYTES)},
                 )
         except OSError as error:
-            raise ProxyError(f"haproxy cannot be run: {error.strerror}; install it on this node") from error
+            raise HaproxyError(f"haproxy cannot be run: {error.strerror}; install it on this node") from error
 
     async def send_commands(self, commands: Sequence[str]) -> None:
         """Sends Runtime API commands in batches. Raises ProxyError if a command is rejected."""
         for start in range(0, len(commands), MAX_COMMANDS):
             for line in (await self.command("; ".join(commands[start : start + MAX_COMMANDS]))).splitlines():
                 if line.startswith(("No such", "Unknown", "Invalid", "Require", "entry not", "Can't find")):
-                    raise ProxyError(f"haproxy rejected a runtime update: {line}")
+                    raise HaproxyError(f"haproxy rejected a runtime update: {line}")
 
     async def command(self, line: str, socket: str = ADMIN_SOCKET) -> str:
         """Sends a line to HAProxy's Runtime API and returns the response. Raises ProxyError."""
@@ -175,7 +175,7 @@ class HaproxyProcess:
                 async with asyncio.timeout(TIMEOUT_SECONDS):
                     return (await reader.read()).decode().strip()
         except (OSError, TimeoutError) as error:
-            raise ProxyError(f"haproxy is not responding: {error}") from error
+            raise HaproxyError(f"haproxy is not responding: {error}") from error
 
     async def wait_for_exit(self) -> None:
         """Waits until the HAProxy process exits."""

@@ -17,15 +17,15 @@ import msgspec
 
 from component_base.clock import Clock
 from component_base.hosts import join_host_port
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.tasks import spawn, wait_at_most
 from kube_proxy.http import haproxy
 from kube_proxy.http.haproxy import CONFIG_FILE, DEFAULT_CERT_FILE, HaproxyConfig, HaproxySetup
-from kube_proxy.http.process import HaproxyProcess, InvalidConfigError, PortsInUseError, ProxyError, worker_identity
+from kube_proxy.http.process import HaproxyError, HaproxyProcess, InvalidConfigError, PortsInUseError, worker_identity
 from kube_proxy.http.tls import BackendTlsProxy
 from kube_proxy.rules.service_map import endpoints_by_port, usable_endpoints
-from kube_proxy.views import EndpointSlice, service_of
-from kubeclient.contracts.routes import NAMESPACE, SECRET_TYPE, RouteBackend, RoutesDocument, unpack
+from kube_proxy.views import EndpointSlice, index_slice_by_service
+from kubeclient.contracts.routes import NAMESPACE, SECRET_TYPE, RouteBackend, RoutesDocument, decode_routes_secret
 from kubeclient.informer import Informer, InformerFactory, ListerWatcher
 from kubeclient.views import Meta
 
@@ -77,8 +77,8 @@ class HttpProxy:
         self._backends: dict[str, list[str]] = {}
         #: The names of backends whose endpoints have changed.
         self._changed_backends: set[str] = set()
-        self._slices.add_index("service", service_of)
-        self._slices.add_key_handler(self._on_endpoints, service_of)
+        self._slices.add_index("service", index_slice_by_service)
+        self._slices.add_key_handler(self._on_endpoints, index_slice_by_service)
         self._secrets.add_handler(self._on_secret)
 
     def _on_endpoints(self, service: str) -> None:
@@ -110,7 +110,7 @@ class HttpProxy:
             try:
                 await self.sync()
             except Exception as error:  # the Service proxy in this process must keep running
-                is_expected = isinstance(error, ProxyError | OSError)
+                is_expected = isinstance(error, HaproxyError | OSError)
                 message = "failed to sync ingress routes to haproxy: %s"
                 log.error(message, error, exc_info=not is_expected)
                 self._applied = None
@@ -246,7 +246,7 @@ class HttpProxy:
         loading = asyncio.ensure_future(load())
         while current is not None and not (await asyncio.wait({loading}, timeout=DEBOUNCE_SECONDS))[0]:
             after = current.with_endpoints(self._changed_backends, self._direct_endpoints, can_grow=False)
-            with suppress(ProxyError):  # it may end at this moment
+            with suppress(HaproxyError):  # it may end at this moment
                 if await self._process.worker_pid() == pid:
                     await self._process.send_commands(
                         haproxy.runtime_commands(current, after, self._changed_backends) or []
@@ -270,7 +270,7 @@ class HttpProxy:
     def _parse_secret(self, key: str, secret: Secret) -> RoutesDocument | None:
         """Returns a Secret's route document, or None if it is invalid, so that the others are still served."""
         try:
-            document = unpack(secret.data)
+            document = decode_routes_secret(secret.data)
             haproxy.validate_document(document)
         except ValueError as error:
             log.error("skipping invalid route Secret %s: %s", key, error)
@@ -294,7 +294,7 @@ class HttpProxy:
         """Generates the self-signed certificate for hosts without one, unless it exists. Returns the files to write."""
         if (directory / DEFAULT_CERT_FILE).exists():
             return {}
-        pair = CertificateAuthority.create("skiff ingress").issue("ingress.invalid", usages=Usage.SERVER)
+        pair = CertificateAuthority.create("skiff ingress").issue("ingress.invalid", usages=CertificateUsage.SERVER)
         return {DEFAULT_CERT_FILE: (pair.certificate + pair.key).decode()}
 
 

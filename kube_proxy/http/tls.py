@@ -18,8 +18,8 @@ from typing import Any
 
 from component_base.error_isolation import ErrorIsolator
 from kube_proxy.http.haproxy import BACKEND_CIPHERS, CHROOT_DIR, EndpointsGetter, HaproxySetup
-from kube_proxy.http.tables import BackendSection, digest
-from kube_proxy.policies.announcements import bind_private_socket
+from kube_proxy.http.routing_tables import BackendSection, short_sha256
+from kube_proxy.policies.new_pod_notifications import bind_private_socket
 from kubeclient.contracts.routes import BackendTls, RouteBackend
 from serving.byte_streams import ClientStream, dial
 from serving.splice import splice
@@ -48,7 +48,7 @@ class BackendTlsProxy:
                 context.check_hostname = False
                 context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # HAProxy is not strict either
                 if tls.client:
-                    context.load_cert_chain(Path(self._setup.directory, f"{digest(tls.client)}.pem"))
+                    context.load_cert_chain(Path(self._setup.directory, f"{short_sha256(tls.client)}.pem"))
                 if backend.protocol != "tcp":
                     context.set_alpn_protocols(["h2" if backend.protocol == "h2c" else "http/1.1"])
                 path = Path(self._setup.directory, CHROOT_DIR, f"{name}.sock")

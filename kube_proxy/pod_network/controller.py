@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from component_base.clock import Clock
 from component_base.pki import write_file
 from component_base.tasks import wait_at_most
-from kube_proxy.nft import Nft, NftError
+from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import packet_filter, wireguard, wireguard_keys
 from kube_proxy.pod_network.dataplane import Dataplane
 from kube_proxy.pod_network.node_reporter import NodeReporter
@@ -21,7 +21,15 @@ from kube_proxy.pod_network.peers import Peer, find_peers
 from kube_proxy.pod_network.plan import NetworkPlan, plan_network
 from kube_proxy.views import Node
 from kubeclient.contracts import pod_network
-from kubeclient.contracts.pod_network import BACKEND_KEY, HOST_GW, NFT_TABLE, SETTINGS, WIREGUARD, PeerRecord, Status
+from kubeclient.contracts.pod_network import (
+    BACKEND_KEY,
+    HOST_GW,
+    NFT_TABLE,
+    SETTINGS,
+    WIREGUARD,
+    PeerRecord,
+    PodNetworkStatus,
+)
 from kubeclient.informer import Informer
 from kubeclient.views import BriefMeta
 
@@ -61,7 +69,7 @@ class PodNetworkController:
         nodes: Informer[Node],
         settings: Informer[ConfigMap] | None,
         dataplane: Dataplane,
-        nft: Nft,
+        nft: NftablesClient,
         reporter: NodeReporter,
         clock: Clock,
     ) -> None:
@@ -77,7 +85,7 @@ class PodNetworkController:
         self._data: Mapping[str, str] | None = {} if settings is None else None
         self._record = host.record
         self._plan: NetworkPlan | None = None
-        self._status = Status(HOST_GW, 0)
+        self._status = PodNetworkStatus(HOST_GW, 0)
         self._script = ""
         self._errors_since: dict[str, float] = {}
         self._logged: set[str] = set()
@@ -209,7 +217,7 @@ class PodNetworkController:
             return exists
         return is_needed
 
-    async def _report(self, status: Status) -> None:
+    async def _report(self, status: PodNetworkStatus) -> None:
         now = self._clock.monotonic()
         self._errors_since = {error: self._errors_since.get(error, now) for error in status.errors}
         lasting = [error for error, since in self._errors_since.items() if now - since >= GRACE_SECONDS]

@@ -9,11 +9,11 @@ from pyroute2 import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
 from kube_proxy.pod_network import links, vxlan
-from kube_proxy.pod_network.plan import Hop, NetworkPlan, PeerPath, overhead
+from kube_proxy.pod_network.plan import NetworkPlan, NextHop, PeerPath, encapsulation_overhead
 from kube_proxy.pod_network.routes import Route, reconcile_routes
 from kube_proxy.pod_network.wireguard import WireGuardDevice
 from kubeclient.contracts import pod_network
-from kubeclient.contracts.pod_network import HOST_GW, VXLAN, VXLAN_DEVICE, WIREGUARD, PeerStatus, Status
+from kubeclient.contracts.pod_network import HOST_GW, VXLAN, VXLAN_DEVICE, WIREGUARD, PeerStatus, PodNetworkStatus
 
 
 class Dataplane:
@@ -28,9 +28,9 @@ class Dataplane:
         """Returns the interface indexes of the VXLAN and WireGuard devices by transport name; 0 for a missing
         device.
         """
-        return {VXLAN: links.index_of(VXLAN_DEVICE), WIREGUARD: links.index_of(self.wireguard.name)}
+        return {VXLAN: links.interface_index(VXLAN_DEVICE), WIREGUARD: links.interface_index(self.wireguard.name)}
 
-    def apply(self, plan: NetworkPlan, is_filtered: bool) -> Status:
+    def apply(self, plan: NetworkPlan, is_filtered: bool) -> PodNetworkStatus:
         """Configures the kernel's tunnel devices and routes from `plan`, continuing after errors, and returns a status
         that lists the errors.
 
@@ -54,7 +54,7 @@ class Dataplane:
                     links.enable_forwarding(":" in address)
         except (NetlinkError, OSError) as error:
             errors.add(f"cannot configure the pod network: {error.args[-1]}")
-        return Status(plan.backend, self._mtu, tuple(peers), tuple(sorted(errors)), plan.warnings)
+        return PodNetworkStatus(plan.backend, self._mtu, tuple(peers), tuple(sorted(errors)), plan.warnings)
 
     def remove(self) -> set[str]:
         """Deletes the pod network's tunnel devices and routes from this host, and returns the error messages."""
@@ -69,7 +69,9 @@ class Dataplane:
     def _detect_mtu(self, kernel: IPRoute, plan: NetworkPlan) -> int:
         """Returns what fits both the tunnel over the node IP's device and the default route."""
         address = plan.record.address
-        mtu = links.link_mtu(kernel, address) - overhead(WIREGUARD if plan.record.behindNAT else plan.backend, address)
+        mtu = links.link_mtu(kernel, address) - encapsulation_overhead(
+            WIREGUARD if plan.record.behindNAT else plan.backend, address
+        )
         default_route = links.path_mtu("2001:db8::1" if ":" in address else "192.0.2.1")
         return max(self._min_mtu, min(mtu, default_route or mtu, pod_network.MAX_MTU))
 
@@ -78,7 +80,7 @@ class Dataplane:
         # A peer's MTU limits only the routes to it, so one node cannot slow down the others.
         limits = [host.record.podMTU for host in (peer, hop.peer) if host.record and host.record.podMTU]
         if hop.endpoint and not self._fixed_mtu and (underlay := links.path_mtu(hop.endpoint)):
-            limits.append(underlay - overhead(hop.transport, hop.endpoint))
+            limits.append(underlay - encapsulation_overhead(hop.transport, hop.endpoint))
         mtu = max(self._min_mtu, min([self._mtu, *limits]))
         relay = hop.peer.name if hop.peer.name != peer.name else ""
         return PeerStatus(peer.name, hop.transport, hop.endpoint, peer.tunnel_ips, mtu, relay)
@@ -101,7 +103,7 @@ class Dataplane:
     def _routes(self, plan: NetworkPlan, peers: list[PeerStatus]) -> dict[str, Route]:
         devices, routes = self.devices(), dict[str, Route]()
 
-        def add(cidr: str, hop: Hop, mtu: int, is_fallback: bool = False) -> None:
+        def add(cidr: str, hop: NextHop, mtu: int, is_fallback: bool = False) -> None:
             if hop.transport == HOST_GW:
                 if gateway := _same_family(cidr, (*hop.peer.node_ips, hop.endpoint)):
                     routes[cidr] = Route(gateway, mtu=mtu)

@@ -12,7 +12,7 @@ DEFAULT_MTU = 1500
 IP_MTU, IPV6_MTU, IFF_UP, IFF_LOOPBACK, IFA_F_NODAD = 14, 24, 0x1, 0x8, 0x2
 
 
-def index_of(device: str) -> int:
+def interface_index(device: str) -> int:
     """Returns a device's index, or 0 if it does not exist."""
     try:
         return socket.if_nametoindex(device)
@@ -21,7 +21,7 @@ def index_of(device: str) -> int:
 
 
 def delete(kernel: IPRoute, device: str) -> None:
-    if index := index_of(device):
+    if index := interface_index(device):
         kernel.link("del", index=index)
 
 

@@ -13,8 +13,8 @@ from apimachinery.selectable import PEER_ANNOTATION
 from component_base.clock import Clock
 from kubeclient.contracts.pod_network import CONDITION
 from kubeclient.events import EventRecorder
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 
 log = logging.getLogger(__name__)

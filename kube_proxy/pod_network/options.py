@@ -7,9 +7,9 @@ from urllib.parse import urlsplit
 
 from apimachinery.selectable import NO_HEARTBEATS
 from component_base.clock import Clock
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from component_base.nft_monitor import watch_chain
-from kube_proxy.nft import Nft
+from kube_proxy.nft import NftablesClient
 from kube_proxy.pod_network.controller import ConfigMap, HostConfig, PodNetworkController
 from kube_proxy.pod_network.dataplane import Dataplane
 from kube_proxy.pod_network.node_reporter import NodeReporter
@@ -22,7 +22,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 
 
-def declare(flags: FlagSet) -> None:
+def add_pod_network_flags(flags: FlagSet) -> None:
     flags.string("node-ip", "", "Source address of tunnels to other nodes. Without it, there are only direct routes.")
     flags.string("node-external-ip", "", "Address at which nodes beyond a 1:1 NAT reach this one.")
     flags.boolean("behind-nat", False, "Other nodes cannot connect to --node-ip; reach them through WireGuard.")
@@ -33,13 +33,13 @@ def declare(flags: FlagSet) -> None:
     flags.string("pod-network-status-file", "", "File that gets the path to each node, and errors, as JSON.")
 
 
-def dataplane(values: Values) -> Dataplane:
+def create_dataplane(values: FlagValues) -> Dataplane:
     device = WireGuardDevice(values["wireguard-device"], Path(values["wireguard-key-file"]))
     return Dataplane(device, ":" in values["cluster-cidr"], values["pod-mtu"])
 
 
-def tasks(
-    values: Values,
+def pod_network_tasks(
+    values: FlagValues,
     name: str,
     client: RestClient,
     informers: InformerFactory,
@@ -66,7 +66,9 @@ def tasks(
     recorder = EventRecorder(client, "kube-proxy", name, clock)
     reporter = NodeReporter(name, values["node-kubeconfig"], recorder, clock)
     nodes = informers.informer_for("/api/v1/nodes", Node, params=NO_HEARTBEATS)
-    controller = PodNetworkController(host, nodes, settings, dataplane(values), Nft(), reporter, clock)
+    controller = PodNetworkController(
+        host, nodes, settings, create_dataplane(values), NftablesClient(), reporter, clock
+    )
     controller.on_external_ips = on_external_ips
     result[f"monitor of {NFT_TABLE}"] = partial(watch_chain, NFT_TABLE.split()[1], "filter-input", controller.resync)
     return result | {"pod network": controller.run, "Node updates": reporter.run, "events": recorder.run}

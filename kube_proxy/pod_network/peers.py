@@ -27,7 +27,7 @@ class Peer:
         return tunnel_ips(self.cidrs)
 
 
-def is_within(address: str, cidrs: Iterable[str]) -> bool:
+def is_ip_in_cidrs(address: str, cidrs: Iterable[str]) -> bool:
     return any(ip_address(address) in ip_network(cidr, strict=False) for cidr in cidrs)
 
 
@@ -50,7 +50,7 @@ def find_peers(
             else:
                 cidrs.append(str(ip_network(cidr, strict=False)))
         record = parse_record(node.metadata.annotations.peer)
-        if record and any(is_within(ip, cluster_cidrs) for ip in (record.address, record.externalIP) if ip):
+        if record and any(is_ip_in_cidrs(ip, cluster_cidrs) for ip in (record.address, record.externalIP) if ip):
             record = None  # the tunnel would lead into itself
         node_ips = tuple(ip for v6 in (False, True) if (ip := node.internal_ip(v6)) and is_unicast(ip))
         peers[name] = Peer(name, tuple(cidrs), node_ips, record, name in control_plane)

@@ -8,7 +8,7 @@ the peer has no record        a direct route, which is all that earlier versions
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
 
-from kube_proxy.pod_network.peers import Peer, is_within
+from kube_proxy.pod_network.peers import Peer, is_ip_in_cidrs
 from kubeclient.contracts.pod_network import HOST_GW, INSTALL_WIREGUARD, VXLAN, WIREGUARD, PeerRecord
 
 #: RFC 1918, carrier-grade NAT (which Tailscale uses), link-local and unique local addresses.
@@ -18,7 +18,7 @@ NEVER_RELAYED = ("169.254.0.0/16", "fe80::/10", "100.100.100.200/32", "fd00:ec2:
 
 
 @dataclass(frozen=True, slots=True)
-class Hop:
+class NextHop:
     """A pod network host that this host reaches without a relay, with the transport and underlay address to use."""
 
     peer: Peer
@@ -37,7 +37,7 @@ class Hop:
 class PeerPath:
     peer: Peer
     #: The peer itself, or a relay.
-    hop: Hop
+    hop: NextHop
 
 
 @dataclass(slots=True)
@@ -46,13 +46,13 @@ class NetworkPlan:
     own: Peer
     record: PeerRecord
     #: By name. Includes WireGuard peers that no path uses until their handshake succeeds.
-    hops: dict[str, Hop] = field(default_factory=dict)
+    hops: dict[str, NextHop] = field(default_factory=dict)
     paths: list[PeerPath] = field(default_factory=list)
     #: Node IPs in the control plane's private network, as host CIDRs, which this host reaches through a tunnel.
-    private_ips: dict[str, Hop] = field(default_factory=dict)
+    private_ips: dict[str, NextHop] = field(default_factory=dict)
     errors: set[str] = field(default_factory=set)
 
-    def hops_by(self, transport: str) -> list[Hop]:
+    def hops_by(self, transport: str) -> list[NextHop]:
         return [hop for hop in self.hops.values() if hop.transport == transport]
 
     @property
@@ -62,7 +62,7 @@ class NetworkPlan:
     @property
     def warnings(self) -> tuple[str, ...]:
         unencrypted = (hop for hop in self.hops.values() if hop.transport != WIREGUARD)
-        names = sorted(hop.peer.name for hop in unencrypted if not is_within(hop.endpoint, PRIVATE))
+        names = sorted(hop.peer.name for hop in unencrypted if not is_ip_in_cidrs(hop.endpoint, PRIVATE))
         if not names:
             return ()
         return (
@@ -76,10 +76,10 @@ def is_relayable(address: str) -> bool:
 
     Only certain private ranges qualify, since a worker can report any IP.
     """
-    return is_within(address, PRIVATE) and not is_within(address, NEVER_RELAYED)
+    return is_ip_in_cidrs(address, PRIVATE) and not is_ip_in_cidrs(address, NEVER_RELAYED)
 
 
-def overhead(transport: str, endpoint: str) -> int:
+def encapsulation_overhead(transport: str, endpoint: str) -> int:
     """Returns the bytes that a transport adds to each packet."""
     if transport == VXLAN:
         return 70 if ":" in endpoint else 50
@@ -119,17 +119,17 @@ def plan_network(
     return plan
 
 
-def _direct_hop(plan: NetworkPlan, peer: Peer, is_outside: bool) -> Hop | None:
+def _direct_hop(plan: NetworkPlan, peer: Peer, is_outside: bool) -> NextHop | None:
     ours, theirs = plan.record, peer.record
     crosses_nat = ours.behindNAT or bool(theirs and theirs.behindNAT)
     if crosses_nat or plan.backend == WIREGUARD:
         if not (plan.own.cidrs and theirs and ours.publicKey) or theirs.publicKey in ("", ours.publicKey):
             return None
-        return Hop(peer, WIREGUARD, _wireguard_endpoint(ours, theirs, is_outside), crosses_nat)
+        return NextHop(peer, WIREGUARD, _wireguard_endpoint(ours, theirs, is_outside), crosses_nat)
     if plan.backend == VXLAN and theirs and plan.own.cidrs:
-        return Hop(peer, VXLAN, theirs.address) if (":" in theirs.address) == (":" in ours.address) else None
+        return NextHop(peer, VXLAN, theirs.address) if (":" in theirs.address) == (":" in ours.address) else None
     endpoint = theirs.address if theirs else next(iter(peer.node_ips), "")
-    return Hop(peer, HOST_GW, endpoint) if endpoint else None
+    return NextHop(peer, HOST_GW, endpoint) if endpoint else None
 
 
 def _wireguard_endpoint(ours: PeerRecord, theirs: PeerRecord, is_outside: bool) -> str:
@@ -139,7 +139,7 @@ def _wireguard_endpoint(ours: PeerRecord, theirs: PeerRecord, is_outside: bool) 
         return theirs.address if theirs.externalIP in ("", ours.externalIP) else theirs.externalIP
     if not is_outside:
         return theirs.address
-    return theirs.externalIP or ("" if is_within(theirs.address, PRIVATE) else theirs.address)
+    return theirs.externalIP or ("" if is_ip_in_cidrs(theirs.address, PRIVATE) else theirs.address)
 
 
 def _why_no_path(plan: NetworkPlan, peer: Peer) -> str:

@@ -12,7 +12,7 @@ from pyroute2 import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
 from kube_proxy.entry import ROUTE_PROTOCOL
-from kube_proxy.pod_network.peers import is_within
+from kube_proxy.pod_network.peers import is_ip_in_cidrs
 
 MAIN_TABLE = 254  # RT_TABLE_MAIN
 ONLINK = 4  # RTNH_F_ONLINK
@@ -37,7 +37,7 @@ def reconcile_routes(kernel: IPRoute, desired: Mapping[str, Route]) -> set[str]:
     ours, foreign = _read(kernel)
     routes, errors = dict(desired), set[str]()
     for cidr, route in desired.items():
-        if route.is_fallback and is_within(cidr.partition("/")[0], foreign):
+        if route.is_fallback and is_ip_in_cidrs(cidr.partition("/")[0], foreign):
             del routes[cidr]
         elif cidr in foreign:
             del routes[cidr]

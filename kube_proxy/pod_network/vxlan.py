@@ -37,7 +37,7 @@ def gateway(cidr: str, name: str) -> str:
 def ensure_device(kernel: IPRoute, name: str, address: str) -> int:
     """Creates the device of the host `name`, or replaces it after a change of its node IP. Returns its index."""
     local = "vxlan_local6" if ":" in address else "vxlan_local"
-    if index := links.index_of(VXLAN_DEVICE):
+    if index := links.interface_index(VXLAN_DEVICE):
         (link,) = kernel.link("get", index=index)
         current = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_DATA", f"IFLA_{local.upper()}")
         if current == address and link.get_attr("IFLA_ADDRESS") == mac_address(name):
@@ -45,7 +45,7 @@ def ensure_device(kernel: IPRoute, name: str, address: str) -> int:
         kernel.link("del", index=index)
     options = {"vxlan_id": VXLAN_ID, "vxlan_port": VXLAN_PORT, "vxlan_learning": 0, local: address}
     kernel.link("add", ifname=VXLAN_DEVICE, kind="vxlan", address=mac_address(name), **options)
-    return links.index_of(VXLAN_DEVICE)
+    return links.interface_index(VXLAN_DEVICE)
 
 
 def reconcile_peers(kernel: IPRoute, index: int, gateways: Mapping[str, str], endpoints: Mapping[str, str]) -> None:

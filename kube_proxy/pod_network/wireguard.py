@@ -71,7 +71,7 @@ def peer_configs(plan: NetworkPlan) -> dict[str, PeerConfig]:
     return dict(configs)
 
 
-class Liveness:
+class TunnelLivenessTracker:
     """Detects which WireGuard tunnels work, from changes in each peer's handshake time and byte count."""
 
     def __init__(self) -> None:
@@ -96,14 +96,14 @@ class WireGuardDevice:
     def __init__(self, name: str, key_file: Path) -> None:
         self.name = name
         self._key_file = key_file
-        self._liveness = Liveness()
+        self._liveness = TunnelLivenessTracker()
         self._connected: set[str] = set()
         self._endpoints: dict[str, list[str]] = {}
 
     def connected(self, now: float) -> set[str]:
         """Returns the public keys of the peers whose tunnels work. `now` is monotonic."""
         peers: dict[str, PeerState] = {}
-        if links.index_of(self.name):
+        if links.interface_index(self.name):
             with suppress(OSError):  # `reconcile_peers` reports it
                 _, peers = self._dump()
         self._connected = self._liveness.connected(peers, now)
@@ -114,14 +114,14 @@ class WireGuardDevice:
 
         wireguard-go detaches, so traffic continues while kube-proxy restarts. It exits when its device is deleted.
         """
-        if not links.index_of(self.name):
+        if not links.interface_index(self.name):
             try:
                 kernel.link("add", ifname=self.name, kind="wireguard")
             except NetlinkError as error:
                 if error.code != errno.EOPNOTSUPP:
                     raise
                 _run("wireguard-go", self.name)
-        return links.index_of(self.name)
+        return links.interface_index(self.name)
 
     def reconcile_peers(self, plan: NetworkPlan) -> None:
         """Updates the WireGuard device's peers to match `plan`.

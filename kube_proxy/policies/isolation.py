@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
-from kube_proxy.policies import matches
+from kube_proxy.policies import nft_matches
 from kube_proxy.policies.peers import PeerSets
 from kube_proxy.policies.table import EGRESS_MAP, INGRESS_MAP, SELF_TRAFFIC_SET
 from kube_proxy.policies.views import NetworkPolicy, NetworkPolicyRule, PodAddress
@@ -177,12 +177,14 @@ class PodIsolation:
         nft_rules: list[str] = []
         for rule in rules:
             peers = rule.sources if direction == "Ingress" else rule.targets
-            peer_matches = matches.ip_block_matches([p.ipBlock for p in peers if p.ipBlock is not None], field_name, v6)
+            peer_matches = nft_matches.ip_block_matches(
+                [p.ipBlock for p in peers if p.ipBlock is not None], field_name, v6
+            )
             for peer in peers:
                 if peer.ipBlock is None:
                     policy.peer_keys.append(self._peers.acquire_peer(peer, namespace))
                     peer_matches.append(f"{field_name} @{self._peers.set_name(policy.peer_keys[-1])}")
-            port_matches = matches.port_matches(rule.ports, family, named_port_set)
+            port_matches = nft_matches.port_matches(rule.ports, family, named_port_set)
             for peer_match in peer_matches if peers else [""]:
                 nft_rules += [" ".join(filter(None, (peer_match, port, "accept"))) for port in port_matches]
         return tuple(dict.fromkeys(nft_rules))

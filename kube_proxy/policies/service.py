@@ -15,14 +15,14 @@ from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.processes import read_text_or_empty
 from component_base.tasks import wait_at_most
-from kube_proxy.nft import Nft, NftError, TableWriter
+from kube_proxy.nft import NftablesClient, NftablesTableWriter, NftError
 from kube_proxy.policies import table
 from kube_proxy.policies.pods import PodIPTracker
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.desired_table import DesiredTable
-from kubeclient.failures import failures
 from kubeclient.informer import Informer, ListerWatcher, wait_synced
+from kubeclient.request_errors import failures
 from kubeclient.views import Namespace
 
 log = logging.getLogger(__name__)
@@ -45,13 +45,13 @@ class NetworkPolicyController:
     def __init__(
         self,
         client: ListerWatcher,
-        nft: Nft,
+        nft: NftablesClient,
         network: NetworkConfig,
         clock: Clock,
     ) -> None:
         self._client = client
         self._errors = ErrorIsolator("NetworkPolicies")
-        self._writer = TableWriter(nft, network, table.TABLE)
+        self._writer = NftablesTableWriter(nft, network, table.TABLE)
         self._network = network
         self._clock = clock
         self._policies = Informer(client, POLICIES, NetworkPolicy, clock)

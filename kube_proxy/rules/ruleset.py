@@ -60,7 +60,7 @@ def add_service(rules: Ruleset, service: ServicePort, network: NetworkConfig) ->
             base.NO_ENDPOINT_IPS, key, "drop" if usable_endpoints(service.endpoints) else f"goto {base.CHAIN_REJECT}"
         )
     if service.is_externally_accessible:
-        add_external(rules, service, bool(cluster), bool(local), network)
+        add_external_traffic_rules(rules, service, bool(cluster), bool(local), network)
 
 
 def add_map_based_service(
@@ -123,7 +123,7 @@ def masquerade_rules(network: NetworkConfig) -> tuple[str, ...]:
     return ()
 
 
-def add_external(
+def add_external_traffic_rules(
     rules: Ruleset, service: ServicePort, has_endpoints: bool, has_local_endpoints: bool, network: NetworkConfig
 ) -> None:
     entry = chain_name("external", service.key) if has_endpoints else base.CHAIN_REJECT

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from kube_proxy import views
 from kubeclient.contracts.routes import MAX_WEIGHT, NAMESPACE
-from kubeclient.views import LABEL_HEADLESS, BalancerPort, Hints
+from kubeclient.views import LABEL_HEADLESS, BalancerPort, EndpointHints
 from kubeclient.views import ServicePort as Port
 
 #: A Service with more external addresses has chains of its own, not an element for each address and endpoint.
@@ -194,7 +194,7 @@ def endpoints_by_port(slices: Iterable[views.EndpointSlice], node: str) -> dict[
 def endpoint_of(endpoint: views.SliceEndpoint, node_name: str) -> Endpoint:
     """Converts an EndpointSlice endpoint, leaving its port at 0."""
     conditions = endpoint.conditions
-    hints = endpoint.hints or Hints()
+    hints = endpoint.hints or EndpointHints()
     return Endpoint(
         ip=str(ip_address(endpoint.addresses[0])),
         port=0,

@@ -62,7 +62,7 @@ class CelSelector(Struct, frozen=True):
     expression: str = ""
 
 
-class Selector(Struct, frozen=True):
+class DeviceSelector(Struct, frozen=True):
     cel: CelSelector = CelSelector()
 
 
@@ -78,7 +78,7 @@ class DeviceSubRequest(Struct, frozen=True):
 
     name: str = ""
     deviceClassName: str = ""
-    selectors: list[Selector] = []
+    selectors: list[DeviceSelector] = []
     allocationMode: str = "ExactCount"
     count: int = 1
     adminAccess: bool = False
@@ -99,21 +99,21 @@ class DeviceRequest(Struct, frozen=True):
         return [(f"{self.name}/{choice.name}", choice) for choice in self.firstAvailable]
 
 
-class Constraint(Struct, frozen=True):
+class DeviceConstraint(Struct, frozen=True):
     requests: list[str] = []
     matchAttribute: str | None = None
     distinctAttribute: str | None = None
 
 
-class Devices(Struct, frozen=True):
+class DeviceClaim(Struct, frozen=True):
     #: The API writes an empty list as null here.
     requests: list[DeviceRequest] | None = None
-    constraints: list[Constraint] = []
+    constraints: list[DeviceConstraint] = []
     config: list[Obj] = []
 
 
 class ClaimSpec(Struct, frozen=True):
-    devices: Devices = Devices()
+    devices: DeviceClaim = DeviceClaim()
 
 
 class DeviceResult(Struct, frozen=True):
@@ -142,7 +142,7 @@ class Allocation(Struct, frozen=True):
     nodeSelector: NodeSelector | None = None
 
 
-class Consumer(Struct, frozen=True, omit_defaults=True):
+class ResourceClaimConsumer(Struct, frozen=True, omit_defaults=True):
     resource: str = ""
     name: str = ""
     uid: str = ""
@@ -161,7 +161,7 @@ class DeviceStatus(Struct, frozen=True):
 
 class ClaimStatus(Struct, frozen=True):
     allocation: Allocation | None = None
-    reservedFor: list[Consumer] = []
+    reservedFor: list[ResourceClaimConsumer] = []
     devices: list[DeviceStatus] = []
 
 
@@ -224,7 +224,7 @@ class ClaimTemplate(Struct, frozen=True):
 
 
 class DeviceClassSpec(Struct, frozen=True):
-    selectors: list[Selector] = []
+    selectors: list[DeviceSelector] = []
     config: list[Obj] = []
     extendedResourceName: str | None = None
 
@@ -309,7 +309,7 @@ class Device(Struct, frozen=True):
         return next(iter(value.items())) if value else None
 
 
-class Pool(Struct, frozen=True):
+class ResourcePool(Struct, frozen=True):
     name: str = ""
     generation: int = 0
     resourceSliceCount: int = 1
@@ -317,7 +317,7 @@ class Pool(Struct, frozen=True):
 
 class SliceSpec(Struct, frozen=True):
     driver: str = ""
-    pool: Pool = Pool()
+    pool: ResourcePool = ResourcePool()
     nodeName: str = ""
     nodeSelector: NodeSelector | None = None
     allNodes: bool = False

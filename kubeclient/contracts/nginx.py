@@ -13,7 +13,6 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from kubeclient.contracts.foreign_annotations import is_for_controller, restricts_access
 from kubeclient.contracts.routes import (
     MISSING_BACKEND,
     AuthRequest,
@@ -28,6 +27,7 @@ from kubeclient.contracts.routes import (
     ValueMatch,
     WeightedBackend,
 )
+from kubeclient.contracts.third_party_ingress_annotations import is_ingress_controller_annotation, restricts_access
 
 CLASS = "nginx"
 PREFIX = "nginx.ingress.kubernetes.io/"
@@ -172,7 +172,7 @@ class NginxAnnotations:
             text += f"{PREFIX}auth-type, auth-url or allowlist-source-range instead; {FAIL_CLOSED_HINT}"
             self.warnings.append((INVALID if name.startswith(PREFIX) else UNENFORCEABLE, text))
             self.rejected.add(name)
-        elif is_for_controller(name):
+        elif is_ingress_controller_annotation(name):
             self.warnings.append((IGNORED, f"annotation {name} is for another controller and has no effect"))
             self.rejected.add(name)
 

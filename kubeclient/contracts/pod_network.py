@@ -63,7 +63,7 @@ class PeerStatus(Struct, frozen=True):
     relay: str = ""
 
 
-class Status(Struct, frozen=True):
+class PodNetworkStatus(Struct, frozen=True):
     """The pod network configuration that kube-proxy has applied on this host: backend, MTU and peers.
 
     It does not prove connectivity.
@@ -76,10 +76,10 @@ class Status(Struct, frozen=True):
     warnings: tuple[str, ...] = ()
 
 
-def read_status(path: Path) -> Status | None:
+def read_status(path: Path) -> PodNetworkStatus | None:
     """Reads the file of kube-proxy's --pod-network-status-file. Returns None if it has not been written yet."""
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Status)
+        return msgspec.json.decode(path.read_bytes(), type=PodNetworkStatus)
     except (OSError, msgspec.MsgspecError):
         return None
 

@@ -103,7 +103,7 @@ class RevocationList:
         return any(("node-uid", uid) in self._entries for uid in user.extra.get(_NODE_UID, ()))
 
 
-def is_generation(group: str) -> bool:
+def is_certificate_generation_group(group: str) -> bool:
     """Returns whether a group name has the form `skiff:generation:N`, which versions a client certificate for
     revocation.
 

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 import msgspec
 from msgspec import Struct
 
-from kubeclient.contracts.host_names import HostClaim
+from kubeclient.contracts.hostname_ownership import HostClaim
 
 #: spec.controller of the IngressClass that is served.
 INGRESS_CONTROLLER = "skiff.dev/ingress"
@@ -123,7 +123,7 @@ class Cors(Struct, frozen=True, omit_defaults=True):
     max_age: int = 5
 
 
-class Mirror(Struct, frozen=True, omit_defaults=True):
+class RequestMirror(Struct, frozen=True, omit_defaults=True):
     """Mirrors `share` of every 100,000 requests to another backend and discards the responses."""
 
     backend: RouteBackend
@@ -138,7 +138,7 @@ class BasicAuthUsers(Struct, frozen=True):
     namespace: str = ""
 
 
-def hash_milliseconds(line: str) -> float:
+def estimate_password_check_ms(line: str) -> float:
     """Estimates the CPU time of one password check against a line of `BasicAuthUsers`."""
     scheme, _, rest = line.partition(":$")[2].partition("$")
     if scheme.startswith("2"):  # bcrypt, followed by the logarithm of its rounds
@@ -201,7 +201,7 @@ class RouteFilters(Struct, frozen=True, omit_defaults=True):
     host: str = ""
     path: PathRewrite | None = None
     cors: Cors | None = None
-    mirrors: tuple[Mirror, ...] = ()
+    mirrors: tuple[RequestMirror, ...] = ()
     errors: ErrorPages | None = None
 
 
@@ -213,7 +213,7 @@ class WeightedBackend(Struct, frozen=True, omit_defaults=True):
     filters: RouteFilters | None = None
 
 
-class Retry(Struct, frozen=True, omit_defaults=True):
+class RetryPolicy(Struct, frozen=True, omit_defaults=True):
     """A route's retry policy. Requests without a response are always retried, on another endpoint if possible."""
 
     codes: tuple[int, ...] = ()
@@ -241,7 +241,7 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     connect_timeout: float = 0.0
     #: The name of the session affinity cookie.
     cookie: str = ""
-    retry: Retry | None = None
+    retry: RetryPolicy | None = None
     #: Set for rules with a wildcard or no host: they serve another namespace's host only if that trusts this one.
     namespace: str = ""
 
@@ -317,12 +317,12 @@ def encoded_size(part: RoutesDocument | RouteRule | SiteCertificate) -> int:
     return len(msgspec.json.encode(part))
 
 
-def pack(document: RoutesDocument) -> dict[str, str]:
+def encode_routes_secret(document: RoutesDocument) -> dict[str, str]:
     """Encodes a route document as Secret data."""
     return {_KEY: base64.b64encode(msgspec.json.encode(document)).decode()}
 
 
-def unpack(data: Mapping[str, str]) -> RoutesDocument:
+def decode_routes_secret(data: Mapping[str, str]) -> RoutesDocument:
     """Decodes a route document from Secret data. Raises ValueError if it is malformed."""
     try:
         return msgspec.json.decode(base64.b64decode(data.get(_KEY, ""), validate=True), type=RoutesDocument)

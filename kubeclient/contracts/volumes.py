@@ -332,7 +332,7 @@ def binding_sort_key(volume: PersistentVolume, fewest_modes: bool = False) -> tu
     return (modes, size, volume.metadata.name) if fewest_modes else (size, modes, volume.metadata.name)
 
 
-def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
+def default_storage_class(classes: Iterable[StorageClass]) -> StorageClass | None:
     """Returns the default StorageClass, or None.
 
     If several are marked as default, the newest wins, then the first by name (KEP-3333).

@@ -12,7 +12,7 @@ import msgspec
 
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.containers.dns import ResolvConf
-from kubelet.containers.env import expand
+from kubelet.containers.env import expand_env_references
 from kubelet.containers.resources import container_resources, pod_level_limits, serialize_resources
 from kubelet.containers.security import container_security, sandbox_security
 from kubelet.containers.sysctls import normalize_sysctl_name
@@ -94,8 +94,8 @@ def container_config(
     config = cri.ContainerConfig(
         metadata=cri.ContainerMetadata(name=container.name, attempt=attempt),
         image=cri.ImageSpec(image=image.id, user_specified_image=container.image),
-        command=[expand(arg, environment) for arg in container.command or ()],
-        args=[expand(arg, environment) for arg in container.args or ()],
+        command=[expand_env_references(arg, environment) for arg in container.command or ()],
+        args=[expand_env_references(arg, environment) for arg in container.args or ()],
         working_dir=container.workingDir,
         envs=[cri.KeyValue(key=key, value=value.encode()) for key, value in environment.items()],
         labels={POD_NAME: meta.name, POD_NAMESPACE: meta.namespace, POD_UID: meta.uid, CONTAINER_NAME: container.name},

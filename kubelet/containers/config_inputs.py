@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from kubelet.pod import Amount, Mount
 
 
-class ConfigError(Exception):
+class ContainerConfigError(Exception):
     """A container's configuration cannot be built now.
 
     The message appears in its status with the reason CreateContainerConfigError.
@@ -60,9 +60,9 @@ def is_recursive_read_only(mount: Mount, supported: bool) -> bool:
         "but it is"
     )
     if not mount.readOnly:
-        raise ConfigError(f"{error_prefix} not read-only")
+        raise ContainerConfigError(f"{error_prefix} not read-only")
     if mount.mountPropagation not in (None, "None"):
-        raise ConfigError(f'{error_prefix} not compatible with propagation "{mount.mountPropagation}"')
+        raise ContainerConfigError(f'{error_prefix} not compatible with propagation "{mount.mountPropagation}"')
     if mode == "Enabled" and not supported:
-        raise ConfigError(f"{error_prefix} not supported by the runtime")
+        raise ContainerConfigError(f"{error_prefix} not supported by the runtime")
     return supported

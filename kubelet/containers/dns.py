@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from kubelet.containers.config_inputs import ConfigError
+from kubelet.containers.config_inputs import ContainerConfigError
 from kubelet.pod import HostAlias, Pod
 
 MAX_NAMESERVERS = 3
@@ -88,7 +88,7 @@ def host_name_and_domain(pod: Pod, cluster_domain: str) -> tuple[str, str]:
         if len(name) > MAX_FQDN_LENGTH:
             length_detail = f"{MAX_FQDN_LENGTH} characters is the max, {len(name)} characters requested"
             error_prefix = "failed to construct FQDN from pod hostname and cluster domain"
-            raise ConfigError(f"{error_prefix}, FQDN {name} is too long ({length_detail})")
+            raise ContainerConfigError(f"{error_prefix}, FQDN {name} is too long ({length_detail})")
     return name, domain
 
 

@@ -12,8 +12,8 @@ from msgspec import Struct
 from apimachinery.quantity import Quantity
 from component_base.hosts import join_host_port
 from kubeclient.views import BriefMeta, ServiceSpec
-from kubelet.containers.config_inputs import ConfigError, ConfigObjects, NodeProperties, ObjectKey
-from kubelet.containers.quantities import get_quantity, int_value, milli_value
+from kubelet.containers.config_inputs import ConfigObjects, ContainerConfigError, NodeProperties, ObjectKey
+from kubelet.containers.quantities import get_quantity, milli_value, quantity_to_int
 from kubelet.pod import Amount, Container, EnvSource, FieldRef, FileKeyRef, KeyRef, Pod, ResourceFieldRef
 
 _SUBSCRIPT = re.compile(r"^(metadata\.(?:annotations|labels))\['(.+)'\]$")
@@ -43,7 +43,7 @@ def resolve_field_ref(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tu
         "status.podIPs": ",".join(ips),
     }
     if path not in scalar_fields:
-        raise ConfigError(f"unsupported fieldPath: {path}")
+        raise ContainerConfigError(f"unsupported fieldPath: {path}")
     return scalar_fields[path]
 
 
@@ -64,14 +64,14 @@ def resolve_resource_field_ref(pod: Pod, container: Container, ref: ResourceFiel
     """Resolves a downward API resourceFieldRef. Raises ConfigError."""
     target = pod.container(ref.containerName) if ref.containerName else container
     if target is None:
-        raise ConfigError(f"container {ref.containerName} not found")
+        raise ContainerConfigError(f"container {ref.containerName} not found")
     kind, _, resource = ref.resource.partition(".")
     limits = target.resources.limits
     requests = target.resources.requests
     amount = get_quantity(limits if kind == "limits" else requests, resource)
     if kind == "limits" and (amount is None or not Quantity.parse(amount)):
         amount = _default_limit(pod, resource, node)
-    to_int = milli_value if resource == "cpu" else int_value
+    to_int = milli_value if resource == "cpu" else quantity_to_int
     divisor = ref.divisor if str(ref.divisor) not in ("", "0") else 1
     return str(-(-to_int(amount or 0) // to_int(divisor)))
 
@@ -91,7 +91,7 @@ class Service(Struct, frozen=True):
     spec: ServiceSpec = ServiceSpec()
 
 
-def expand(text: str, values: Mapping[str, str], *, strict: bool = False) -> str:
+def expand_env_references(text: str, values: Mapping[str, str], *, strict: bool = False) -> str:
     """Expands $(NAME); $$ is an escaped $. Unknown names stay as written, or raise KeyError if `strict`."""
 
     def substitute(match: re.Match[str]) -> str:
@@ -150,13 +150,13 @@ def make_environment(
                 continue
             data = objects_by_name.get(ref.name)
             if data is None and not ref.optional:
-                raise ConfigError(f'{kind} "{ref.name}" not found')
+                raise ContainerConfigError(f'{kind} "{ref.name}" not found')
             for key, content in (data or {}).items():
                 env[source.prefix + key] = content.decode(errors="replace")
     expansion_values = service_env | env
     for variable in container.env or ():
         if variable.valueFrom is None:
-            value: str | None = expand(variable.value, expansion_values)
+            value: str | None = expand_env_references(variable.value, expansion_values)
         else:
             value = _resolve_value_from(pod, container, variable.valueFrom, objects, node, pod_ips)
         if value is not None:
@@ -192,8 +192,8 @@ def _resolve_key_ref(
     if ref.optional:
         return None
     if data is None:
-        raise ConfigError(f'{kind.lower()} "{ref.name}" not found')
-    raise ConfigError(f"couldn't find key {ref.key} in {kind} {pod.metadata.namespace}/{ref.name}")
+        raise ContainerConfigError(f'{kind.lower()} "{ref.name}" not found')
+    raise ContainerConfigError(f"couldn't find key {ref.key} in {kind} {pod.metadata.namespace}/{ref.name}")
 
 
 def _resolve_file_key_ref(ref: FileKeyRef, objects: ConfigObjects) -> str | None:
@@ -202,12 +202,14 @@ def _resolve_file_key_ref(ref: FileKeyRef, objects: ConfigObjects) -> str | None
     try:
         value = read_env_file_variable(content.decode(errors="replace"), ref.key) if content is not None else ""
     except EnvFileError as error:
-        raise ConfigError(f"couldn't parse env file {ref.path!r} of volume {ref.volumeName!r}: {error}") from error
+        raise ContainerConfigError(
+            f"couldn't parse env file {ref.path!r} of volume {ref.volumeName!r}: {error}"
+        ) from error
     if value or ref.optional:
         return value or None
     if content is None:
-        raise ConfigError(f"couldn't parse env file: volume {ref.volumeName!r} has no file {ref.path!r}")
-    raise ConfigError(f"environment variable key {ref.key!r} not found in file {ref.path!r}")
+        raise ContainerConfigError(f"couldn't parse env file: volume {ref.volumeName!r} has no file {ref.path!r}")
+    raise ContainerConfigError(f"environment variable key {ref.key!r} not found in file {ref.path!r}")
 
 
 def service_environment(services: Sequence[Service], namespace: str, links: bool) -> dict[str, str]:

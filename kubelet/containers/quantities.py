@@ -12,7 +12,7 @@ def milli_value(amount: Amount) -> int:
     return min(Quantity.parse(amount).milli_value(), MAX_INT64)
 
 
-def int_value(amount: Amount) -> int:
+def quantity_to_int(amount: Amount) -> int:
     """Returns a quantity as an integer, rounded up and capped at int64."""
     return min(Quantity.parse(amount).value(), MAX_INT64)
 

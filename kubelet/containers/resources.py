@@ -9,7 +9,7 @@ import msgspec
 
 from kinds.podspec.resources import ResourceList, add_resources, aggregate_containers, compute_qos, parse_resource_list
 from kubelet.containers.config_inputs import NodeProperties
-from kubelet.containers.quantities import get_quantity, int_value, milli_value
+from kubelet.containers.quantities import get_quantity, milli_value, quantity_to_int
 from kubelet.pod import Amount, Container, Pod
 from kubelet.runtime_state import RuntimeContainer
 from skiff_pb.cri import runtime_pb2 as cri
@@ -28,7 +28,7 @@ def qos_class(pod: Pod) -> str:
     return str(pod.status.get("qosClass") or compute_qos(msgspec.to_builtins(pod.spec)))
 
 
-def is_critical(pod: Pod) -> bool:
+def is_critical_pod(pod: Pod) -> bool:
     """Returns whether a pod is static or has system-critical priority.
 
     Critical pods are admitted even under node pressure, never evicted for others, and never swapped.
@@ -52,7 +52,7 @@ def oom_score_adj(pod: Pod, container: Container, node_memory: int) -> int:
         return 1000
     containers = [container, *pod.spec.containers]
     request, *app_requests = (
-        int_value(get_quantity(pod_container.resources.requests, "memory") or 0) for pod_container in containers
+        quantity_to_int(get_quantity(pod_container.resources.requests, "memory") or 0) for pod_container in containers
     )
     if container.is_sidecar:  # must not be OOM-killed before the regular containers
         request = max(request, min(app_requests))
@@ -61,17 +61,17 @@ def oom_score_adj(pod: Pod, container: Container, node_memory: int) -> int:
         and (pod_request := get_quantity(pod.spec.resources.requests, "memory")) is not None
     ):
         # The pod-level request beyond the containers' requests is split evenly among them (KEP-2837).
-        request += (int_value(pod_request) - int_value(str(_aggregate(pod, "requests").get("memory", 0)))) // len(
-            pod.init_and_app_containers
-        )
+        request += (
+            quantity_to_int(pod_request) - quantity_to_int(str(_aggregate(pod, "requests").get("memory", 0)))
+        ) // len(pod.init_and_app_containers)
     return min(999, max(3, 1000 - 1000 * request // max(1, node_memory)))
 
 
 def swap_limit(pod: Pod, container: Container, node: NodeProperties) -> int:
     """Returns a container's swap limit in bytes, proportional to its memory request (KEP-2400)."""
     resource_lists = container.resources.requests, container.resources.limits
-    request, limit = (int_value(get_quantity(resource_list, "memory") or 0) for resource_list in resource_lists)
-    if qos_class(pod) != "Burstable" or is_critical(pod) or request == limit:
+    request, limit = (quantity_to_int(get_quantity(resource_list, "memory") or 0) for resource_list in resource_lists)
+    if qos_class(pod) != "Burstable" or is_critical_pod(pod) or request == limit:
         return 0
     return request * (node.swap_bytes or 0) // node.memory_bytes
 
@@ -92,11 +92,11 @@ def container_resources(pod: Pod, container: Container, node: NodeProperties) ->
         cpu_shares=cpu_shares(milli_value(requests.get("cpu", 0))),
         cpu_period=CFS_PERIOD,
         cpu_quota=cpu_quota(milli_value(limits.get("cpu", 0))),
-        memory_limit_in_bytes=int_value(limits.get("memory", 0)),
+        memory_limit_in_bytes=quantity_to_int(limits.get("memory", 0)),
         oom_score_adj=oom_score_adj(pod, container, node.memory_bytes),
     )
     for size in node.page_sizes:  # without a request the limit is 0
-        limit = int_value(get_quantity(limits, f"hugepages-{size}") or 0)
+        limit = quantity_to_int(get_quantity(limits, f"hugepages-{size}") or 0)
         linux_resources.hugepage_limits.add(page_size=f"{size.removesuffix('i')}B", limit=limit)
     if node.cgroup_version == 2:  # an OOM kill hits the whole container instead of a single process
         linux_resources.unified["memory.oom.group"] = "1"
@@ -146,7 +146,7 @@ class PodCgroup:
 
 def kubepods_memory_limit(memory: int, reserved: Mapping[str, str]) -> int:
     """Returns the memory limit for all pods together: the node's `memory` minus the reservation, in bytes."""
-    return memory - int_value(reserved.get("memory", "0"))
+    return memory - quantity_to_int(reserved.get("memory", "0"))
 
 
 def node_cgroup(cpus: int, memory: int, reserved: Mapping[str, str]) -> PodCgroup:
@@ -201,7 +201,7 @@ def pod_cgroup(pod: Pod, pids_limit: int | None = None) -> PodCgroup:
         )
 
     cpu = milli_value(limit("cpu") or 0)
-    memory = int_value(limit("memory") or 0)
+    memory = quantity_to_int(limit("memory") or 0)
     requested = milli_value(str(effective_pod_resources(pod, "requests").get("cpu", 0)))
     shares = MIN_SHARES if qos_class(pod) == "BestEffort" else cpu_shares(requested or cpu)
     return PodCgroup(shares, cpu_quota(cpu) or None, memory or None, pids_limit)

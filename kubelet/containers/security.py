@@ -2,8 +2,8 @@
 
 from msgspec.structs import asdict
 
-from kubelet.containers.config_inputs import ConfigError, NodeProperties
-from kubelet.pod import Container, Pod, Profile, SecurityContext, SELinuxOptions
+from kubelet.containers.config_inputs import ContainerConfigError, NodeProperties
+from kubelet.pod import Container, Pod, SecurityContext, SecurityProfile, SELinuxOptions
 from skiff_pb.cri import runtime_pb2 as cri
 
 MASKED_PATHS = (
@@ -42,14 +42,14 @@ def namespace_options(pod: Pod, target_id: str = "") -> cri.NamespaceOption:
     return options
 
 
-def to_cri_seccomp(profile: Profile | None, node: NodeProperties) -> cri.SecurityProfile:
+def to_cri_seccomp(profile: SecurityProfile | None, node: NodeProperties) -> cri.SecurityProfile:
     """Converts a seccomp profile to CRI. Raises ConfigError if a localhost profile has no name."""
     if profile is None:
         return cri.SecurityProfile(profile_type="RuntimeDefault" if node.seccomp_default else "Unconfined")
     if profile.type != "Localhost":
         return cri.SecurityProfile(profile_type=profile.type)
     if not profile.localhostProfile:
-        raise ConfigError("localhostProfile must be set if seccompProfile type is Localhost.")
+        raise ContainerConfigError("localhostProfile must be set if seccompProfile type is Localhost.")
     return cri.SecurityProfile(
         profile_type="Localhost", localhost_ref=f"{node.seccomp_root}/{profile.localhostProfile}"
     )
@@ -123,12 +123,14 @@ def sandbox_security(pod: Pod) -> cri.LinuxSandboxSecurityContext:
     return cri_context
 
 
-def _apparmor_profile(pod: Pod, container: Container) -> Profile | None:
+def _apparmor_profile(pod: Pod, container: Container) -> SecurityProfile | None:
     container_profile = container.securityContext.appArmorProfile if container.securityContext is not None else None
     # The apiserver converts the annotation to the field, but static pods bypass the apiserver.
     kind, _, name = (pod.metadata.annotations or {}).get(APPARMOR_ANNOTATION_PREFIX + container.name, "").partition("/")
     if container_profile is None and kind in _APPARMOR_TYPES:
-        container_profile = Profile(type=_APPARMOR_TYPES[kind], localhostProfile=name if kind == "localhost" else None)
+        container_profile = SecurityProfile(
+            type=_APPARMOR_TYPES[kind], localhostProfile=name if kind == "localhost" else None
+        )
     return container_profile or pod.spec.securityContext.appArmorProfile
 
 

@@ -6,7 +6,7 @@ Upstream: pkg/kubelet/userns.
 import secrets
 from pathlib import Path
 
-from kubelet.containers.config_inputs import ConfigError
+from kubelet.containers.config_inputs import ContainerConfigError
 from skiff_pb.cri import runtime_pb2 as cri
 
 IDS_PER_POD = 65536
@@ -27,12 +27,12 @@ def allocate_user_namespace(pods_dir: Path, uid: str, etc: Path = Path("/etc")) 
     if uid not in allocated:
         first, count = _subordinate_range(etc / "subuid")
         if (first, count) != _subordinate_range(etc / "subgid") or first % IDS_PER_POD or not first:
-            raise ConfigError(
+            raise ContainerConfigError(
                 f"{etc}/subuid and subgid must give `kubelet` the same range, from a multiple of {IDS_PER_POD}"
             )
         free = tuple(set(range(first, first + count - IDS_PER_POD + 1, IDS_PER_POD)).difference(allocated.values()))
         if not free:
-            raise ConfigError("could not find an empty slot to allocate a user namespace")
+            raise ContainerConfigError("could not find an empty slot to allocate a user namespace")
         allocated[uid] = secrets.choice(free)  # random, so reuse on this or another node is unlikely
         (pods_dir / uid).mkdir(parents=True, exist_ok=True)
         (pods_dir / uid / "userns").write_text(str(allocated[uid]))

@@ -15,8 +15,8 @@ from kubeclient.certificate_request import (
     request_certificate,
     serving_subject,
 )
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from kubelet import metrics
 from kubelet.settings import KubeletSettings

@@ -84,8 +84,8 @@ class CpuTopology:
             message = f"not enough cpus available to satisfy request: requested={count}, available={len(free)}"
             raise DeviceError(message)
         aligned = free if affinity is None else {cpu for cpu in free if affinity >> self.locations[cpu].node & 1}
-        taken = take_by_topology(self.locations, aligned, min(count, len(aligned)))
-        return {str(cpu) for cpu in taken | take_by_topology(self.locations, free - taken, count - len(taken))}
+        taken = take_cpus_by_topology(self.locations, aligned, min(count, len(aligned)))
+        return {str(cpu) for cpu in taken | take_cpus_by_topology(self.locations, free - taken, count - len(taken))}
 
     def _on_free_cores(self, free: set[int], count: int) -> set[int]:
         """Returns the CPUs of entirely free cores. Raises SmtAlignmentError unless such cores can supply `count`."""
@@ -102,7 +102,7 @@ class CpuTopology:
         return usable
 
 
-def take_by_topology(cpus: Mapping[int, CpuLocation], free: Collection[int], count: int) -> set[int]:
+def take_cpus_by_topology(cpus: Mapping[int, CpuLocation], free: Collection[int], count: int) -> set[int]:
     """Selects `count` free CPUs: whole sockets and NUMA nodes first, then cores, then threads.
 
     At each level, the unit with the fewest free CPUs comes first.
@@ -136,7 +136,7 @@ def parse_cpuset(text: str) -> list[int]:
     return [cpu for first, _, last in ranges for cpu in range(int(first), int(last or first) + 1)]
 
 
-def from_flags(
+def cpu_topology_from_flags(
     policy: str,
     reserved: Collection[int],
     amount: str,
@@ -154,7 +154,7 @@ def from_flags(
             "--cpu-manager-policy: static requires reserved CPUs: set --reserved-cpus, or cpu in --system-reserved"
         )
     locations = {cpu: _read_cpu_location(directory / f"cpu{cpu}") for cpu in sorted(os.sched_getaffinity(0))}
-    reserved_cpus = set(reserved) or take_by_topology(locations, locations, math.ceil(milli_value(amount) / 1000))
+    reserved_cpus = set(reserved) or take_cpus_by_topology(locations, locations, math.ceil(milli_value(amount) / 1000))
     if not reserved_cpus <= locations.keys():
         raise ValueError(f"--reserved-cpus: this machine only has {','.join(map(str, locations))}")
     for name in sorted(options.keys() - {FULL_PCPUS_ONLY, STRICT_RESERVATION}):

@@ -15,10 +15,10 @@ from component_base.clock import Clock
 from component_base.pki import write_private
 from component_base.tasks import to_thread_shielded
 from kinds.podspec.resources import aggregate_containers
-from kubelet.containers.quantities import int_value
+from kubelet.containers.quantities import quantity_to_int
 from kubelet.devices.cpu_manager import CpuTopology
-from kubelet.devices.plugins import NO_NUMA_NODE, DeviceError, DevicePlugins, TopologyError
-from kubelet.devices.topology import TopologyManager, generate_hints
+from kubelet.devices.plugins import NO_NUMA_NODE, DeviceError, DevicePluginRegistry, TopologyAffinityError
+from kubelet.devices.topology import TopologyManager, generate_topology_hints
 from kubelet.pod import Container, Pod
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
@@ -93,7 +93,7 @@ class DeviceManager:
         }
         #: Also true after a restart that disabled the static policy, so that cpusets are reset to all CPUs.
         self._manages_cpusets = bool(present_cpus) or self._cpu_file.exists()
-        self.plugins = DevicePlugins(directory, checkpoint.registered or (), clock, self._plugin_changed)
+        self.plugins = DevicePluginRegistry(directory, checkpoint.registered or (), clock, self._plugin_changed)
         self._resource_locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._checkpoint_lock = asyncio.Lock()
 
@@ -214,12 +214,14 @@ class DeviceManager:
                 available = free
             else:
                 available = already_allocated if len(already_allocated) == count else set()
-            resource_hints = generate_hints(plugin.numa_masks, available, reusable_ids, count, self._topology.nodes)
+            resource_hints = generate_topology_hints(
+                plugin.numa_masks, available, reusable_ids, count, self._topology.nodes
+            )
             if resource_hints is not None:
                 hints.append(resource_hints)
         affinity, preferred = self._topology.merge(hints)
         if not preferred and self._topology.policy != "best-effort":
-            raise TopologyError("Resources cannot be allocated with Topology locality")
+            raise TopologyAffinityError("Resources cannot be allocated with Topology locality")
         return affinity
 
     def _requested_resources(self, pod: Pod, container: Container) -> Iterator[tuple[str, int]]:
@@ -228,7 +230,7 @@ class DeviceManager:
             is_plugin_resource = (
                 resource in self.plugins.by_resource and (container.name, resource) not in pod.dra_extended_resources
             )
-            if is_plugin_resource and (count := int_value(amount)):
+            if is_plugin_resource and (count := quantity_to_int(amount)):
                 yield resource, count
         if count := self.cpus.exclusive_cpu_count(pod, container):
             yield CPU, count

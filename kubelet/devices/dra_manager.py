@@ -19,10 +19,10 @@ from component_base.grpcio.channel import GrpcioChannel
 from component_base.pki import write_private
 from component_base.processes import unix_listener_pid
 from component_base.rpc import RpcError, service_in_package
-from component_base.tasks import all_of
+from component_base.tasks import wait_for_all
 from kubeclient.contracts.devices import SLICES, ClaimNotCreatedError, PodClaim, PodClaimStatus, claim_name
-from kubeclient.failures import failures
-from kubelet.api import Api
+from kubeclient.request_errors import failures
+from kubelet.api import ApiServerClient
 from kubelet.devices.health import DeviceHealth
 from kubelet.pod import Container, Pod
 from skiff_pb.csi import registration_pb2 as registration
@@ -43,7 +43,7 @@ TIMEOUT = 45.0
 DRIVER_GRACE_SECONDS = 30.0
 
 
-class ClaimError(Exception):
+class ResourceClaimError(Exception):
     """A ResourceClaim operation failed. The message is used in the FailedPrepareDynamicResources event."""
 
 
@@ -59,7 +59,7 @@ class DraDriver:
         try:
             return await channel.unary(self.service, method, request, timeout=TIMEOUT)
         except RpcError as error:
-            raise ClaimError(f"{method}: {error.go_message}") from error
+            raise ResourceClaimError(f"{method}: {error.go_message}") from error
         finally:
             await channel.close()
 
@@ -70,7 +70,7 @@ class DraDriverRegistry:
     The ResourceSlices of an absent driver are deleted, so that no pod is scheduled for them.
     """
 
-    def __init__(self, api: Api, node: str, clock: Clock, health_changed: Callable[[], None]) -> None:
+    def __init__(self, api: ApiServerClient, node: str, clock: Clock, health_changed: Callable[[], None]) -> None:
         self._api = api
         self._node = node
         self._clock = clock
@@ -110,7 +110,7 @@ class DraDriverRegistry:
         """
         instances = [driver for driver in self._by_socket.values() if driver.name == name]
         if not instances:
-            raise ClaimError(f"DRA driver {name} is not registered")
+            raise ResourceClaimError(f"DRA driver {name} is not registered")
         return next((driver for driver in reversed(instances) if unix_listener_pid(driver.socket)), instances[-1])
 
     async def run(self) -> None:
@@ -184,7 +184,7 @@ class ClaimCheckpoint:
 class DraManager:
     """Prepares and unprepares the ResourceClaims of this node's pods. Upstream: pkg/kubelet/cm/dra."""
 
-    def __init__(self, root: Path, api: Api, drivers: DraDriverRegistry) -> None:
+    def __init__(self, root: Path, api: ApiServerClient, drivers: DraDriverRegistry) -> None:
         self._root = root
         self._api = api
         self._drivers = drivers
@@ -209,9 +209,9 @@ class DraManager:
                 if (name := claim_name(pod_claim, statuses)) is not None:
                     entries.append(_validate_claim(pod, await self._api.get(f"{claims_path}/{name}")))
             except ClaimNotCreatedError as error:
-                raise ClaimError(f'pod "{pod.metadata.namespace}/{pod.metadata.name}": {error}') from None
+                raise ResourceClaimError(f'pod "{pod.metadata.namespace}/{pod.metadata.name}": {error}') from None
             except StatusError as error:
-                raise ClaimError(f"fetch ResourceClaim {name}: {error.message}") from error
+                raise ResourceClaimError(f"fetch ResourceClaim {name}: {error.message}") from error
         if not entries:
             return
         for entry in entries:  # all or nothing: a pod that cannot start must not need a driver to terminate
@@ -223,9 +223,9 @@ class DraManager:
         existing = self._checkpoint.entries.setdefault((entry.namespace, entry.name), entry)
         if existing.uid != entry.uid:
             message = f"old ResourceClaim with same name {entry.name} and different UID {existing.uid} still exists"
-            raise ClaimError(f"{message} (previous pod force-deleted?!)")
+            raise ResourceClaimError(f"{message} (previous pod force-deleted?!)")
         if entry.uid in self._unpreparing:
-            raise ClaimError(f"ResourceClaim {entry.name}: still being unprepared for another pod")
+            raise ResourceClaimError(f"ResourceClaim {entry.name}: still being unprepared for another pod")
         if pod.uid not in existing.pods:
             existing.pods.append(pod.uid)
         return existing
@@ -256,9 +256,9 @@ class DraManager:
         responses = (await self._drivers.find(driver).call(method, dra.Claims(claims=claims))).claims
         for claim in claims:
             if claim.uid not in responses:
-                raise ClaimError(f"{method} skipped ResourceClaim {claim.name}")
+                raise ResourceClaimError(f"{method} skipped ResourceClaim {claim.name}")
             if error := responses[claim.uid].error:
-                raise ClaimError(f"{method} failed for ResourceClaim {claim.name}: {error}")
+                raise ResourceClaimError(f"{method} failed for ResourceClaim {claim.name}: {error}")
         return responses
 
     def container_claims(
@@ -353,7 +353,7 @@ class DraManager:
     async def release_orphaned(self, pods: Collection[str]) -> None:
         """Releases the ResourceClaims of all pods whose UID is not in `pods`. Raises ClaimError."""
         orphaned = {uid for entry in self._checkpoint.entries.values() for uid in entry.pods} - set(pods)
-        await all_of(*map(self.release, orphaned))
+        await wait_for_all(*map(self.release, orphaned))
 
 
 def _validate_claim(pod: Pod, claim: Obj) -> PreparedClaim:
@@ -362,9 +362,11 @@ def _validate_claim(pod: Pod, claim: Obj) -> PreparedClaim:
     name = meta["name"]
     uid = meta.get("uid", "")
     if all(consumer.get("uid") != pod.uid for consumer in status.get("reservedFor") or ()):
-        raise ClaimError(f"pod {pod.metadata.name} ({pod.uid}) is not allowed to use ResourceClaim {name} ({uid})")
+        raise ResourceClaimError(
+            f"pod {pod.metadata.name} ({pod.uid}) is not allowed to use ResourceClaim {name} ({uid})"
+        )
     if status.get("allocation") is None:
-        raise ClaimError(f"ResourceClaim {name}: not allocated")
+        raise ResourceClaimError(f"ResourceClaim {name}: not allocated")
     results = (status["allocation"].get("devices") or {}).get("results") or ()
     return PreparedClaim(name, pod.metadata.namespace, uid, sorted({result["driver"] for result in results}))
 

@@ -12,7 +12,7 @@ from component_base.grpcio.channel import GrpcioChannel
 from component_base.grpcio.server import serve_unix
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from component_base.tasks import spawn
-from kinds.parts.resource_validation import is_extended
+from kinds.parts.resource_validation import is_extended_resource
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
 
 log = logging.getLogger(__name__)
@@ -33,7 +33,7 @@ def _remove_sockets(directory: Path) -> None:
         entry.unlink(missing_ok=True)  # an exiting plugin removes its own socket
 
 
-async def serve(directory: Path, *services: RpcService) -> None:
+async def serve_kubelet_socket(directory: Path, *services: RpcService) -> None:
     """Serves gRPC on `kubelet.sock` in a directory until cancelled, after removing all sockets there."""
     # Not in a thread, which would go on after a cancellation and remove the sockets of the next start.
     _remove_sockets(directory)
@@ -47,7 +47,7 @@ class DeviceError(Exception):
     reason = "UnexpectedAdmissionError"
 
 
-class TopologyError(DeviceError):
+class TopologyAffinityError(DeviceError):
     """The available resources do not have the NUMA alignment that --topology-manager-policy requires."""
 
     reason = "TopologyAffinityError"
@@ -95,7 +95,7 @@ class DevicePlugin:
             raise DeviceError(error.go_message) from error
 
 
-class DevicePlugins:
+class DevicePluginRegistry:
     """Registers device plugins and tracks their devices through ListAndWatch."""
 
     def __init__(
@@ -130,7 +130,7 @@ class DevicePlugins:
         new socket.
         """
         try:
-            await serve(self._directory, RpcService(_REGISTRATION, self))
+            await serve_kubelet_socket(self._directory, RpcService(_REGISTRATION, self))
         finally:
             for task in [plugin.task for plugin in self.by_resource.values() if plugin.task is not None]:
                 task.cancel()
@@ -145,7 +145,7 @@ class DevicePlugins:
         """Registers a device plugin. Returns a validation error, or "" on success. Raises RpcError."""
         if VERSION not in versions:
             return f"requested API version {', '.join(versions)!r} is not supported, only {VERSION}"
-        if not is_extended(name):
+        if not is_extended_resource(name):
             return f"the ResourceName {name!r} is invalid: it has to be like example.com/gpu"
         channel = GrpcioChannel(f"unix://{socket}")
         plugin = DevicePlugin(name, channel, disconnected_at=self._clock.monotonic())

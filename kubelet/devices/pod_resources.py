@@ -6,7 +6,7 @@ from pathlib import Path
 from component_base.rpc import CallContext, Code, RpcError, RpcService, service_in_package
 from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.dra_manager import DraManager
-from kubelet.devices.plugins import NO_NUMA_NODE, serve
+from kubelet.devices.plugins import NO_NUMA_NODE, serve_kubelet_socket
 from kubelet.pod import Pod
 from skiff_pb.podresources import v1_pb2 as api
 
@@ -14,7 +14,7 @@ _LISTER = api.DESCRIPTOR.services_by_name["PodResourcesLister"]
 SERVICES = _LISTER, service_in_package(_LISTER, "v1alpha1")
 
 
-class PodResources:
+class PodResourcesServer:
     """The PodResourcesLister gRPC service. `pods` returns the active pods. No container has exclusive memory."""
 
     def __init__(
@@ -27,7 +27,7 @@ class PodResources:
 
     async def run(self) -> None:
         """Serves the pod-resources API until cancelled."""
-        await serve(self._directory, *(RpcService(service, self) for service in SERVICES))
+        await serve_kubelet_socket(self._directory, *(RpcService(service, self) for service in SERVICES))
 
     async def list(self, _: api.Empty, __: CallContext) -> api.ListPodResourcesResponse:
         return api.ListPodResourcesResponse(pod_resources=map(self._to_pod_resources, self._pods()))

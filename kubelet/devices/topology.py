@@ -78,7 +78,7 @@ class TopologyManager:
         return TopologyHint(None if is_single_numa and best == self.nodes else best, preferred)
 
 
-def generate_hints(
+def generate_topology_hints(
     numa_masks: Mapping[str, int], available: Collection[str], reusable: Collection[str], count: int, nodes: int
 ) -> list[TopologyHint] | None:
     """Returns the topology hints for `count` devices of one resource; None if they have no NUMA affinity.
@@ -107,7 +107,7 @@ def generate_hints(
     ]
 
 
-def from_flags(
+def topology_manager_from_flags(
     policy: str, scope: str, options: Mapping[str, str], directory: Path = SYSFS_NUMA_DIR
 ) -> TopologyManager:
     """Builds the topology manager for this machine's NUMA nodes. Raises ValueError that names the flag."""

@@ -19,20 +19,20 @@ from component_base.clock import Clock
 from component_base.durations import parse_duration
 from component_base.locks import KeyedLocks
 from component_base.subprocesses import run_subprocess
-from kubeclient.failures import failures
-from kubelet.api import Api
+from kubeclient.request_errors import failures
+from kubelet.api import ApiServerClient
 from kubelet.images.credentials import (
-    Credential,
     CredentialSource,
     DockerAuthEntry,
     RegistryAuths,
+    RegistryCredential,
     match_registry_auths,
     matches_image,
     parse_docker_config,
     split_registry,
 )
 from kubelet.images.docker_login import config_files
-from kubelet.images.pull_records import ServiceAccountRef, repository
+from kubelet.images.pull_records import ServiceAccountRef, image_repository
 from kubelet.pod import Pod
 from kubelet.volumes.projected_credentials import request_token
 from serving.config_file import StrictConfig, decode
@@ -67,7 +67,7 @@ class TokenAttributes(StrictConfig, frozen=True):
             raise ValueError("each annotation key may be named once, as required or as optional")
 
 
-class Provider(StrictConfig, frozen=True):
+class CredentialProvider(StrictConfig, frozen=True):
     #: Also the file name of the executable.
     name: Annotated[str, Meta(pattern=r"^(?!\.{1,2}$)[^/ ]+$")]
     matchImages: Annotated[tuple[str, ...], Meta(min_length=1)]
@@ -90,7 +90,7 @@ class Provider(StrictConfig, frozen=True):
 class CredentialProviderConfig(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
-    providers: Annotated[tuple[Provider, ...], Meta(min_length=1)]
+    providers: Annotated[tuple[CredentialProvider, ...], Meta(min_length=1)]
 
 
 class CredentialProviderResponse(msgspec.Struct, frozen=True):
@@ -104,13 +104,13 @@ class CredentialProviderResponse(msgspec.Struct, frozen=True):
     auth: dict[str, DockerAuthEntry | None] | None = None
 
 
-def from_flags(config: str, bin_dir: str) -> dict[Path, Provider]:
+def load_credential_providers(config: str, bin_dir: str) -> dict[Path, CredentialProvider]:
     """Loads the CredentialProviderConfig, and returns the providers by the path of their executable in `bin_dir`.
 
     `config` is a file or a directory of files. Raises ValueError that names the flag.
     """
     path = Path(config)
-    providers: dict[Path, Provider] = {}
+    providers: dict[Path, CredentialProvider] = {}
     if not config and not bin_dir:
         return providers
     if not config or not bin_dir:
@@ -143,10 +143,12 @@ class _CacheEntry(NamedTuple):
     expires_at: float
 
 
-class NodeCredentials:
+class NodeRegistryCredentials:
     """Looks up node-level registry credentials, and caches the responses of credential providers."""
 
-    def __init__(self, root: Path, providers: Mapping[Path, Provider], api: Api, clock: Clock) -> None:
+    def __init__(
+        self, root: Path, providers: Mapping[Path, CredentialProvider], api: ApiServerClient, clock: Clock
+    ) -> None:
         """`root` is the kubelet's root directory; a `config.json` there takes precedence over that of `docker
         login`.
         """
@@ -159,7 +161,7 @@ class NodeCredentials:
         #: One lock per (executable, image).
         self._locks = KeyedLocks()
 
-    async def lookup(self, image: str, pod: Pod) -> list[Credential]:
+    async def lookup(self, image: str, pod: Pod) -> list[RegistryCredential]:
         """Returns the node's credentials for an image. Errors are only logged, as the image may need none."""
         file_auths: list[tuple[RegistryAuths, CredentialSource]] = [
             (await asyncio.to_thread(self._read_docker_config), None)
@@ -189,9 +191,9 @@ class NodeCredentials:
         return {}
 
     async def _try_provider(
-        self, executable: Path, provider: Provider, image: str, pod: Pod
+        self, executable: Path, provider: CredentialProvider, image: str, pod: Pod
     ) -> tuple[RegistryAuths, CredentialSource] | None:
-        image = repository("/".join(split_registry(image)))
+        image = image_repository("/".join(split_registry(image)))
         try:
             async with self._locks.for_key((executable, image)):  # waiters find the response cached
                 return await self._query_provider(executable, provider, image, pod)
@@ -201,7 +203,7 @@ class NodeCredentials:
             return None
 
     async def _query_provider(
-        self, executable: Path, provider: Provider, image: str, pod: Pod
+        self, executable: Path, provider: CredentialProvider, image: str, pod: Pod
     ) -> tuple[RegistryAuths, CredentialSource] | None:
         """Returns a provider's credentials, from the cache if possible; None if it does not apply to this pod."""
         request: Obj = {"kind": "CredentialProviderRequest", "apiVersion": provider.apiVersion, "image": image}
@@ -242,7 +244,7 @@ class NodeCredentials:
         return auths, account
 
 
-async def _exec_plugin(executable: Path, provider: Provider, request: Obj) -> CredentialProviderResponse:
+async def _exec_plugin(executable: Path, provider: CredentialProvider, request: Obj) -> CredentialProviderResponse:
     """Runs a credential provider plugin and decodes its response.
 
     Raises OSError, TimeoutError or ValueError. Errors never include stdout, which may contain passwords.

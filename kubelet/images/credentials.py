@@ -68,22 +68,24 @@ CredentialSource = PullSecretRef | ServiceAccountRef | None
 
 
 @dataclass(frozen=True, slots=True)
-class Credential:
+class RegistryCredential:
     auth: cri.AuthConfig
     #: For a Secret, this includes a hash of the credentials.
     source: CredentialSource
 
 
-def matching_credentials(image: str, secrets: Iterable[FetchedSecret]) -> list[Credential]:
+def matching_credentials(image: str, secrets: Iterable[FetchedSecret]) -> list[RegistryCredential]:
     return match_registry_auths(
         image,
         ((_parse_pull_secret(secret), PullSecretRef(secret.uid, secret.namespace, secret.name)) for secret in secrets),
     )
 
 
-def match_registry_auths(image: str, keyring: Iterable[tuple[RegistryAuths, CredentialSource]]) -> list[Credential]:
+def match_registry_auths(
+    image: str, keyring: Iterable[tuple[RegistryAuths, CredentialSource]]
+) -> list[RegistryCredential]:
     """Returns the credentials for the image's registry: the most specific server first, then in the given order."""
-    matches: list[tuple[str, Credential]] = []
+    matches: list[tuple[str, RegistryCredential]] = []
     for auths, source in keyring:
         for server, auth_entry in auths.items():
             if auth_entry is not None and matches_image(server, image):
@@ -91,7 +93,7 @@ def match_registry_auths(image: str, keyring: Iterable[tuple[RegistryAuths, Cred
                 hashed_source = source
                 if isinstance(hashed_source, PullSecretRef):
                     hashed_source = structs.replace(hashed_source, credentialHash=_credential_hash(auth, auth_entry))
-                matches.append(("/".join(_parse_registry(server)), Credential(auth, hashed_source)))
+                matches.append(("/".join(_parse_registry(server)), RegistryCredential(auth, hashed_source)))
     matches.sort(key=itemgetter(0), reverse=True)
     return [credential for _, credential in matches]
 

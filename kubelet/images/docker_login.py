@@ -23,7 +23,7 @@ def config_files(kubelet_root: Path) -> list[Path]:
     return [directory / "config.json" for directory in (kubelet_root, Path.home() / ".docker", Path("/.docker"))]
 
 
-def lookup(image: str, kubelet_root: Path, environ: Mapping[str, str]) -> list[cri.AuthConfig]:
+def find_docker_credentials(image: str, kubelet_root: Path, environ: Mapping[str, str]) -> list[cri.AuthConfig]:
     """Returns the `docker login` credentials to try when pulling an image.
 
     They come from $DOCKER_CONFIG, the node's Docker config files, and then those of the user who ran sudo. Blocks.

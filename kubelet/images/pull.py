@@ -12,9 +12,9 @@ from kubelet import metrics
 from kubelet.backoff import Backoff
 from kubelet.config_object_cache import FetchedSecret
 from kubelet.cri.client import CriClient, CriError
-from kubelet.events import NORMAL, WARNING, Events, pod_reference
-from kubelet.images.credential_providers import NodeCredentials
-from kubelet.images.credentials import Credential, matching_credentials
+from kubelet.events import NORMAL, WARNING, KubeletEventRecorder, pod_reference
+from kubelet.images.credential_providers import NodeRegistryCredentials
+from kubelet.images.credentials import RegistryCredential, matching_credentials
 from kubelet.images.pull_manager import ImagePullManager
 from kubelet.pod import Container, Pod
 from skiff_pb.cri import runtime_pb2 as cri
@@ -28,7 +28,7 @@ LOCAL_IMAGE_PREFIX = "skiff.local/"
 MIN_PROGRESS_SECONDS, MAX_PROGRESS_SECONDS = 15.0, 600.0
 
 
-class LaunchError(Exception):
+class ContainerStartError(Exception):
     """A container cannot be started. `reason` is its waiting reason; `retry_at` the next attempt's time
     (0: at once).
     """
@@ -47,9 +47,9 @@ class ImagePuller:
         self,
         runtime: CriClient,
         pull_manager: ImagePullManager,
-        events: Events,
+        events: KubeletEventRecorder,
         clock: Clock,
-        node_credentials: NodeCredentials,
+        node_credentials: NodeRegistryCredentials,
         max_parallel_pulls: int,
     ) -> None:
         self._runtime = runtime
@@ -83,11 +83,11 @@ class ImagePuller:
                 reason = "InvalidImageName"
                 message = f'couldn\'t parse image name "{image}": {failure.message}'
             self._events.event(reference, WARNING, "InspectFailed", message)
-            raise LaunchError(reason, message, self._clock.now() + 10) from failure
+            raise ContainerStartError(reason, message, self._clock.now() + 10) from failure
 
-        cached: list[Credential] | None = None
+        cached: list[RegistryCredential] | None = None
 
-        async def get_credentials() -> Sequence[Credential]:
+        async def get_credentials() -> Sequence[RegistryCredential]:
             nonlocal cached
             if cached is None:
                 cached = matching_credentials(image, await get_pull_secrets())
@@ -108,7 +108,7 @@ class ImagePuller:
         if policy == "Never":
             message = f'Container image "{container.image}" is not present with pull policy of Never'
             self._events.event(reference, WARNING, "ErrImageNeverPull", message)
-            raise LaunchError("ErrImageNeverPull", message, self._clock.now() + 10)
+            raise ContainerStartError("ErrImageNeverPull", message, self._clock.now() + 10)
         key = f"{pod.uid}_{container.image}"
         failed_at, pull_error = self._last_failures.get(key, (0.0, ""))
         now = self._clock.now()
@@ -116,11 +116,16 @@ class ImagePuller:
         if pull_error and retry_at > now:
             message = f'Back-off pulling image "{container.image}"'
             self._events.event(reference, NORMAL, "BackOff", message)
-            raise LaunchError("ImagePullBackOff", f"{message}: {pull_error}", retry_at)
+            raise ContainerStartError("ImagePullBackOff", f"{message}: {pull_error}", retry_at)
         return await self._pull(pod, container, image, await get_credentials(), sandbox)
 
     async def _pull(
-        self, pod: Pod, container: Container, image: str, credentials: Sequence[Credential], sandbox: SandboxConfig
+        self,
+        pod: Pod,
+        container: Container,
+        image: str,
+        credentials: Sequence[RegistryCredential],
+        sandbox: SandboxConfig,
     ) -> cri.Image:
         key = f"{pod.uid}_{container.image}"
         reference = pod_reference(pod, container)
@@ -140,7 +145,9 @@ class ImagePuller:
                 self._events.event(
                     reference, WARNING, "Failed", f'Failed to pull image "{container.image}": {pull_error}'
                 )
-                raise LaunchError("ErrImagePull", pull_error, self._backoff.expires_at(key, now, now)) from failure
+                raise ContainerStartError(
+                    "ErrImagePull", pull_error, self._backoff.expires_at(key, now, now)
+                ) from failure
         finished_at = self._clock.monotonic()
         size_bucket = next(
             (label for lower_bound, label in metrics.IMAGE_SIZES if image_status.size > lower_bound), "N/A"
@@ -171,7 +178,7 @@ class ImagePuller:
             self._events.event(pod_reference(pod, container), NORMAL, "PullProgress", message)
 
     async def _pull_and_record(
-        self, name: str, image: str, credentials: Sequence[Credential], sandbox: SandboxConfig
+        self, name: str, image: str, credentials: Sequence[RegistryCredential], sandbox: SandboxConfig
     ) -> cri.Image:
         """Pulls an image and records the credentials under `name`, the image's name in the pod spec."""
         if image.startswith(LOCAL_IMAGE_PREFIX):
@@ -197,8 +204,8 @@ class ImagePuller:
         return image_status
 
     async def _try_credentials(
-        self, image: str, credentials: Sequence[Credential], sandbox: SandboxConfig
-    ) -> Credential | None:
+        self, image: str, credentials: Sequence[RegistryCredential], sandbox: SandboxConfig
+    ) -> RegistryCredential | None:
         """Pulls with each credential in turn and returns the first that works; None for an anonymous pull."""
         for credential in credentials[:-1]:
             with contextlib.suppress(CriError):

@@ -7,20 +7,20 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from apimachinery import timestamps
 from component_base.clock import Clock
-from kubelet.images.credentials import Credential
+from kubelet.images.credentials import RegistryCredential
 from kubelet.images.pull_records import (
     MAX_SECRETS,
     VERSION,
+    CredentialVerificationPolicy,
     ImagePullCredentials,
-    PulledRecord,
+    ImagePulledRecord,
     PullIntent,
     PullRecords,
     PullSecretRef,
     ServiceAccountRef,
-    VerificationPolicy,
+    image_repository,
     matching_secret,
-    repository,
-    with_access,
+    with_pull_credentials,
 )
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 class ImagePullManager:
     """Tracks which credentials pulled each image, to decide which pods may reuse it (KEP-2535)."""
 
-    def __init__(self, records: PullRecords, verification: VerificationPolicy, clock: Clock) -> None:
+    def __init__(self, records: PullRecords, verification: CredentialVerificationPolicy, clock: Clock) -> None:
         self._records = records
         self._verification = verification
         self._clock = clock
@@ -40,7 +40,7 @@ class ImagePullManager:
         self._pulls: Counter[str] = Counter()
 
     async def is_accessible(
-        self, image: str, image_ref: str, credentials: Callable[[], Awaitable[Sequence[Credential]]]
+        self, image: str, image_ref: str, credentials: Callable[[], Awaitable[Sequence[RegistryCredential]]]
     ) -> bool:
         """Returns whether a pod may use the image `image_ref`, which is already on the node, without pulling it again.
 
@@ -53,7 +53,7 @@ class ImagePullManager:
             return False
         if not self._verification.requires_verification(image, pulled_by_us):
             return True
-        access = record.credentialMapping.get(repository(image)) if record is not None else None
+        access = record.credentialMapping.get(image_repository(image)) if record is not None else None
         if access is None or access.nodePodsAccessible:
             return access is not None
         if not access.kubernetesSecrets and not access.kubernetesServiceAccounts:
@@ -68,7 +68,7 @@ class ImagePullManager:
             await self._record_access(image, image_ref, ImagePullCredentials(kubernetesSecrets=(matched_secret,)))
         return True
 
-    def _read_record(self, image: str, image_ref: str) -> tuple[PulledRecord | None, bool]:
+    def _read_record(self, image: str, image_ref: str) -> tuple[ImagePulledRecord | None, bool]:
         record = self._records.pulled.get(image_ref)
         return record, record is not None or self._records.intents.get(image) is not None
 
@@ -78,7 +78,7 @@ class ImagePullManager:
             await asyncio.to_thread(self._records.intents.put, image, PullIntent(image=image, apiVersion=VERSION))
             self._pulls[image] += 1
 
-    async def end_pull(self, image: str, image_ref: str, credential: Credential | None) -> None:
+    async def end_pull(self, image: str, image_ref: str, credential: RegistryCredential | None) -> None:
         """Records a successful pull and its credentials; `credential` is None for an anonymous pull."""
         match credential.source if credential is not None else None:
             case PullSecretRef() as secret:
@@ -122,7 +122,9 @@ class ImagePullManager:
             record = self._records.pulled.get(image_ref)
         except ValueError:
             record = None
-        updated = with_access(record, image_ref, repository(image), access, timestamps.format(self._clock.now()))
+        updated = with_pull_credentials(
+            record, image_ref, image_repository(image), access, timestamps.format(self._clock.now())
+        )
         self._records.pulled.put(image_ref, updated)
 
     async def recover(self, images: Sequence[cri.Image]) -> None:

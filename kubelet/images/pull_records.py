@@ -20,18 +20,18 @@ VERSION = "kubelet.config.k8s.io/v1beta1"
 _PREFIX = "sha256-"
 
 
-class RecordStruct(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
+class PullRecordStruct(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """The base class for the contents of pull record files."""
 
 
-class PullSecretRef(RecordStruct, frozen=True):
+class PullSecretRef(PullRecordStruct, frozen=True):
     uid: str = ""
     namespace: str = ""
     name: str = ""
     credentialHash: str = ""
 
 
-class ServiceAccountRef(RecordStruct, frozen=True):
+class ServiceAccountRef(PullRecordStruct, frozen=True):
     """A ServiceAccount whose token a credential provider exchanged for credentials."""
 
     uid: str = ""
@@ -39,7 +39,7 @@ class ServiceAccountRef(RecordStruct, frozen=True):
     name: str = ""
 
 
-class ImagePullCredentials(RecordStruct, frozen=True):
+class ImagePullCredentials(PullRecordStruct, frozen=True):
     """Lists the pull Secrets and ServiceAccounts with which an image was pulled.
 
     Pods that have one of them may use the image without pulling it again.
@@ -51,7 +51,7 @@ class ImagePullCredentials(RecordStruct, frozen=True):
     nodePodsAccessible: bool = False
 
 
-class PulledRecord(RecordStruct, frozen=True, tag_field="kind", tag="ImagePulledRecord"):
+class ImagePulledRecord(PullRecordStruct, frozen=True, tag_field="kind", tag="ImagePulledRecord"):
     #: The runtime's id of the image.
     imageRef: str
     lastUpdatedTime: str
@@ -60,7 +60,7 @@ class PulledRecord(RecordStruct, frozen=True, tag_field="kind", tag="ImagePulled
     credentialMapping: dict[str, ImagePullCredentials] = {}
 
 
-class PullIntent(RecordStruct, frozen=True, tag_field="kind", tag="ImagePullIntent"):
+class PullIntent(PullRecordStruct, frozen=True, tag_field="kind", tag="ImagePullIntent"):
     """A marker file that is written before an image pull and removed after it.
 
     If the pull finishes while the kubelet restarts, the marker shows that the kubelet pulled the image.
@@ -70,10 +70,10 @@ class PullIntent(RecordStruct, frozen=True, tag_field="kind", tag="ImagePullInte
     apiVersion: str
 
 
-Record = TypeVar("Record", bound=RecordStruct)
+Record = TypeVar("Record", bound=PullRecordStruct)
 
 
-class RecordStore(Generic[Record]):
+class PullRecordStore(Generic[Record]):
     """A directory with one record file per image.
 
     All methods block, and raise OSError, or ValueError for unreadable files.
@@ -111,9 +111,9 @@ class RecordStore(Generic[Record]):
 class PullRecords:
     def __init__(self, root: Path) -> None:
         #: Keyed by image ID.
-        self.pulled = RecordStore(root / "image_manager" / "pulled", PulledRecord)
+        self.pulled = PullRecordStore(root / "image_manager" / "pulled", ImagePulledRecord)
         #: Keyed by the image name in the pod spec.
-        self.intents = RecordStore(root / "image_manager" / "pulling", PullIntent)
+        self.intents = PullRecordStore(root / "image_manager" / "pulling", PullIntent)
 
 
 NEVER = "NeverVerify"
@@ -126,14 +126,14 @@ MAX_SECRETS = 100
 _TAG_AND_DIGEST = re.compile(r"(:[\w][\w.-]{0,127})?(@[A-Za-z][\w+.-]*:[0-9a-fA-F]{32,})?$", re.ASCII)
 
 
-def repository(image: str) -> str:
+def image_repository(image: str) -> str:
     """Returns an image reference without its tag and digest. A registry port is kept."""
     head, slash, last = image.rpartition("/")
     return head + slash + _TAG_AND_DIGEST.sub("", last, count=1)
 
 
 @dataclass(frozen=True, slots=True)
-class VerificationPolicy:
+class CredentialVerificationPolicy:
     """The policy for verifying a pod's credentials for images already on the node (KEP-2535).
 
     Without it, a pod could use an image pulled with another tenant's Secret. `allowlist` holds images that need no
@@ -152,14 +152,14 @@ class VerificationPolicy:
             name = pattern.removesuffix("/*")
             if not name or "*" in name or re.search(r"\s", name):
                 raise ValueError(f"{flag}: {pattern!r} is neither an image nor a prefix ending in /*")
-            if name == pattern and repository(name) != name:
+            if name == pattern and image_repository(name) != name:
                 raise ValueError(f"{flag}: {pattern!r} must have neither tag nor digest")
 
     def requires_verification(self, image: str, pulled_by_us: bool) -> bool:
         if self.policy == NEVER_PRELOADED:
             return pulled_by_us
         if self.policy == NEVER_ALLOWLISTED:
-            name = repository(image)
+            name = image_repository(image)
             return not any(
                 name.startswith(pattern[:-1]) if pattern.endswith("/*") else name == pattern
                 for pattern in self.allowlist
@@ -181,9 +181,9 @@ def matching_secret(access: ImagePullCredentials, pull_secrets: Iterable[PullSec
     return None
 
 
-def with_access(
-    record: PulledRecord | None, image_ref: str, name: str, new: ImagePullCredentials, now: str
-) -> PulledRecord:
+def with_pull_credentials(
+    record: ImagePulledRecord | None, image_ref: str, name: str, new: ImagePullCredentials, now: str
+) -> ImagePulledRecord:
     """Returns the pull record with the credentials `new` added under the image `name`.
 
     The timestamp is always updated: the image may have been removed and pulled again, and an image list from in between
@@ -192,7 +192,7 @@ def with_access(
     mapping = dict(record.credentialMapping) if record is not None else {}
     if new != ImagePullCredentials():
         mapping[name] = _merge_credentials(mapping.get(name, ImagePullCredentials()), new)
-    return PulledRecord(imageRef=image_ref, lastUpdatedTime=now, credentialMapping=mapping, apiVersion=VERSION)
+    return ImagePulledRecord(imageRef=image_ref, lastUpdatedTime=now, credentialMapping=mapping, apiVersion=VERSION)
 
 
 def _merge_credentials(existing: ImagePullCredentials, new: ImagePullCredentials) -> ImagePullCredentials:

@@ -29,7 +29,7 @@ SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
 Link = dict[str, Any]
 
 
-async def repair(pod_cidrs: Sequence[str], cluster_cidrs: Sequence[str], leases: Path) -> None:
+async def repair_pod_bridge(pod_cidrs: Sequence[str], cluster_cidrs: Sequence[str], leases: Path) -> None:
     """Repairs the pods' Linux bridge if it was deleted or set down, or has lost its addresses or ports. Errors are only
     logged.
 

@@ -7,13 +7,19 @@ from pathlib import Path
 
 from component_base.tasks import wait_at_most
 from kubelet import metrics
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.containers.cgroups import pod_cgroup_path
 from kubelet.containers.resources import kubepods_memory_limit
 from kubelet.cri.client import CriError
 from kubelet.events import WARNING, pod_reference
-from kubelet.eviction_thresholds import ALLOCATABLE_MEMORY_SIGNAL, DISK_PRESSURE, SIGNALS, Observation, Threshold
-from kubelet.machine import find_separate_filesystem, process_count, read_filesystem_stats, read_memory_usage
+from kubelet.eviction_thresholds import (
+    ALLOCATABLE_MEMORY_SIGNAL,
+    DISK_PRESSURE,
+    SIGNALS,
+    EvictionThreshold,
+    SignalObservation,
+)
+from kubelet.machine_info import find_separate_filesystem, process_count, read_filesystem_stats, read_memory_usage
 from kubelet.node import eviction_policy
 from kubelet.node.eviction_policy import Observations, PodDiskUsage, PodUsage, ThresholdTracker
 from kubelet.pod import Pod
@@ -31,7 +37,9 @@ POD_CLEANUP_TIMEOUT = 30
 class EvictionManager:
     """Sets the node's pressure conditions, and evicts pods for node pressure or exceeded storage limits."""
 
-    def __init__(self, agent: Agent, stats: StatsProvider, reclaim_disk_space: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, agent: KubeletAgent, stats: StatsProvider, reclaim_disk_space: Callable[[], Awaitable[None]]
+    ) -> None:
         """Creates the eviction manager.
 
         `reclaim_disk_space` is a callback that deletes files that no running pod needs.
@@ -73,20 +81,20 @@ class EvictionManager:
         nodefs = read_filesystem_stats(self._agent.settings.root)
         imagefs = read_filesystem_stats(self._imagefs_path) if self._imagefs_path is not None else nodefs
         observations = {
-            "memory.available": Observation(read_memory_usage().available, self._agent.machine.memory_bytes),
-            "pid.available": Observation(limit - running, limit),
+            "memory.available": SignalObservation(read_memory_usage().available, self._agent.machine.memory_bytes),
+            "pid.available": SignalObservation(limit - running, limit),
         }
         used = self._agent.cgroups.working_set(self._agent.settings.cgroup_root)
         if used is not None:
             limit = kubepods_memory_limit(self._agent.machine.memory_bytes, self._agent.settings.reserved)
-            observations[ALLOCATABLE_MEMORY_SIGNAL] = Observation(limit - used, limit)
+            observations[ALLOCATABLE_MEMORY_SIGNAL] = SignalObservation(limit - used, limit)
         for name, disk in (("nodefs", nodefs), ("imagefs", imagefs)):
-            observations[f"{name}.available"] = Observation(disk.free, disk.total)
+            observations[f"{name}.available"] = SignalObservation(disk.free, disk.total)
             if disk.inodes:  # some filesystems have no limit on inodes
-                observations[f"{name}.inodesFree"] = Observation(disk.inodes_free, disk.inodes)
+                observations[f"{name}.inodesFree"] = SignalObservation(disk.inodes_free, disk.inodes)
         return observations
 
-    async def _reclaim_or_evict(self, met_thresholds: Sequence[Threshold], observations: Observations) -> None:
+    async def _reclaim_or_evict(self, met_thresholds: Sequence[EvictionThreshold], observations: Observations) -> None:
         """Reclaims unused disk space first, and evicts one pod if that is not enough."""
         agent = self._agent
         signal = SIGNALS[met_thresholds[0].signal]

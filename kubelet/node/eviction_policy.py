@@ -11,14 +11,20 @@ from pathlib import Path
 from apimachinery.quantity import BINARY_SI, ZERO, Quantity
 from component_base.safe_paths import disk_usage, is_mount_point
 from kubelet.containers.config import log_directory
-from kubelet.containers.quantities import int_value
-from kubelet.containers.resources import effective_pod_resources, is_critical
-from kubelet.eviction_thresholds import SIGNALS, EvictionSettings, Observation, Threshold, resolve_threshold_value
+from kubelet.containers.quantities import quantity_to_int
+from kubelet.containers.resources import effective_pod_resources, is_critical_pod
+from kubelet.eviction_thresholds import (
+    SIGNALS,
+    EvictionSettings,
+    EvictionThreshold,
+    SignalObservation,
+    resolve_threshold_value,
+)
 from kubelet.pod import Amount, Pod
 from kubelet.sync.admit import pod_requests
 
 #: By signal; signals that cannot be measured are missing.
-Observations = Mapping[str, Observation]
+Observations = Mapping[str, SignalObservation]
 
 
 class ThresholdTracker:
@@ -27,11 +33,11 @@ class ThresholdTracker:
     def __init__(self, settings: EvictionSettings) -> None:
         self._thresholds = settings.thresholds
         self._transition_period = settings.pressure_transition_period
-        self._first_observed_at: dict[Threshold, float] = {}
-        self._past_grace_period: list[Threshold] = []
+        self._first_observed_at: dict[EvictionThreshold, float] = {}
+        self._past_grace_period: list[EvictionThreshold] = []
         self._condition_observed_at: dict[str, float] = {}
 
-    def update(self, observations: Observations, now: float) -> list[Threshold]:
+    def update(self, observations: Observations, now: float) -> list[EvictionThreshold]:
         """Returns the thresholds that require an eviction, having been met for their grace period; memory first."""
         met = [threshold for threshold in self._thresholds if _is_met(threshold, observations)]
         met += [
@@ -58,7 +64,7 @@ class ThresholdTracker:
         return not any(_is_met(threshold, observations, enforce_min_reclaim=True) for threshold in self._thresholds)
 
 
-def _is_met(threshold: Threshold, observations: Observations, enforce_min_reclaim: bool = False) -> bool:
+def _is_met(threshold: EvictionThreshold, observations: Observations, enforce_min_reclaim: bool = False) -> bool:
     """Returns whether a threshold is met. `enforce_min_reclaim` raises it by the minimum reclaim."""
     observation = observations.get(threshold.signal)
     if observation is None:
@@ -99,14 +105,14 @@ def select_victim(pods: Iterable[Pod], resource: str, usage: Mapping[str, PodUsa
         sort_excess = used.total - requests.get("memory" if resource == "memory" else "ephemeral-storage", ZERO).value()
         return (True, excess <= 0, pod.spec.priority or 0, -sort_excess)
 
-    return min((pod for pod in pods if not is_critical(pod)), key=rank, default=None)
+    return min((pod for pod in pods if not is_critical_pod(pod)), key=rank, default=None)
 
 
 def eviction_message(
     pod: Pod,
-    met_thresholds: Sequence[Threshold],
+    met_thresholds: Sequence[EvictionThreshold],
     resource: str,
-    observations: Mapping[str, Observation],
+    observations: Mapping[str, SignalObservation],
     usage: PodUsage | None,
 ) -> str:
     """Returns the status message for a node-pressure eviction."""
@@ -181,7 +187,7 @@ class PodDiskUsage:
 
 def has_storage_limits(pod: Pod) -> bool:
     """Returns whether a pod has an ephemeral storage or emptyDir size limit. Critical pods are exempt."""
-    return not is_critical(pod) and (
+    return not is_critical_pod(pod) and (
         bool(_empty_dir_limits(pod)) or EPHEMERAL_STORAGE in effective_pod_resources(pod, "limits")
     )
 
@@ -193,7 +199,7 @@ def exceeded_storage_limit(pod: Pod, usage: PodDiskUsage, dedicated_imagefs: boo
     upstream.
     """
     for name, limit in _empty_dir_limits(pod).items():
-        if usage.volumes.get(name, 0) > int_value(limit):
+        if usage.volumes.get(name, 0) > quantity_to_int(limit):
             return "emptydirfs.limit", f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}". '
     total = effective_pod_resources(pod, "limits").get(EPHEMERAL_STORAGE)
     if total is not None and usage.bytes() > total.value():
@@ -202,7 +208,7 @@ def exceeded_storage_limit(pod: Pod, usage: PodDiskUsage, dedicated_imagefs: boo
     container_usage = usage.logs if dedicated_imagefs else usage.containers
     for container in pod.long_running_containers:
         container_limit = (container.resources.limits or {}).get(EPHEMERAL_STORAGE, 0)
-        if 0 < int_value(container_limit) < container_usage.get(container.name, 0):
+        if 0 < quantity_to_int(container_limit) < container_usage.get(container.name, 0):
             status_message = (
                 f'Container {container.name} exceeded its local ephemeral storage limit "{container_limit}". '
             )
@@ -217,7 +223,9 @@ def _empty_dir_limits(pod: Pod) -> dict[str, Amount]:
         for volume in pod.spec.volumes or ()
         if volume.emptyDir is not None and not volume.emptyDir.medium
     ]
-    return {name: source.sizeLimit for name, source in volumes if source.sizeLimit and int_value(source.sizeLimit)}
+    return {
+        name: source.sizeLimit for name, source in volumes if source.sizeLimit and quantity_to_int(source.sizeLimit)
+    }
 
 
 def measure_disk_usage(

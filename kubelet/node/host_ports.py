@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterable, Sequence
 
 from apimachinery import Obj
 from component_base.clock import Clock
-from component_base.listeners import find_listening_process
+from component_base.port_owners import find_listening_process
 from component_base.tasks import wait_at_most
 from kubeclient.contracts import host_ports
 from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, Port
-from kubeclient.failures import failures
-from kubelet.api import Api, node_path
+from kubeclient.request_errors import failures
+from kubelet.api import ApiServerClient, node_path
 from kubelet.pod import Pod
-from kubelet.sync.admit import host_ports_of
+from kubelet.sync.admit import pod_host_ports
 
 log = logging.getLogger(__name__)
 PERIOD = 10.0
@@ -27,7 +27,12 @@ RESTART_SECONDS = 20.0
 
 class HostPortChecker:
     def __init__(
-        self, node: str, api: Api, clock: Clock, ips: Callable[[], Sequence[str]], pods: Callable[[], Sequence[Pod]]
+        self,
+        node: str,
+        api: ApiServerClient,
+        clock: Clock,
+        ips: Callable[[], Sequence[str]],
+        pods: Callable[[], Sequence[Pod]],
     ) -> None:
         """`ips` returns the node's IPs, and `pods` the pods on the node."""
         self._node = node
@@ -91,6 +96,6 @@ class HostPortChecker:
 def find_port_owner(port: Port, addresses: Iterable[str], pods: Iterable[Pod]) -> str:
     """Returns what uses a port of this node: a pod through its hostPort, or a listening process. Blocks."""
     for pod in pods:
-        if any((host_port.protocol.lower(), host_port.hostPort) == port for host_port in host_ports_of(pod)):
+        if any((host_port.protocol.lower(), host_port.hostPort) == port for host_port in pod_host_ports(pod)):
             return f"pod {pod.metadata.namespace}/{pod.metadata.name}"
     return find_listening_process(*port, addresses)

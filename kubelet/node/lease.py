@@ -7,8 +7,8 @@ from collections.abc import Callable
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
-from kubeclient.failures import failures
-from kubelet.api import Api
+from kubeclient.request_errors import failures
+from kubelet.api import ApiServerClient
 
 log = logging.getLogger(__name__)
 LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
@@ -17,7 +17,7 @@ MAX_DELAY = 7.0
 
 
 class NodeLease:
-    def __init__(self, api: Api, clock: Clock, name: str, lease_duration: int) -> None:
+    def __init__(self, api: ApiServerClient, clock: Clock, name: str, lease_duration: int) -> None:
         self._api = api
         self._clock = clock
         self._name = name

@@ -18,7 +18,7 @@ from component_base.subprocesses import run_subprocess
 from kubeclient.contracts.packet_marks import forward_matches
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from kubelet.node import pod_mtu
-from kubelet.node.bridge import repair
+from kubelet.node.bridge import repair_pod_bridge
 
 log = logging.getLogger(__name__)
 
@@ -111,7 +111,7 @@ async def setup_pod_network(
         cni_config = render_cni_config(pod_cidrs, ipam_dir, mtu).encode()
         if await asyncio.to_thread(write_file, cni_conf_dir / CNI_CONFIG_FILE, cni_config, 0o644):
             log.info("wrote the CNI configuration for pod CIDR %s", ", ".join(pod_cidrs))
-        await repair(pod_cidrs, cluster_cidrs, ipam_dir / NETWORK)
+        await repair_pod_bridge(pod_cidrs, cluster_cidrs, ipam_dir / NETWORK)
         if mtu:
-            await pod_mtu.reconcile(mtu)
+            await pod_mtu.reconcile_pod_mtu(mtu)
     await allow_forwarding(cluster_cidrs or pod_cidrs)

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from apimachinery import RELEASE, Obj, timestamps
 from apimachinery.quantity import Quantity
 from kubeclient.contracts import node_features
-from kubelet.containers.quantities import int_value
+from kubelet.containers.quantities import quantity_to_int
 from kubelet.eviction_thresholds import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE, resolve_threshold_value
-from kubelet.machine import FilesystemStats, MachineInfo
+from kubelet.machine_info import FilesystemStats, MachineInfo
 from kubelet.settings import KubeletSettings
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -142,10 +142,12 @@ def node_status(inputs: NodeStatusInputs, before: Obj, now: float) -> Obj:
 
 def _allocatable(inputs: NodeStatusInputs, capacity: Mapping[str, str]) -> dict[str, str]:
     settings = inputs.settings
-    memory = int_value(capacity["memory"]) - int_value(settings.reserved.get("memory", "0"))
+    memory = quantity_to_int(capacity["memory"]) - quantity_to_int(settings.reserved.get("memory", "0"))
     memory -= resolve_threshold_value(settings.evictions.hard.get("memory.available", "0"), inputs.machine.memory_bytes)
     memory -= sum(huge_page_bytes for _, huge_page_bytes in inputs.machine.huge_pages)
-    storage = int_value(capacity["ephemeral-storage"]) - int_value(settings.reserved.get("ephemeral-storage", "0"))
+    storage = quantity_to_int(capacity["ephemeral-storage"]) - quantity_to_int(
+        settings.reserved.get("ephemeral-storage", "0")
+    )
     storage -= resolve_threshold_value(settings.evictions.hard.get("nodefs.available", "0"), inputs.disk.total)
     return {
         **inputs.extended_resources,

@@ -9,15 +9,15 @@ from apimachinery.errors import tolerate
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.nft_monitor import watch_chain
 from component_base.tasks import wait_at_most
-from kinds.parts.resource_validation import is_extended
+from kinds.parts.resource_validation import is_extended_resource
 from kubeclient.contracts.pod_network import parse_record, tunnel_ips
-from kubeclient.failures import failures
 from kubeclient.informer import Informer
-from kubelet.agent import Agent
-from kubelet.api import Api, node_path
+from kubeclient.request_errors import failures
+from kubelet.agent import KubeletAgent
+from kubelet.api import ApiServerClient, node_path
 from kubelet.cri.client import CriError
 from kubelet.events import NORMAL, WARNING
-from kubelet.machine import read_filesystem_stats
+from kubelet.machine_info import read_filesystem_stats
 from kubelet.node import network, node_object
 from kubelet.node.node_object import NodeStatusInputs
 
@@ -33,7 +33,9 @@ RUNTIME_DOWN_SECONDS = 30.0
 class NodeStatusManager:
     """Registers the Node, keeps its status up to date, and sets up the pod network for its podCIDR."""
 
-    def __init__(self, agent: Agent, api: Api, port: Callable[[], int], on_node: Callable[[Obj | None], None]) -> None:
+    def __init__(
+        self, agent: KubeletAgent, api: ApiServerClient, port: Callable[[], int], on_node: Callable[[Obj | None], None]
+    ) -> None:
         """`port` returns the port of the HTTPS API. `on_node` is called with the new Node after each change."""
         self._agent = agent
         self._settings = agent.settings
@@ -108,7 +110,7 @@ class NodeStatusManager:
             self._is_cordoned = is_cordoned
             self._record_status_event("NodeNotSchedulable" if is_cordoned else "NodeSchedulable")
         capacity = (node.get("status") or {}).get("capacity") or {}
-        self._extended_resources = {name: amount for name, amount in capacity.items() if is_extended(name)}
+        self._extended_resources = {name: amount for name, amount in capacity.items() if is_extended_resource(name)}
         previous_version, self._observed_version = (
             self._observed_version,
             int(node["metadata"].get("resourceVersion") or 0),

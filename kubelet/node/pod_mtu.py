@@ -14,7 +14,7 @@ from kubelet.entry import BRIDGE
 log = logging.getLogger(__name__)
 
 
-async def reconcile(mtu: int) -> None:
+async def reconcile_pod_mtu(mtu: int) -> None:
     """Sets the MTU of the bridge and of both ends of its veth pairs. Logs errors; the next call retries."""
     try:
         socket.if_nametoindex(BRIDGE)

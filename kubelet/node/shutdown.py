@@ -11,8 +11,8 @@ import signal
 from pathlib import Path
 from typing import Any
 
-from component_base.tasks import first_of
-from kubelet.agent import Agent
+from component_base.tasks import wait_for_first
+from kubelet.agent import KubeletAgent
 from kubelet.events import NORMAL
 from kubelet.pod import Pod
 from kubelet.shutdown_order import group_by_priority
@@ -28,7 +28,7 @@ TERMINATED = "Terminated", "Pod was terminated in response to imminent node shut
 class ShutdownManager:
     """Holds a logind inhibitor lock, and terminates pods by priority when the machine shuts down."""
 
-    def __init__(self, agent: Agent, logind_conf: Path = LOGIND_CONF) -> None:
+    def __init__(self, agent: KubeletAgent, logind_conf: Path = LOGIND_CONF) -> None:
         self._agent = agent
         self._clock = agent.clock
         self._conf = logind_conf
@@ -43,7 +43,7 @@ class ShutdownManager:
             bus: Any = MessageBus(bus_type=BusType.SYSTEM, negotiate_unix_fd=True)
             try:
                 await bus.connect()
-                await first_of(bus.wait_for_disconnect(), self._handle_shutdown_signals(bus))
+                await wait_for_first(bus.wait_for_disconnect(), self._handle_shutdown_signals(bus))
             except Exception as error:  # noqa: BLE001 - a machine without logind runs pods, too
                 reason = str(error) or repr(error)
                 log.warning("graceful node shutdown is unavailable: cannot use systemd-logind: %s", reason)
@@ -90,7 +90,7 @@ class ShutdownManager:
 
     async def terminate_pods(self) -> None:
         for grace_period, pods in group_by_priority(self._periods, self._agent.pod_workers.active_pods()):
-            await first_of(
+            await wait_for_first(
                 self._clock.sleep(grace_period),
                 asyncio.gather(*(self._terminate_pod(pod, grace_period) for pod in pods)),
             )

@@ -19,7 +19,7 @@ from component_base import tls_contexts
 from component_base.grpcio.channel import GrpcioChannel
 from component_base.hosts import join_host_port
 from component_base.rpc import Code, RpcError
-from kubelet.containers.env import expand
+from kubelet.containers.env import expand_env_references
 from kubelet.cri.client import CriClient, CriError
 from kubelet.pod import Container, GRPCAction, HTTPGetAction, NameValue, Probe, TCPSocketAction
 from skiff_pb.etcd import health_pb2 as health
@@ -74,7 +74,7 @@ async def send_get(
     """
     host_port = join_host_port(action.host or pod_ip, resolve_port(action.port, container))
     url = f"{(action.scheme or 'HTTP').lower()}://{host_port}/{action.path.removeprefix('/').partition('#')[0]}"
-    fields = header_fields(action.httpHeaders or (), user_agent)
+    fields = probe_request_headers(action.httpHeaders or (), user_agent)
     host_header = next((value for name, value in fields if name == "Host"), "")
     fields = [field for field in fields if field[0] != "Host"]
     original_url = urlsplit(url)
@@ -95,7 +95,7 @@ async def send_get(
     raise HttpProbeError(f'Get "{response.location}": stopped after {MAX_REQUESTS} redirects')
 
 
-def header_fields(headers: Iterable[NameValue], user_agent: str) -> list[tuple[str, str]]:
+def probe_request_headers(headers: Iterable[NameValue], user_agent: str) -> list[tuple[str, str]]:
     """Returns a probe's request headers in order, with defaults. An empty Accept or User-Agent removes the default."""
     fields = [("-".join(part.capitalize() for part in header.name.split("-")), header.value) for header in headers]
     for name, default in (("Accept", "*/*"), ("User-Agent", user_agent)):
@@ -200,7 +200,7 @@ async def _run_probe_once(probe: Probe, target: ProbeTarget, runtime: CriClient)
     timeout = float(probe.timeoutSeconds or 1)
     if probe.exec is not None:
         env = {variable.name: variable.value for variable in target.container.env or ()}
-        command = [expand(arg, env) for arg in probe.exec.command or ()]
+        command = [expand_env_references(arg, env) for arg in probe.exec.command or ()]
         return await check_exec(runtime, target.container_id, command, timeout)
     if probe.httpGet is not None:
         return await check_http(probe.httpGet, target, timeout)

@@ -12,7 +12,7 @@ from enum import StrEnum
 
 from component_base.clock import Clock
 from component_base.tasks import spawn
-from kubelet.events import WARNING, Events, pod_reference
+from kubelet.events import WARNING, KubeletEventRecorder, pod_reference
 from kubelet.pod import Container, Pod, Probe
 from kubelet.prober.probes import ProbeOutcome, ProbeTarget
 from kubelet.runtime_state import ContainerState, ProbeResults, RuntimeContainer, RuntimePod
@@ -70,7 +70,9 @@ class ProbeState:
 class ProbeManager:
     """Runs the startup, liveness and readiness probes of all running containers."""
 
-    def __init__(self, check: ProbeRunner, events: Events, clock: Clock, on_change: Callable[[str], None]) -> None:
+    def __init__(
+        self, check: ProbeRunner, events: KubeletEventRecorder, clock: Clock, on_change: Callable[[str], None]
+    ) -> None:
         self._run_probe = check
         self._events = events
         self._clock = clock

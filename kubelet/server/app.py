@@ -13,32 +13,32 @@ from apimachinery.schema import yaml_body
 from component_base import metrics, sli_metrics
 from component_base.durations import format_duration
 from component_base.metrics_text import MetricFamily, format_labels
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.containers.cgroup_stats import read_network_stats
 from kubelet.cri.client import CriError
 from kubelet.runtime_state import ContainerState, RuntimeContainer
 from kubelet.server.cadvisor import cadvisor_metrics, pod_network_stats
 from kubelet.server.gauges import render_gauges
-from kubelet.server.logs import KubeletError, LogOptions, LogReadOffsets, has_log, parse_log_options, read_log
+from kubelet.server.logs import KubeletHttpError, LogOptions, LogReadOffsets, has_log, parse_log_options, read_log
 from kubelet.server.stats import StatsProvider, resource_metrics
 from kubelet.server.streams import proxy_to_runtime
 from kubelet.server.summary import build_summary, volume_stats
 from kubelet.settings import CONFIG_SCHEMA
 from kubelet.sync.worker import PodWorker
-from serving.log_files import add_log_files
-from serving.plain_app import NOT_FOUND, error_response, plain_app
+from serving.fastapi_factory import NOT_FOUND, create_fastapi_app, error_response
+from serving.log_files import add_log_file_routes
 from skiff_pb.cri import runtime_pb2 as cri
 
 
-def create_app(agent: Agent, stats: StatsProvider, started: float) -> FastAPI:
+def create_app(agent: KubeletAgent, stats: StatsProvider, started: float) -> FastAPI:
     """Builds the FastAPI application of the kubelet API. Health checks and authentication happen in front of it."""
-    app = plain_app("kubelet")
+    app = create_fastapi_app("kubelet")
     _pod_routes(app, agent)
     log_offsets = LogReadOffsets(agent.clock)
     _stream_routes(app, agent, log_offsets)
     _log_routes(app, agent, log_offsets)
     _stats_routes(app, agent, stats, started)
-    add_log_files(app, agent.settings.node_logs)
+    add_log_file_routes(app, agent.settings.node_logs)
     known_prefixes = {str(getattr(route, "path", "")).split("/")[1] for route in app.routes}
 
     @app.exception_handler(404)
@@ -48,8 +48,8 @@ def create_app(agent: Agent, stats: StatsProvider, started: float) -> FastAPI:
             404, "404: Page Not Found" if request.url.path.split("/")[1] in known_prefixes else NOT_FOUND
         )
 
-    @app.exception_handler(KubeletError)
-    async def handle_kubelet_error(request: Request, error: KubeletError) -> Response:
+    @app.exception_handler(KubeletHttpError)
+    async def handle_kubelet_error(request: Request, error: KubeletHttpError) -> Response:
         return error_response(error.code, error.text)
 
     @app.exception_handler(CriError)
@@ -59,21 +59,21 @@ def create_app(agent: Agent, stats: StatsProvider, started: float) -> FastAPI:
     return app
 
 
-def _require_worker(agent: Agent, namespace: str, name: str, uid: str = "") -> PodWorker:
+def _require_worker(agent: KubeletAgent, namespace: str, name: str, uid: str = "") -> PodWorker:
     worker = agent.pod_workers.find(namespace, name, uid)
     if worker is None:
-        raise KubeletError(404, f'pod "{name}_{namespace}" does not exist')
+        raise KubeletHttpError(404, f'pod "{name}_{namespace}" does not exist')
     return worker
 
 
 def _require_running_container(worker: PodWorker, container: str) -> RuntimeContainer:
     latest = worker.runtime_pod.latest(container)
     if latest is None or latest.state is not ContainerState.RUNNING:
-        raise KubeletError(404, f'container not found ("{container}")')
+        raise KubeletHttpError(404, f'container not found ("{container}")')
     return latest
 
 
-def _pod_routes(app: FastAPI, agent: Agent) -> None:
+def _pod_routes(app: FastAPI, agent: KubeletAgent) -> None:
     def pod_list_response(workers: list[PodWorker]) -> Response:
         pods = [msgspec.structs.replace(worker.pod, status=worker.status) for worker in workers]
         items = msgspec.to_builtins(pods)
@@ -129,15 +129,15 @@ def _pod_routes(app: FastAPI, agent: Agent) -> None:
         return StreamingResponse(body(), media_type="application/octet-stream")
 
 
-def _stream_routes(app: FastAPI, agent: Agent, log_offsets: LogReadOffsets) -> None:
+def _stream_routes(app: FastAPI, agent: KubeletAgent, log_offsets: LogReadOffsets) -> None:
     async def proxy_stream(request: Request, get_url: Callable[[], Awaitable[str]], query: str = "") -> Response:
         upgrade = request.scope.get("extensions", {}).get("skiff.upgrade")
         if upgrade is None:
-            raise KubeletError(500, "Upgrade request required")
+            raise KubeletHttpError(500, "Upgrade request required")
         try:
             await proxy_to_runtime(upgrade, request.method, await get_url() + query, request.scope["headers"])
         except OSError as error:
-            raise KubeletError(500, f"error dialing backend: {error}") from error
+            raise KubeletHttpError(500, f"error dialing backend: {error}") from error
         return Response()
 
     async def execute(request: Request, namespace: str, pod: str, container: str, uid: str = "") -> Response:
@@ -170,7 +170,7 @@ def _stream_routes(app: FastAPI, agent: Agent, log_offsets: LogReadOffsets) -> N
     async def port_forward(request: Request, namespace: str, pod: str, uid: str = "") -> Response:
         sandbox = _require_worker(agent, namespace, pod, uid).runtime_pod.sandbox
         if sandbox is None or not sandbox.ready:
-            raise KubeletError(500, f'pod not found ("{pod}_{namespace}")')
+            raise KubeletHttpError(500, f'pod not found ("{pod}_{namespace}")')
         ports = [int(p) for value in request.query_params.getlist("port") for p in value.split(",") if p]
         return await proxy_stream(request, lambda: agent.runtime.port_forward_url(sandbox.id, ports))
 
@@ -201,22 +201,22 @@ def _parse_stream_options(params: Mapping[str, str]) -> dict[str, bool]:
         "stderr": is_enabled("error", "stderr") and not tty,
     }
     if not any(streams.values()):
-        raise KubeletError(400, "you must specify at least 1 of stdin, stdout, stderr")
+        raise KubeletHttpError(400, "you must specify at least 1 of stdin, stdout, stderr")
     return {**streams, "tty": tty}
 
 
-def _log_routes(app: FastAPI, agent: Agent, log_offsets: LogReadOffsets) -> None:
+def _log_routes(app: FastAPI, agent: KubeletAgent, log_offsets: LogReadOffsets) -> None:
     @app.get("/containerLogs/{namespace}/{pod}/{container}")
     async def logs(request: Request, namespace: str, pod: str, container: str) -> Response:
         worker = _require_worker(agent, namespace, pod)
         if worker.pod.container(container) is None:
-            raise KubeletError(404, f'container "{container}" not found in pod "{pod}"')
+            raise KubeletHttpError(404, f'container "{container}" not found in pod "{pod}"')
         options = parse_log_options(request.query_params, agent.clock.now())
         previous = request.query_params.get("previous") in ("true", "1")
-        runtime_container = log_source(worker, container, previous)
+        runtime_container = select_log_container(worker, container, previous)
         path = Path(runtime_container.log_path)
         if not await asyncio.to_thread(has_log, path):
-            raise KubeletError(404, f"the log file of container {container} does not exist: {path}")
+            raise KubeletHttpError(404, f"the log file of container {container} does not exist: {path}")
 
         def is_running() -> bool:
             latest = worker.runtime_pod.latest(container)
@@ -235,7 +235,7 @@ def _log_routes(app: FastAPI, agent: Agent, log_offsets: LogReadOffsets) -> None
         )
 
 
-def log_source(worker: PodWorker, container: str, previous: bool) -> RuntimeContainer:
+def select_log_container(worker: PodWorker, container: str, previous: bool) -> RuntimeContainer:
     """Returns the container instance whose log `kubectl logs` should show: the current one, or with `previous` the one
     that terminated before it.
     """
@@ -251,16 +251,16 @@ def log_source(worker: PodWorker, container: str, previous: bool) -> RuntimeCont
         ):
             terminated = attempts[:1]
         if not terminated:
-            raise KubeletError(400, f'previous terminated container "{container}" in pod "{name}" not found')
+            raise KubeletHttpError(400, f'previous terminated container "{container}" in pod "{name}" not found')
         return terminated[0]
     started = [c for c in attempts if c.state in (ContainerState.RUNNING, ContainerState.EXITED)]
     if started:
         return started[0]
     reason = _waiting_reason(worker, container)
     if not reason:
-        raise KubeletError(400, f'container "{container}" in pod "{name}" is not available')
+        raise KubeletHttpError(400, f'container "{container}" in pod "{name}" is not available')
     descriptions = {"ErrImagePull": "image can't be pulled", "ImagePullBackOff": "trying and failing to pull image"}
-    raise KubeletError(
+    raise KubeletHttpError(
         400, f'container "{container}" in pod "{name}" is waiting to start: {descriptions.get(reason, reason)}'
     )
 
@@ -273,7 +273,7 @@ def _waiting_reason(worker: PodWorker, container: str) -> str:
     return ""
 
 
-def _stats_routes(app: FastAPI, agent: Agent, stats: StatsProvider, started: float) -> None:
+def _stats_routes(app: FastAPI, agent: KubeletAgent, stats: StatsProvider, started: float) -> None:
     @app.get("/stats/summary")
     async def show_summary() -> Response:
         sample, pods = await stats.sample(), [worker.pod for worker in agent.pod_workers.workers.values()]

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from component_base.metrics_text import MetricFamily, format_labels
 from kubelet.containers.cgroup_stats import CgroupStats, NetworkStats, first_pid, read_cgroup_stats, read_network_stats
 from kubelet.containers.cgroups import CgroupManager, pod_cgroup_path
-from kubelet.machine import MachineInfo
-from kubelet.server.stats import StatsSample, Usage
+from kubelet.machine_info import MachineInfo
+from kubelet.server.stats import ResourceUsageStats, StatsSample
 from kubelet.sync.worker import PodWorker
 
 _LABELS = ("container", "id", "image", "name", "namespace", "pod")
@@ -21,7 +21,7 @@ class CadvisorRow:
     """The labels and statistics of one container, or of the whole node."""
 
     labels: str
-    usage: Usage
+    usage: ResourceUsageStats
     cgroup: CgroupStats
 
 

@@ -8,7 +8,7 @@ import serving.version  # noqa: F401 - publishes kubernetes_build_info
 from component_base.metrics_text import MetricFamily, format_labels
 from kubeclient import certificate_files
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.pod import Pod
 from kubelet.runtime_state import ContainerState
 from kubelet.sync.worker import PodWorker
@@ -18,7 +18,7 @@ from kubelet.volumes.volume_manager import plugin_name
 
 
 def render_gauges(
-    agent: Agent, workers: Sequence[PodWorker], volume_usage: Mapping[tuple[str, str], VolumeStats]
+    agent: KubeletAgent, workers: Sequence[PodWorker], volume_usage: Mapping[tuple[str, str], VolumeStats]
 ) -> str:
     """Renders the pod, volume and certificate gauges. Blocks to read certificates.
 
@@ -42,7 +42,7 @@ def _static_label(pod: Pod) -> str:
     return format_labels(["static"], ["true" if pod.is_static else "false"])
 
 
-def _pod_gauges(agent: Agent, workers: Sequence[PodWorker]) -> Iterator[MetricFamily]:
+def _pod_gauges(agent: KubeletAgent, workers: Sequence[PodWorker]) -> Iterator[MetricFamily]:
     states = Counter({state: 0 for state in ContainerState})
     states.update(container.state for worker in workers for container in worker.runtime_pod.containers)
     desired = [worker.pod for worker in workers if not worker.is_gone]
@@ -71,7 +71,7 @@ def _working_pod_labels(worker: PodWorker) -> str:
     return format_labels(["config", "lifecycle", "static"], [config, worker.state.value, static])
 
 
-def _volume_gauges(agent: Agent, workers: Sequence[PodWorker]) -> Iterator[MetricFamily]:
+def _volume_gauges(agent: KubeletAgent, workers: Sequence[PodWorker]) -> Iterator[MetricFamily]:
     counts: Counter[tuple[str, str]] = Counter()
     for worker in workers:
         pod, claimed = worker.pod, agent.volumes.claimed_volumes(worker.pod.uid)
@@ -108,7 +108,7 @@ def _pvc_gauges(
         yield _gauge(name, help_text, {labels: getattr(usage, field) for labels, usage in by_labels.items()})
 
 
-def _certificate_gauges(agent: Agent) -> Iterator[MetricFamily]:
+def _certificate_gauges(agent: KubeletAgent) -> Iterator[MetricFamily]:
     """Yields certificate TTL gauges, also for certificates that `skiff` renews on control-plane nodes, for alerts."""
     settings = agent.settings
     pems = {}

@@ -30,7 +30,7 @@ class LogOptions:
     stream: str = "All"
 
 
-class KubeletError(Exception):
+class KubeletHttpError(Exception):
     """An HTTP error response: status code and message."""
 
     def __init__(self, code: int, text: str) -> None:
@@ -50,12 +50,12 @@ def parse_log_options(params: Mapping[str, str], now: float) -> LogOptions:
         try:
             return parse(text) if text else None
         except ValueError as error:
-            raise KubeletError(400, f'{{"message": "unable to decode query: {name}: {error}"}}') from None
+            raise KubeletHttpError(400, f'{{"message": "unable to decode query: {name}: {error}"}}') from None
 
     def parse_int(name: str, minimum: int) -> int | None:
         value = parse_param(name, int)
         if value is not None and value < minimum:
-            raise KubeletError(422, f"{name}: must be greater than or equal to {minimum}")
+            raise KubeletHttpError(422, f"{name}: must be greater than or equal to {minimum}")
         return None if value is None else int(value)
 
     since_seconds = parse_int("sinceSeconds", 1)
@@ -90,7 +90,7 @@ def tail_offset(file: BinaryIO, lines: int) -> int:
     return end if lines == 0 else 0
 
 
-class LineFilter:
+class LogLineFilter:
     """Converts the lines of a CRI log file to the output of `kubectl logs`, and enforces limitBytes."""
 
     def __init__(self, options: LogOptions) -> None:
@@ -170,7 +170,7 @@ async def read_log(
     on_done: Callable[[int], None] | None = None,
 ) -> AsyncIterator[bytes]:
     """Streams a container log, with `follow` until the container exits. Calls `on_done` with the final offset."""
-    line_filter = LineFilter(options)
+    line_filter = LogLineFilter(options)
     file: BinaryIO = await asyncio.to_thread(open_log, path)
     successor: BinaryIO | None = None
     partial_line = b""

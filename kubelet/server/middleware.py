@@ -3,7 +3,7 @@
 from typing import Any
 
 from component_base import sli_metrics
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.server.stats import StatsProvider
 from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
 from serving.health import send_response
@@ -30,7 +30,7 @@ _FINE_GRAINED = {
 VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 
 
-def subresources(path: str) -> list[str]:
+def node_subresources_for_path(path: str) -> list[str]:
     """Returns the Node subresources that authorize a path, in the order of checking. Any one is sufficient."""
     first = path.removeprefix("/").partition("/")[0]
     if first in _SUBRESOURCES:
@@ -45,7 +45,7 @@ HEALTH_PATHS = ("/healthz", *(f"/healthz/{name}" for name in CHECKS))
 class HealthApp:
     """Serves /healthz, both on the local plain HTTP port and on the HTTPS API."""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: KubeletAgent) -> None:
         self._agent = agent
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
@@ -68,7 +68,7 @@ class LazyApiApp:
     It imports the FastAPI routes only when the first request arrives.
     """
 
-    def __init__(self, agent: Agent, stats: StatsProvider) -> None:
+    def __init__(self, agent: KubeletAgent, stats: StatsProvider) -> None:
         self._health = HealthApp(agent)
         self._agent = agent
         self._stats = stats
@@ -114,7 +114,7 @@ class AuthMiddleware:
         if user is None:
             return 401, "Unauthorized"
         verb = VERBS.get(scope["method"], "get")
-        candidates = subresources(scope["path"])
+        candidates = node_subresources_for_path(scope["path"])
         for subresource in candidates:
             attributes = ResourceAttributes(verb, "nodes", subresource, self._node)
             try:

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from component_base.metrics_text import MetricFamily, format_labels
 from component_base.processes import unix_listener_pid
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.containers import config as keys
-from kubelet.machine import FilesystemStats, read_filesystem_stats, read_memory_usage, read_process_usage
+from kubelet.machine_info import FilesystemStats, read_filesystem_stats, read_memory_usage, read_process_usage
 from kubelet.runtime_state import ContainerState
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -21,7 +21,7 @@ CpuRateFn = Callable[[str, float], float]
 
 
 @dataclass(frozen=True, slots=True)
-class Usage:
+class ResourceUsageStats:
     """The resource usage of a container, a system process or the whole node. Only containers have an ID and a pod."""
 
     id: str = ""
@@ -45,20 +45,20 @@ class Usage:
 @dataclass(frozen=True, slots=True)
 class StatsSample:
     timestamp: float
-    containers: tuple[Usage, ...] = ()
-    node: Usage = Usage()
+    containers: tuple[ResourceUsageStats, ...] = ()
+    node: ResourceUsageStats = ResourceUsageStats()
     #: In bytes.
     node_memory_available: int = 0
     disk: FilesystemStats = field(default_factory=lambda: FilesystemStats(0, 0, 0, 0))
     imagefs_used_bytes: int = 0
     #: The `kubelet` process, and the CRI server process as `runtime`.
-    system_containers: tuple[Usage, ...] = ()
+    system_containers: tuple[ResourceUsageStats, ...] = ()
 
 
 class StatsProvider:
     """Samples the CPU, memory and disk usage of containers and the node on demand."""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: KubeletAgent) -> None:
         self._agent = agent
         self._clock = agent.clock
         self._last: StatsSample | None = None
@@ -112,7 +112,7 @@ class StatsProvider:
         return StatsSample(
             timestamp=now,
             containers=tuple(_to_usage(stats, start_times[stats.attributes.id], rate) for stats in running_stats),
-            node=Usage(
+            node=ResourceUsageStats(
                 cpu_seconds=node_cpu,
                 cpu_rate=rate("", node_cpu),
                 memory=used,
@@ -127,21 +127,23 @@ class StatsProvider:
             system_containers=await asyncio.to_thread(self._system_container_usage, rate),
         )
 
-    def _system_container_usage(self, rate: CpuRateFn) -> tuple[Usage, ...]:
+    def _system_container_usage(self, rate: CpuRateFn) -> tuple[ResourceUsageStats, ...]:
         usages = []
         runtime_pid = unix_listener_pid(self._agent.settings.container_runtime_endpoint.removeprefix("unix://"))
         for name, pid in (("kubelet", os.getpid()), ("runtime", runtime_pid)):
             if pid and (usage := read_process_usage(pid)) is not None:
                 cpu = usage.cpu_seconds
                 rss = usage.rss
-                usages.append(Usage("", name, "", "", "", usage.started, cpu, rate(name, cpu), rss, rss, rss))
+                usages.append(
+                    ResourceUsageStats("", name, "", "", "", usage.started, cpu, rate(name, cpu), rss, rss, rss)
+                )
         return tuple(usages)
 
 
-def _to_usage(stats: cri.ContainerStats, started: float, rate: CpuRateFn) -> Usage:
+def _to_usage(stats: cri.ContainerStats, started: float, rate: CpuRateFn) -> ResourceUsageStats:
     labels = stats.attributes.labels
     cpu = stats.cpu.usage_core_nano_seconds.value / 1e9
-    return Usage(
+    return ResourceUsageStats(
         id=stats.attributes.id,
         name=labels.get(keys.CONTAINER_NAME, stats.attributes.metadata.name),
         pod=labels.get(keys.POD_NAME, ""),
@@ -161,7 +163,7 @@ def _to_usage(stats: cri.ContainerStats, started: float, rate: CpuRateFn) -> Usa
 
 def resource_metrics(sample: StatsSample) -> str:
     """Renders /metrics/resource, which metrics-server scrapes."""
-    pods: dict[str, list[Usage]] = {}
+    pods: dict[str, list[ResourceUsageStats]] = {}
     for usage in sample.containers:
         pods.setdefault(format_labels(("namespace", "pod"), (usage.namespace, usage.pod)), []).append(usage)
     containers = [

@@ -6,15 +6,17 @@ from contextlib import closing
 from urllib.parse import urlsplit
 
 from serving.byte_streams import dial
+from serving.http1_protocol import HttpUpgradeRequest
 from serving.http_proxy import proxy_request
-from serving.protocol import Upgrade
 
 CONNECT_SECONDS = 10.0
 #: Headers that are not forwarded: the runtime's URL is its own credential, and client credentials must not leak.
 _DROPPED_HEADERS = {b"host", b"authorization", b"content-length"}
 
 
-async def proxy_to_runtime(client: Upgrade, method: str, url: str, headers: Iterable[tuple[bytes, bytes]]) -> None:
+async def proxy_to_runtime(
+    client: HttpUpgradeRequest, method: str, url: str, headers: Iterable[tuple[bytes, bytes]]
+) -> None:
     """Proxies an upgraded connection to the runtime's streaming URL until the session ends.
 
     Raises OSError, before any response is sent, if the runtime is unreachable.

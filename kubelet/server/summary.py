@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from apimachinery import Obj, timestamps
 from kubelet.containers.cgroup_stats import NetworkStats
 from kubelet.pod import Pod
-from kubelet.server.stats import StatsSample, Usage
+from kubelet.server.stats import ResourceUsageStats, StatsSample
 from kubelet.volumes.persistent_volumes import claim_name
 from kubelet.volumes.usage import VolumeStats
 
@@ -58,7 +58,7 @@ def build_summary(
             disk.total, disk.free, node_usage.disk, disk.inodes, disk.inodes_free, node_usage.inodes, sample.timestamp
         )
     )
-    pods: dict[str, list[Usage]] = {}
+    pods: dict[str, list[ResourceUsageStats]] = {}
     for usage in sample.containers:
         pods.setdefault(usage.uid, []).append(usage)
     node_stats = _cpu_and_memory_stats(timestamp, node_usage)
@@ -94,7 +94,7 @@ def _fs_stats(usage: VolumeStats) -> Obj:
     }
 
 
-def _cpu_and_memory_stats(timestamp: str, *usages: Usage) -> Obj:
+def _cpu_and_memory_stats(timestamp: str, *usages: ResourceUsageStats) -> Obj:
     """Returns the `cpu` and `memory` fields for the sum of `usages`."""
     rate = sum(usage.cpu_rate for usage in usages)
     seconds = sum(usage.cpu_seconds for usage in usages)
@@ -109,7 +109,7 @@ def _cpu_and_memory_stats(timestamp: str, *usages: Usage) -> Obj:
     }
 
 
-def _container_stats(usage: Usage, timestamp: str) -> Obj:
+def _container_stats(usage: ResourceUsageStats, timestamp: str) -> Obj:
     return {
         "name": usage.name,
         "startTime": timestamps.format(usage.started),
@@ -117,7 +117,7 @@ def _container_stats(usage: Usage, timestamp: str) -> Obj:
     }
 
 
-def _pod_stats(usages: list[Usage], timestamp: str, fs: Obj) -> Obj:
+def _pod_stats(usages: list[ResourceUsageStats], timestamp: str, fs: Obj) -> Obj:
     first = usages[0]
     rootfs = [
         {"time": timestamps.format(u.disk_measured_at), "usedBytes": u.disk, "inodesUsed": u.inodes} for u in usages

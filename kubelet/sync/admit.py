@@ -14,7 +14,7 @@ from apimachinery.quantity import ZERO, Quantity
 from kinds.podspec.node_matching import NodeSelector, Taint, node_matches, tolerates
 from kinds.podspec.resources import ResourceList, aggregate_containers
 from kubelet import eviction_thresholds
-from kubelet.containers.resources import effective_pod_resources, is_critical, qos_class
+from kubelet.containers.resources import effective_pod_resources, is_critical_pod, qos_class
 from kubelet.containers.security import validate_apparmor
 from kubelet.containers.sysctls import AllowedSysctls, allowed_sysctls
 from kubelet.pod import Amount, Pod, Port
@@ -76,7 +76,7 @@ def _check_node_pressure(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None
 
     Memory pressure alone rejects only BestEffort pods that do not tolerate its taint.
     """
-    if not node.pressures or is_critical(pod):
+    if not node.pressures or is_critical_pod(pod):
         return None
     if tuple(node.pressures) == (eviction_thresholds.MEMORY_PRESSURE,):
         taint = Taint("node.kubernetes.io/memory-pressure", "NoSchedule")
@@ -144,7 +144,7 @@ def preemption_victims(pod: Pod, admitted_pods: Sequence[Pod], node: NodeAdmissi
         return check_resource_fit(pod, used, len(admitted_pods) - len(victims), node) is None
 
     def is_preemptable(candidate: Pod) -> bool:
-        return not is_critical(candidate) or (
+        return not is_critical_pod(candidate) or (
             candidate.spec.priority is not None and candidate.spec.priority < (pod.spec.priority or 0)
         )
 
@@ -178,8 +178,8 @@ def _check_node_affinity(pod: Pod, node: NodeAdmissionInfo) -> PodFailure | None
 
 def _check_host_ports(pod: Pod, admitted_pods: Iterable[Pod]) -> PodFailure | None:
     """Rejects a pod with a conflicting hostPort. A port without hostIP occupies all addresses."""
-    requested = host_ports_of(pod)
-    for used in [port for other in admitted_pods for port in host_ports_of(other)] if requested else ():
+    requested = pod_host_ports(pod)
+    for used in [port for other in admitted_pods for port in pod_host_ports(other)] if requested else ():
         for port in requested:
             is_same = (port.hostPort, port.protocol) == (used.hostPort, used.protocol)
             if is_same and (port.hostIP == used.hostIP or {port.hostIP, used.hostIP} & {"", "0.0.0.0"}):
@@ -188,7 +188,7 @@ def _check_host_ports(pod: Pod, admitted_pods: Iterable[Pod]) -> PodFailure | No
     return None
 
 
-def host_ports_of(pod: Pod) -> list[Port]:
+def pod_host_ports(pod: Pod) -> list[Port]:
     return [port for container in pod.long_running_containers for port in container.ports or () if port.hostPort]
 
 

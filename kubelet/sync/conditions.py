@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 from apimachinery import Obj, timestamps
 from kubelet.pod import Pod
-from kubelet.runtime_state import ProbeResults, RuntimePod, Waiting
+from kubelet.runtime_state import ContainerWaitingState, ProbeResults, RuntimePod
 from kubelet.sync.admit import PodFailure
-from kubelet.sync.plan import can_restart_all, predates_restart, restarted_at
+from kubelet.sync.pod_actions import can_restart_all, last_pod_restart_time, predates_pod_restart
 
 #: Conditions that are removed when they are no longer true.
 TRANSIENT_CONDITIONS = ("PodResizeInProgress", "PodResizePending")
@@ -27,13 +27,13 @@ def is_kubelet_owned(condition: Obj) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class StatusInputs:
+class PodStatusInputs:
     pod: Pod
     runtime_pod: RuntimePod
     now: float
     qos_class: str
     probed: ProbeResults = field(default_factory=ProbeResults)
-    waiting: Mapping[str, Waiting] = field(default_factory=dict)
+    waiting: Mapping[str, ContainerWaitingState] = field(default_factory=dict)
     #: The node's addresses.
     host_ips: tuple[str, ...] = ()
     runtime_name: str = "containerd"
@@ -55,7 +55,7 @@ class StatusInputs:
 
 
 def pod_conditions(
-    inputs: StatusInputs, phase: str, init_statuses: Sequence[Obj], statuses: Sequence[Obj], *, resizing: bool
+    inputs: PodStatusInputs, phase: str, init_statuses: Sequence[Obj], statuses: Sequence[Obj], *, resizing: bool
 ) -> list[Obj]:
     """Computes a pod's conditions. `resizing` means that an in-place resize is in progress."""
     pod = inputs.pod
@@ -75,10 +75,10 @@ def pod_conditions(
     }
     if can_restart_all(pod):  # true from the triggering exit until the containers have started again
         latest = (inputs.runtime_pod.latest(container.name) for container in pod.init_and_app_containers)
-        restart_time = restarted_at(pod, inputs.runtime_pod)
+        restart_time = last_pod_restart_time(pod, inputs.runtime_pod)
         desired["AllContainersRestarting"] = _condition(False, _TERMINAL_REASONS.get(phase, ""))
         if phase not in _TERMINAL_REASONS and any(
-            last is not None and predates_restart(last, restart_time) for last in latest
+            last is not None and predates_pod_restart(last, restart_time) for last in latest
         ):
             message = "container exited with restart policy rule"
             desired["AllContainersRestarting"] = _condition(True, "RestartAllContainersStarted", message)

@@ -31,12 +31,12 @@ def stale_sandboxes(runtime_pod: RuntimePod) -> list[str]:
     return [s.id for s in runtime_pod.sandboxes[1:] if s.id not in occupied and not s.ready]
 
 
-async def prune(runtime: CriClient, runtime_pod: RuntimePod) -> None:
+async def prune_stale_containers(runtime: CriClient, runtime_pod: RuntimePod) -> None:
     """Removes the stale containers and sandboxes of a running pod."""
     await _remove(runtime, runtime_pod, stale_containers(runtime_pod), stale_sandboxes(runtime_pod))
 
 
-async def remove_all(runtime: CriClient, runtime_pod: RuntimePod) -> None:
+async def remove_pod_containers(runtime: CriClient, runtime_pod: RuntimePod) -> None:
     await _remove(runtime, runtime_pod, [c.id for c in runtime_pod.containers], [s.id for s in runtime_pod.sandboxes])
 
 

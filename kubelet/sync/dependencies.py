@@ -8,7 +8,7 @@ from typing import Protocol
 from apimachinery import Obj
 from component_base.clock import Clock
 from kubeclient.informer import Informer
-from kubelet.api import Api
+from kubelet.api import ApiServerClient
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.config_inputs import NodeProperties
@@ -16,14 +16,14 @@ from kubelet.containers.env import Service
 from kubelet.cri.client import CriClient
 from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.dra_manager import DraManager
-from kubelet.events import Events
+from kubelet.events import KubeletEventRecorder
 from kubelet.images.pull import ImagePuller
 from kubelet.pod import Pod
 from kubelet.prober.workers import ProbeManager
 from kubelet.settings import KubeletSettings
 from kubelet.sync.admit import PodFailure
-from kubelet.sync.allocation import NodeResourcePool
 from kubelet.sync.network_policy_gate import NetworkPolicyGate
+from kubelet.sync.resize_allocation import NodeResourcePool
 from kubelet.sync.stop import PodStopper
 from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.cri import runtime_pb2 as cri
@@ -64,9 +64,9 @@ class KubeletDependencies(Protocol):
 
     settings: KubeletSettings
     state: NodeState
-    api: Api
+    api: ApiServerClient
     runtime: CriClient
-    events: Events
+    events: KubeletEventRecorder
     clock: Clock
     services: Informer[Service]
     config_objects: ConfigObjectCache

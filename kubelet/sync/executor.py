@@ -9,26 +9,26 @@ from kubelet import metrics
 from kubelet.backoff import Backoff
 from kubelet.containers.cgroups import pod_cgroup_path
 from kubelet.containers.config import log_directory, sandbox_config
-from kubelet.containers.config_inputs import ConfigError
+from kubelet.containers.config_inputs import ContainerConfigError
 from kubelet.containers.dns import host_name_and_domain, parse_resolv_conf, pod_dns_config
 from kubelet.containers.user_namespaces import allocate_user_namespace
 from kubelet.cri.client import CriError
 from kubelet.cri.runtime_status import sandbox_ips
-from kubelet.devices.dra_manager import ClaimError
+from kubelet.devices.dra_manager import ResourceClaimError
 from kubelet.events import NORMAL, WARNING, pod_reference
-from kubelet.images.pull import LaunchError
+from kubelet.images.pull import ContainerStartError
 from kubelet.pod import Pod
-from kubelet.runtime_state import ContainerState, RuntimePod, Waiting
+from kubelet.runtime_state import ContainerState, ContainerWaitingState, RuntimePod
+from kubelet.sync.container_launcher import ContainerLauncher, SandboxContext
 from kubelet.sync.dependencies import KubeletDependencies
-from kubelet.sync.launch import ContainerLauncher, SandboxContext
-from kubelet.sync.network_policy_gate import PolicyTimeoutError
-from kubelet.sync.plan import (
+from kubelet.sync.network_policy_gate import NetworkPolicyTimeoutError
+from kubelet.sync.pod_actions import (
     CAUSE_RESIZE,
     PodActions,
     backoff_key,
-    decided_at,
-    predates_restart,
-    restarted_at,
+    container_start_decision_time,
+    last_pod_restart_time,
+    predates_pod_restart,
     triggers_restart_all,
 )
 from skiff_pb.cri import runtime_pb2 as cri
@@ -54,7 +54,7 @@ class SyncResult:
     the whole pod.
     """
 
-    waiting: dict[str, Waiting] = field(default_factory=dict)
+    waiting: dict[str, ContainerWaitingState] = field(default_factory=dict)
     retry_at: float = 0.0
     #: Triggers another sync immediately, so a repeating failure must not set it.
     changed: bool = False
@@ -117,7 +117,9 @@ class PodActionExecutor:
                 # In the host's user namespace, the pod would have more privileges than requested.
                 if not features.user_namespaces:
                     subject = f"RuntimeClass handler {handler!r}" if handler else "runtime"
-                    raise ConfigError(f"can't set `spec.hostUsers: false`, {subject} does not support user namespaces")
+                    raise ContainerConfigError(
+                        f"can't set `spec.hostUsers: false`, {subject} does not support user namespaces"
+                    )
                 user_namespace = allocate_user_namespace(self._deps.settings.root / "pods", pod.uid)
                 config.linux.security_context.namespace_options.userns_options.CopyFrom(user_namespace)
             if actions.create_sandbox:
@@ -133,12 +135,16 @@ class PodActionExecutor:
                 return None  # the next sync reports the pod IP first: other nodes need it for their rules
             is_recursive = features.recursive_read_only_mounts
             return SandboxContext(
-                sandbox_id, config, ips, recursive_read_only=is_recursive, decided_at=decided_at(pod, runtime_pod)
+                sandbox_id,
+                config,
+                ips,
+                recursive_read_only=is_recursive,
+                decided_at=container_start_decision_time(pod, runtime_pod),
             )
-        except ClaimError as failure:
+        except ResourceClaimError as failure:
             message = f"Failed to prepare dynamic resources: prepare dynamic resources: {failure}"
             self._deps.events.event(pod_reference(pod), WARNING, "FailedPrepareDynamicResources", message)
-        except (ConfigError, CriError, StatusError, PolicyTimeoutError) as failure:
+        except (ContainerConfigError, CriError, StatusError, NetworkPolicyTimeoutError) as failure:
             metrics.STARTED_PODS_ERRORS.inc()
             message = f"Failed to create pod sandbox: {failure}"
             self._deps.events.event(pod_reference(pod), WARNING, "FailedCreatePodSandBox", message)
@@ -180,14 +186,18 @@ class PodActionExecutor:
         result: SyncResult,
     ) -> None:
         resized = {kill.container_id for kill in actions.kills if kill.cause == CAUSE_RESIZE}
-        restart_time = restarted_at(pod, runtime_pod)
+        restart_time = last_pod_restart_time(pod, runtime_pod)
         for start in actions.starts:
             container = pod.container(start.name)
             if container is None:
                 continue
             last = runtime_pod.latest(start.name)
             exited = runtime_pod.last_exited(start.name)
-            if last is not None and predates_restart(last, restart_time) and not triggers_restart_all(container, last):
+            if (
+                last is not None
+                and predates_pod_restart(last, restart_time)
+                and not triggers_restart_all(container, last)
+            ):
                 pass  # another container restarts the pod, which is no failure of this one
             elif last is not None and exited is not None and last.id not in resized:
                 backoff.next(backoff_key(container), exited.finished_at, self._deps.clock.now())
@@ -200,10 +210,10 @@ class PodActionExecutor:
             try:
                 await self._launcher.launch(pod, container, start, container_context)
                 result.changed = True
-            except LaunchError as error:
+            except ContainerStartError as error:
                 log.info("container %s of %s: %s: %s", start.name, pod.full_name, error.reason, error.message)
                 metrics.STARTED_CONTAINERS_ERRORS.labels(container_type, error.reason).inc()
-                result.waiting[start.name] = Waiting(error.reason, error.message, error.retry_at)
+                result.waiting[start.name] = ContainerWaitingState(error.reason, error.message, error.retry_at)
                 if error.reason == "PostStartHookError" or (error.reason == "RunContainerError" and not start.created):
                     result.changed = True
 

@@ -19,7 +19,7 @@ RETRY_SECONDS = 0.2
 CACHE_SIZE = 1000
 
 
-class PolicyTimeoutError(Exception):
+class NetworkPolicyTimeoutError(Exception):
     """Raised when kube-proxy does not confirm in time that a new pod's NetworkPolicies are enforced.
 
     The pod's containers must not start yet.
@@ -50,7 +50,7 @@ class NetworkPolicyGate:
         while "policies" not in (reply := await _request(self._path, request)):
             if self._clock.monotonic() >= deadline:
                 message = f"kube_proxy does not confirm the pod's NetworkPolicies at {self._path}"
-                raise PolicyTimeoutError(f"{message}: {reply.get('error')}")
+                raise NetworkPolicyTimeoutError(f"{message}: {reply.get('error')}")
             await self._clock.sleep(RETRY_SECONDS)
         self._confirmed[sandbox_id] = None
         if len(self._confirmed) > CACHE_SIZE:

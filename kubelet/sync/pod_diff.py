@@ -16,7 +16,7 @@ class PodDiff:
     grace_shortened: bool
 
 
-def compare(before: Pod, after: Pod) -> PodDiff:
+def diff_pods(before: Pod, after: Pod) -> PodDiff:
     (old_spec, old_status, old_grace), (new_spec, new_status, new_grace) = (
         _comparable_parts(before),
         _comparable_parts(after),

@@ -11,7 +11,7 @@ from kubelet.pod import Pod
 from kubelet.runtime_state import RuntimePod
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.dependencies import KubeletDependencies
-from kubelet.volumes.payload import AttachLimitError, VolumeError, VolumePendingError
+from kubelet.volumes.projected_files import AttachLimitError, VolumeError, VolumePendingError
 
 VOLUME_RETRY = 2.0
 #: The maximum interval between events about a failing volume. They back off because a pod has a budget of only 25

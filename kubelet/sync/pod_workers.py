@@ -16,18 +16,18 @@ from msgspec import structs
 
 from component_base.safe_paths import remove_tree
 from component_base.tasks import spawn
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubelet import metrics
 from kubelet.containers.config import POD_UID, recover_pod
-from kubelet.containers.resources import is_critical
+from kubelet.containers.resources import is_critical_pod
 from kubelet.cri.client import CriError
 from kubelet.cri.runtime_status import get_runtime_pod
 from kubelet.pod import MIRROR_ANNOTATION, SOURCE_ANNOTATION, Pod
-from kubelet.sync.allocation import grant_resizes
-from kubelet.sync.container_gc import remove_all
+from kubelet.sync.container_gc import remove_pod_containers
 from kubelet.sync.dependencies import KubeletDependencies
+from kubelet.sync.resize_allocation import grant_resizes
 from kubelet.sync.worker import EXPECTED_ERRORS, PodWorker
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 
 log = logging.getLogger(__name__)
 HOUSEKEEPING_PERIOD = 120.0
@@ -150,7 +150,7 @@ class PodWorkers:
 
     async def run_housekeeping(self) -> None:
         await self._synced.wait()
-        for pod in filter(is_critical, self.active_pods()):
+        for pod in filter(is_critical_pod, self.active_pods()):
             self._deps.preempt(pod)  # static pods may have been admitted before the API pods were known
         while True:
             self.admit_pending_resizes()  # allocatable may have grown
@@ -187,7 +187,7 @@ class PodWorkers:
         try:
             await deps.stopper.stop_pod(pod, await get_runtime_pod(deps.runtime, pod.uid))
             await deps.volumes.tear_down(pod.uid)
-            await remove_all(deps.runtime, await get_runtime_pod(deps.runtime, pod.uid))
+            await remove_pod_containers(deps.runtime, await get_runtime_pod(deps.runtime, pod.uid))
         except (CriError, VolumeError, OSError) as error:
             log.warning("%s cannot be removed yet: %s", pod.full_name, error)
         finally:

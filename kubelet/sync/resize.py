@@ -9,13 +9,13 @@ from kubelet.cri.client import CriError
 from kubelet.events import WARNING, pod_reference
 from kubelet.pod import Pod, Resources
 from kubelet.runtime_state import ContainerState, RuntimePod
-from kubelet.sync.allocation import resize_summary
 from kubelet.sync.dependencies import KubeletDependencies
+from kubelet.sync.resize_allocation import resize_summary
 
 log = logging.getLogger(__name__)
 
 
-class Resizer:
+class InPlacePodResizer:
     """Applies in-place resizes to the containers of one pod."""
 
     def __init__(self, deps: KubeletDependencies) -> None:

@@ -10,12 +10,18 @@ from collections.abc import Sequence
 from operator import itemgetter
 
 from apimachinery import Obj, timestamps
-from kubelet.containers.config_inputs import ConfigError, is_recursive_read_only
+from kubelet.containers.config_inputs import ContainerConfigError, is_recursive_read_only
 from kubelet.containers.resources import effective_pod_resources, parse_resources, serialize_resources
 from kubelet.pod import Container, Mount, Pod
 from kubelet.runtime_state import ContainerState, RuntimeContainer
-from kubelet.sync.conditions import StatusInputs, incomplete_init_containers, pod_conditions
-from kubelet.sync.plan import RESTARTING, killed_by_pod_restart, predates_restart, restarted_at, should_restart
+from kubelet.sync.conditions import PodStatusInputs, incomplete_init_containers, pod_conditions
+from kubelet.sync.pod_actions import (
+    RESTARTING,
+    killed_by_pod_restart,
+    last_pod_restart_time,
+    predates_pod_restart,
+    should_restart,
+)
 
 STATUS_UNKNOWN = {
     "exitCode": 137,
@@ -36,7 +42,7 @@ def merge_status(pod: Pod, local_status: Obj) -> Obj:
     return {**pod.status, **local_status, "conditions": [*merged, *others]}
 
 
-def generate_status(inputs: StatusInputs) -> Obj:
+def generate_status(inputs: PodStatusInputs) -> Obj:
     pod = inputs.pod
     failure = inputs.failure
     is_terminating = failure is not None and bool(inputs.runtime_pod.running)
@@ -93,7 +99,7 @@ def _pod_level_resources(pod: Pod) -> Obj:
     return fields
 
 
-def _ip_fields(inputs: StatusInputs) -> Obj:
+def _ip_fields(inputs: PodStatusInputs) -> Obj:
     pod = inputs.pod
     sandbox = inputs.runtime_pod.sandbox
     host_ips = inputs.host_ips
@@ -108,7 +114,7 @@ def _ip_fields(inputs: StatusInputs) -> Obj:
     return fields
 
 
-def _container_status(inputs: StatusInputs, container: Container, kind: str) -> Obj:
+def _container_status(inputs: PodStatusInputs, container: Container, kind: str) -> Obj:
     attempts = inputs.runtime_pod.attempts(container.name)
     latest = attempts[0] if attempts else None
     key = {
@@ -132,7 +138,9 @@ def _container_status(inputs: StatusInputs, container: Container, kind: str) -> 
         status["restartCount"] = latest.attempt
         status["state"] = _container_state(inputs, latest)
         status["lastState"] = _last_state(inputs, attempts[1:], old_status, latest)
-        restarts = kind != "ephemeral" and predates_restart(latest, restarted_at(inputs.pod, inputs.runtime_pod))
+        restarts = kind != "ephemeral" and predates_pod_restart(
+            latest, last_pod_restart_time(inputs.pod, inputs.runtime_pod)
+        )
         if container.name in inputs.waiting and latest.state != ContainerState.RUNNING and not inputs.terminal:
             terminated = status["state"].get("terminated")
             # After a failed postStart hook, a container may stay as it is.
@@ -163,7 +171,7 @@ def _container_status(inputs: StatusInputs, container: Container, kind: str) -> 
 
 
 def _add_readiness(
-    inputs: StatusInputs, container: Container, kind: str, latest: RuntimeContainer, status: Obj
+    inputs: PodStatusInputs, container: Container, kind: str, latest: RuntimeContainer, status: Obj
 ) -> None:
     running = latest.state == ContainerState.RUNNING
     if kind == "init" and not container.is_sidecar:
@@ -178,14 +186,14 @@ def _add_readiness(
         status["ready"] = started and (container.readinessProbe is None or latest.id in inputs.probed.ready)
 
 
-def _actuated_resources(inputs: StatusInputs, container: Container, latest: RuntimeContainer) -> str:
+def _actuated_resources(inputs: PodStatusInputs, container: Container, latest: RuntimeContainer) -> str:
     """Returns the container's actual resources, which differ from the spec during a resize."""
     if latest.state != ContainerState.RUNNING:
         return serialize_resources(container)
     return inputs.resized.get(latest.id) or latest.resources or serialize_resources(container)
 
 
-def _is_resizing(inputs: StatusInputs, pod_resources: Obj) -> bool:
+def _is_resizing(inputs: PodStatusInputs, pod_resources: Obj) -> bool:
     """Returns whether a resize is in progress. `pod_resources` is the result of `_pod_level_resources`."""
     pairs = [(container, inputs.runtime_pod.latest(container.name)) for container in inputs.pod.init_and_app_containers]
     running = [
@@ -205,19 +213,19 @@ def _mount_status(mount: Mount, supports_recursive: bool) -> Obj:
         fields["readOnly"] = True
         try:
             fields["recursiveReadOnly"] = "Enabled" if is_recursive_read_only(mount, supports_recursive) else "Disabled"
-        except ConfigError:  # the same error keeps the container from starting
+        except ContainerConfigError:  # the same error keeps the container from starting
             fields["recursiveReadOnly"] = "Disabled"
     return fields
 
 
-def _waiting_state(inputs: StatusInputs, container: Container) -> Obj:
+def _waiting_state(inputs: PodStatusInputs, container: Container) -> Obj:
     waiting = inputs.waiting.get(container.name)
     if waiting is not None:
         return {"reason": waiting.reason, "message": waiting.message} if waiting.message else {"reason": waiting.reason}
     return {"reason": "PodInitializing" if inputs.pod.spec.initContainers else "ContainerCreating"}
 
 
-def _mark_unstarted_terminated(inputs: StatusInputs, init_statuses: Sequence[Obj], statuses: Sequence[Obj]) -> None:
+def _mark_unstarted_terminated(inputs: PodStatusInputs, init_statuses: Sequence[Obj], statuses: Sequence[Obj]) -> None:
     """Marks containers of a terminal pod that never started as terminated, unless init containers still blocked
     them.
     """
@@ -235,7 +243,7 @@ def _mark_unstarted_terminated(inputs: StatusInputs, init_statuses: Sequence[Obj
             status["state"] = {"terminated": STATUS_UNKNOWN}
 
 
-def _container_state(inputs: StatusInputs, runtime_container: RuntimeContainer) -> Obj:
+def _container_state(inputs: PodStatusInputs, runtime_container: RuntimeContainer) -> Obj:
     if runtime_container.state == ContainerState.RUNNING:
         return {"running": {"startedAt": timestamps.format(runtime_container.started_at)}}
     if runtime_container.state == ContainerState.EXITED:
@@ -245,11 +253,11 @@ def _container_state(inputs: StatusInputs, runtime_container: RuntimeContainer) 
     return {"waiting": {"reason": "ContainerCreating"}}
 
 
-def _terminated_state(inputs: StatusInputs, runtime_container: RuntimeContainer) -> Obj:
+def _terminated_state(inputs: PodStatusInputs, runtime_container: RuntimeContainer) -> Obj:
     reason = runtime_container.reason or ("Completed" if runtime_container.exit_code == 0 else "Error")
     container = inputs.pod.container(runtime_container.name)
     if container is not None and killed_by_pod_restart(
-        container, runtime_container, restarted_at(inputs.pod, inputs.runtime_pod)
+        container, runtime_container, last_pod_restart_time(inputs.pod, inputs.runtime_pod)
     ):
         reason = RESTARTING
     fields: Obj = {
@@ -267,7 +275,7 @@ def _terminated_state(inputs: StatusInputs, runtime_container: RuntimeContainer)
 
 
 def _last_state(
-    inputs: StatusInputs, earlier: Sequence[RuntimeContainer], old_status: Obj, latest: RuntimeContainer
+    inputs: PodStatusInputs, earlier: Sequence[RuntimeContainer], old_status: Obj, latest: RuntimeContainer
 ) -> Obj:
     if (
         exited := next(
@@ -293,9 +301,9 @@ def _last_termination(status: Obj) -> Obj | None:
     return status["state"].get("terminated") or (status.get("lastState") or {}).get("terminated")
 
 
-def _has_app_container_started(inputs: StatusInputs) -> bool:
+def _has_app_container_started(inputs: PodStatusInputs) -> bool:
     """Returns whether a regular container has started in the current sandbox since the last pod restart."""
-    runtime_pod, restart_time = inputs.runtime_pod, restarted_at(inputs.pod, inputs.runtime_pod)
+    runtime_pod, restart_time = inputs.runtime_pod, last_pod_restart_time(inputs.pod, inputs.runtime_pod)
     sandbox_ids = (
         ("", runtime_pod.sandbox.id)
         if runtime_pod.sandbox is not None
@@ -305,12 +313,12 @@ def _has_app_container_started(inputs: StatusInputs) -> bool:
     return any(
         attempt.state is not ContainerState.CREATED
         and attempt.sandbox_id in sandbox_ids
-        and not predates_restart(attempt, restart_time)
+        and not predates_pod_restart(attempt, restart_time)
         for attempt in attempts
     )
 
 
-def _compute_phase(inputs: StatusInputs, init_statuses: Sequence[Obj], statuses: Sequence[Obj]) -> str:
+def _compute_phase(inputs: PodStatusInputs, init_statuses: Sequence[Obj], statuses: Sequence[Obj]) -> str:
     pod, initialized = (
         inputs.pod,
         _has_app_container_started(inputs) or not incomplete_init_containers(inputs.pod, init_statuses, ()),

@@ -7,9 +7,9 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.tasks import spawn
-from kubeclient.failures import failures
-from kubelet.api import Api, pod_path
-from kubelet.pod import Pod, from_object
+from kubeclient.request_errors import failures
+from kubelet.api import ApiServerClient, pod_path
+from kubelet.pod import Pod, pod_from_dict
 from kubelet.sync.conditions import TRANSIENT_CONDITIONS, is_kubelet_owned
 
 log = logging.getLogger(__name__)
@@ -78,7 +78,7 @@ class StatusPublisher:
     the cluster was restored from a backup, our status is sent again.
     """
 
-    def __init__(self, api: Api, clock: Clock, pod: Pod) -> None:
+    def __init__(self, api: ApiServerClient, clock: Clock, pod: Pod) -> None:
         self._api = api
         self._clock = clock
         # The status of a static pod is written to its mirror pod, which has another uid and may not exist yet.
@@ -151,7 +151,7 @@ class StatusPublisher:
                 desired = self._desired
                 try:
                     patch = status_patch(self._uid, desired, self._sent)
-                    response = from_object(await self._api.patch(self._path, patch))
+                    response = pod_from_dict(await self._api.patch(self._path, patch))
                     # Other writers may have changed fields outside the patch, before the watch delivered it.
                     expected = self._accepted.status | {key: response.status.get(key) for key in patch["status"]}
                     self._sent = (

@@ -10,13 +10,13 @@ import msgspec
 from apimachinery import RELEASE
 from component_base.clock import Clock
 from component_base.hosts import join_host_port
-from component_base.tasks import first_of, wait_at_most
+from component_base.tasks import wait_at_most, wait_for_first
 from kubelet.cri.client import CriClient, CriError
-from kubelet.events import NORMAL, WARNING, Events, pod_reference
+from kubelet.events import NORMAL, WARNING, KubeletEventRecorder, pod_reference
 from kubelet.pod import Container, HTTPGetAction, LifecycleHandler, Pod
 from kubelet.prober.probes import HttpProbeError, NotTlsError, resolve_port, send_get
 from kubelet.runtime_state import ContainerState, RuntimeContainer, RuntimePod
-from kubelet.sync.plan import CAUSE_RESTART_ALL
+from kubelet.sync.pod_actions import CAUSE_RESTART_ALL
 
 log = logging.getLogger(__name__)
 
@@ -25,7 +25,7 @@ MINIMUM_GRACE = 2
 USER_AGENT = f"kube-lifecycle/{RELEASE}"
 
 
-class HookError(Exception):
+class LifecycleHookError(Exception):
     """A lifecycle hook failed. The message is for the FailedPostStartHook or FailedPreStopHook event."""
 
 
@@ -49,7 +49,7 @@ def grace_period(pod: Pod, container: Container | None, cause: str = "", overrid
 class PodStopper:
     """Stops containers and pods gracefully, and runs lifecycle hooks."""
 
-    def __init__(self, runtime: CriClient, events: Events, clock: Clock) -> None:
+    def __init__(self, runtime: CriClient, events: KubeletEventRecorder, clock: Clock) -> None:
         self._runtime = runtime
         self._events = events
         self._clock = clock
@@ -87,10 +87,10 @@ class PodStopper:
                 raise TimeoutError
 
             try:
-                await first_of(
+                await wait_for_first(
                     expire_grace_period(), self.run_hook(pod, container, handler, runtime_container.id, pod_ip)
                 )
-            except (HookError, TimeoutError) as error:
+            except (LifecycleHookError, TimeoutError) as error:
                 log.warning("preStop of %s in %s: %s", container.name, pod.full_name, str(error) or "timed out")
                 self._events.event(reference, WARNING, "FailedPreStopHook", "PreStopHook failed")
         for event in after:
@@ -137,21 +137,25 @@ class PodStopper:
             try:
                 result = await self._runtime.exec_sync(container_id, command, 0)
             except (TimeoutError, CriError) as failure:
-                raise HookError(f'{error_prefix}: {failure}, message: ""') from failure
+                raise LifecycleHookError(f'{error_prefix}: {failure}, message: ""') from failure
             if result.exit_code != 0:
                 output, errors = (data.decode(errors="replace") for data in (result.stdout, result.stderr))
                 detail = f"command '{command_line}' exited with {result.exit_code}: {errors}"
-                raise HookError(f"{error_prefix}: {detail}, message: {json.dumps(output + errors, ensure_ascii=False)}")
+                raise LifecycleHookError(
+                    f"{error_prefix}: {detail}, message: {json.dumps(output + errors, ensure_ascii=False)}"
+                )
         elif handler.httpGet is not None:
             try:
                 await self._run_http_hook(pod, container, handler.httpGet, pod_ip)
             except (HttpProbeError, ValueError) as error:
-                raise HookError(f"HTTP lifecycle hook ({handler.httpGet.path}) {error_context}: {error}") from error
+                raise LifecycleHookError(
+                    f"HTTP lifecycle hook ({handler.httpGet.path}) {error_context}: {error}"
+                ) from error
         elif handler.sleep is not None:
             await self._clock.sleep(float(handler.sleep.seconds))
         else:
             # The API still accepts a tcpSocket handler, but no kubelet has ever supported it.
-            raise HookError("invalid handler: no supported action (exec, httpGet, sleep)")
+            raise LifecycleHookError("invalid handler: no supported action (exec, httpGet, sleep)")
 
     async def _run_http_hook(self, pod: Pod, container: Container, action: HTTPGetAction, pod_ip: str) -> None:
         """Sends an HTTP hook; any status code counts as success. Raises `HttpProbeError`, or ValueError

@@ -3,8 +3,8 @@
 The state only moves forward: sync (keep it running), terminating (stop it), terminated (clean up, report, wait for the
 deletion), done. Only a deletion, or a shorter grace period, interrupts a sync.
 
-This module only determines the order of steps. Pure functions make the decisions: `plan.py` (what to start and stop),
-`status.py` (what to report), `pod_diff.py` (what an update means) and `admit.py` (when the node fails a pod).
+This module only determines the order of steps. Pure functions make the decisions: `pod_actions.py` (what to start and
+stop), `status.py` (what to report), `pod_diff.py` (what an update means) and `admit.py` (when the node fails a pod).
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.safe_paths import remove_tree
 from component_base.tasks import spawn, wait_at_most
-from kubeclient.failures import SuppressFailures, failures
+from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubelet import metrics
 from kubelet.api import node_path, pod_path
 from kubelet.backoff import Backoff
@@ -29,31 +29,31 @@ from kubelet.containers.config import log_directory
 from kubelet.containers.resources import qos_class
 from kubelet.cri.client import CriError
 from kubelet.cri.runtime_status import get_runtime_pod, with_lost_containers
-from kubelet.devices.dra_manager import ClaimError
+from kubelet.devices.dra_manager import ResourceClaimError
 from kubelet.devices.health import HEALTH_TIMEOUT
 from kubelet.devices.plugins import DeviceError
 from kubelet.events import NORMAL, WARNING, pod_reference
 from kubelet.pod import Pod
-from kubelet.runtime_state import RuntimePod, Waiting
+from kubelet.runtime_state import ContainerWaitingState, RuntimePod
 from kubelet.sync.admit import ACTIVE_DEADLINE_EXCEEDED, EVICTED, PodFailure, active_deadline, rejected_status
-from kubelet.sync.allocation import PodAllocation, resize_summary
-from kubelet.sync.conditions import StatusInputs
-from kubelet.sync.container_gc import prune, remove_all
+from kubelet.sync.conditions import PodStatusInputs
+from kubelet.sync.container_gc import prune_stale_containers, remove_pod_containers
 from kubelet.sync.dependencies import KubeletDependencies
 from kubelet.sync.executor import PodActionExecutor
-from kubelet.sync.plan import compute_pod_actions
-from kubelet.sync.pod_diff import compare
+from kubelet.sync.pod_actions import compute_pod_actions
+from kubelet.sync.pod_diff import diff_pods
 from kubelet.sync.pod_setup import VOLUME_RETRY, PodSetup
-from kubelet.sync.resize import Resizer
+from kubelet.sync.resize import InPlacePodResizer
+from kubelet.sync.resize_allocation import PodAllocation, resize_summary
 from kubelet.sync.status import generate_status, merge_status
 from kubelet.sync.status_publisher import StatusPublisher
 from kubelet.sync.stop import grace_period
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 
 log = logging.getLogger(__name__)
 _error_isolator = ErrorIsolator("pods")
 #: Errors that have their own event, or are transient like apiserver errors.
-EXPECTED_ERRORS = (CriError, VolumeError, ClaimError)
+EXPECTED_ERRORS = (CriError, VolumeError, ResourceClaimError)
 RESYNC_PERIOD = 300.0
 RETRY_DELAY = 2.0
 MAX_RETRY_DELAY = 30.0
@@ -116,11 +116,11 @@ class PodWorker:
         self._timer = SyncTimer(deps.clock)
         self._setup = PodSetup(deps)
         self._executor = PodActionExecutor(deps)
-        self._resizer = Resizer(deps)
+        self._resizer = InPlacePodResizer(deps)
         self._publisher = StatusPublisher(deps.api, deps.clock, pod)
         self._backoff = Backoff(*deps.settings.restart_delays)
         #: Why containers are not running yet, by name.
-        self._waiting: dict[str, Waiting] = {}
+        self._waiting: dict[str, ContainerWaitingState] = {}
         #: The timeout scope around the current sync; expiring it cancels the sync.
         self._cancel_scope: asyncio.Timeout | None = None
         #: The pod was deleted from the API, or a static pod's manifest was removed.
@@ -158,7 +158,7 @@ class PodWorker:
     # -- Called by others
 
     def update(self, pod: Pod) -> None:
-        change = compare(self.allocation.desired, pod)
+        change = diff_pods(self.allocation.desired, pod)
         self.allocation.update(pod, admitted=self.admitted)
         if not pod.is_static:
             self._publisher.on_pod_update(pod)
@@ -332,14 +332,14 @@ class PodWorker:
             self._requeue_after(MAX_RETRY_DELAY)
         self._schedule_next_sync()
         if not self._timer.has_fired:
-            await prune(deps.runtime, runtime_pod)
+            await prune_stale_containers(deps.runtime, runtime_pod)
 
     async def _admit(self) -> PodFailure | None:
         deps = self._deps
         rejection = deps.admit(self.pod)
         preemption = None
         if rejection is not None and rejection.reason in ("NodeAffinity", "TaintToleration"):
-            with SuppressFailures():  # the Node update that allows this pod may arrive after the pod
+            with SuppressRequestErrors():  # the Node update that allows this pod may arrive after the pod
                 deps.state.update_from_node(await deps.api.get(node_path(deps.settings.hostname)))
             rejection = deps.admit(self.pod)
         if rejection is not None:
@@ -386,7 +386,7 @@ class PodWorker:
         devices = deps.device_manager.health(self.pod)
         for container, claim_health in deps.dra_manager.health(self.pod).items():
             devices[container] += claim_health
-        inputs = StatusInputs(
+        inputs = PodStatusInputs(
             pod=msgspec.structs.replace(self.pod, status=merge_status(self.pod, self.status)),
             runtime_pod=runtime_pod,
             now=deps.clock.now(),
@@ -469,11 +469,11 @@ class PodWorker:
             options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.uid}}
             with tolerate(404, 409):
                 await deps.api.delete(pod_path(pod.metadata.namespace, pod.metadata.name), options)
-        await remove_all(deps.runtime, self.runtime_pod)  # nothing has changed since all of it was stopped
+        await remove_pod_containers(deps.runtime, self.runtime_pod)  # nothing has changed since all of it was stopped
         await asyncio.to_thread(remove_tree, Path(log_directory(str(deps.settings.pod_log_dir), pod)))
         self.state = PodWorkerState.DONE
 
     async def remove_containers(self) -> None:
         """Removes the remaining containers of a finished pod, with their logs."""
         if self.state is PodWorkerState.TERMINATED:
-            await remove_all(self._deps.runtime, await self._observe())
+            await remove_pod_containers(self._deps.runtime, await self._observe())

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base import mount_table
-from component_base.isolated_io import probe, run_isolated
+from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.locks import KeyedLocks
 from component_base.subprocesses import ProcessResult, run_subprocess
 from component_base.tasks import run_shielded
-from kubelet.volumes.mounts import Mounts, unmount_all
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.mounts import MountOperations, unmount_all
+from kubelet.volumes.projected_files import VolumeError
 
 log = logging.getLogger(__name__)
 PLUGIN_DIR = "kubernetes.io~local-volume"
@@ -28,7 +28,7 @@ _FSCK_ERRORS_UNCORRECTED = 4
 
 
 class VolumeMounter:
-    def __init__(self, root: Path, mounts: Mounts) -> None:
+    def __init__(self, root: Path, mounts: MountOperations) -> None:
         self._root = root
         self._mounts = mounts
         self._locks = KeyedLocks()
@@ -80,7 +80,7 @@ class VolumeMounter:
         if not fs_type.isalnum():
             raise VolumeError(f"{fs_type!r} is not a valid filesystem type")
         target = self.target(uid, volume)
-        device_number = (await probe(disk, os.stat, disk)).st_rdev
+        device_number = (await run_isolated_with_timeout(disk, os.stat, disk)).st_rdev
         async with self._locks.for_key(device_number):
             if await self.is_mounted(str(target)):
                 return str(target)

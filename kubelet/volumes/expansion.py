@@ -9,16 +9,16 @@ from component_base.clock import Clock
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most
 from kubeclient.contracts.volumes import ResourceList, storage_bytes
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH
-from kubelet.api import Api
-from kubelet.events import NORMAL, WARNING, Events
+from kubelet.api import ApiServerClient
+from kubelet.events import NORMAL, WARNING, KubeletEventRecorder
 from kubelet.volumes import disks
 from kubelet.volumes.csi.driver import NODE_CAPABILITY, CsiCallError, source_from_pv
 from kubelet.volumes.csi.mounting import CsiMounter
-from kubelet.volumes.csi.records import CsiVolumeRecord
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.csi.volume_records import CsiVolumeRecord
 from kubelet.volumes.persistent_volumes import ClaimedVolume
+from kubelet.volumes.projected_files import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 
 log = logging.getLogger(__name__)
@@ -35,9 +35,9 @@ INFEASIBLE_CODES = (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE, Code.NOT_FOUND)
 class VolumeExpander:
     def __init__(
         self,
-        api: Api,
+        api: ApiServerClient,
         volumes: CsiMounter,
-        events: Events,
+        events: KubeletEventRecorder,
         clock: Clock,
         local_volumes: Callable[[], Mapping[str, ClaimedVolume]] = dict,
         volumes_changed: asyncio.Event | None = None,

@@ -13,14 +13,14 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durability import sync_directory
-from component_base.isolated_io import probe, run_isolated
+from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.safe_paths import remove_tree
 from kubeclient.contracts import local_path_volumes
 from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REQUESTS
-from kubeclient.failures import failures
-from kubelet.api import Api, node_path
-from kubelet.volumes.mounts import Mounts, unmount_all
-from kubelet.volumes.standard import StandardVolumes, TrashEntry
+from kubeclient.request_errors import failures
+from kubelet.api import ApiServerClient, node_path
+from kubelet.volumes.local_path_store import LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes.mounts import MountOperations, unmount_all
 
 log = logging.getLogger(__name__)
 #: Seconds until the next try if a pod still uses a directory, or a response could not be sent.
@@ -32,11 +32,11 @@ PURGE_PERIOD = 30.0
 class LocalProvisioner:
     def __init__(
         self,
-        volumes: StandardVolumes,
+        volumes: LocalPathVolumeStore,
         node: str,
-        api: Api,
+        api: ApiServerClient,
         clock: Clock,
-        mounter: Mounts,
+        mounter: MountOperations,
         in_use: Callable[[str], bool],
     ) -> None:
         """`in_use` returns whether a pod of this node uses the directory at this path."""
@@ -92,14 +92,14 @@ class LocalProvisioner:
         Returns whether anything was removed.
         """
         try:  # eviction must not wait for a volumes directory on an unresponsive NAS
-            is_same = await probe(
+            is_same = await run_isolated_with_timeout(
                 str(self.volumes_dir), lambda: self.volumes_dir.stat().st_dev == filesystem.stat().st_dev
             )
         except OSError:
             return False
         return is_same and await self._purge(lambda _: True)
 
-    async def _purge(self, should_purge: Callable[[TrashEntry], bool]) -> bool:
+    async def _purge(self, should_purge: Callable[[TrashedVolume], bool]) -> bool:
         try:
             async with self._removal_lock:
                 purged = await run_isolated(self, self._volumes.purge, should_purge)

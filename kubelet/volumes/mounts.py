@@ -15,12 +15,12 @@ from component_base import mount_table
 from component_base.mounting import MS_BIND, MS_PRIVATE, MS_REC, MS_SHARED, MS_SLAVE, mount
 from component_base.mounting import unmount as unmount
 from component_base.safe_paths import open_beneath
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 
 VOLUME_DEVICES_DIR = "volumeDevices"
 
 
-class Mounts(Protocol):
+class MountOperations(Protocol):
     """The mount interface, implemented by this module and by a fake for unprivileged tests."""
 
     def bind(self, source: str, target: str, bidirectional: bool = False) -> None: ...
@@ -62,7 +62,7 @@ def mount_points(below: Path) -> list[str]:
     return [f"{below}{point.removeprefix(real)}" for point in reversed(points)]
 
 
-def unmount_all(mounts: Mounts, below: Path) -> None:
+def unmount_all(mounts: MountOperations, below: Path) -> None:
     """Detaches everything at and below a path. Raises OSError if a mount remains."""
     points = mounts.mount_points(below)
     for point in points:

@@ -10,16 +10,16 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.integers import parse_unsigned
-from component_base.isolated_io import probe
+from component_base.isolated_io import run_isolated_with_timeout
 from kinds.podspec.node_matching import NodeSelector, node_matches
-from kubelet.api import Api
+from kubelet.api import ApiServerClient
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import HostPath, Pod, Volume
-from kubelet.volumes.csi.driver import CsiSource, source_from_inline_volume, source_from_pv
+from kubelet.volumes.csi.driver import CsiVolumeSource, source_from_inline_volume, source_from_pv
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
-from kubelet.volumes.payload import AttachLimitError, NotAttachedError, VolumeError
-from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from kubelet.volumes.projected_files import AttachLimitError, VolumeError, VolumeNotAttachedError
 
 PVC_PROTECTION_FINALIZER = "kubernetes.io/pvc-protection"
 HOST_PATH, NFS = "kubernetes.io/host-path", "kubernetes.io/nfs"
@@ -67,18 +67,18 @@ def claim_name(pod: Pod, volume: Volume) -> str:
     return f"{pod.metadata.name}-{volume.name}" if volume.ephemeral is not None else ""
 
 
-def is_claimed(pod: Pod, volume: Volume) -> bool:
+def is_pvc_csi_or_nfs_volume(pod: Pod, volume: Volume) -> bool:
     """Returns whether a volume is backed by a PVC, an inline CSI source or NFS."""
     return bool(claim_name(pod, volume)) or volume.csi is not None or volume.nfs is not None
 
 
 async def mount_claimed_volumes(
-    api: Api,
+    api: ApiServerClient,
     pod: Pod,
     node: NodeProperties,
     csi: CsiMounter,
     disks: VolumeMounter,
-    standard: StandardVolumes | None = None,
+    standard: LocalPathVolumeStore | None = None,
 ) -> dict[str, ClaimedVolume]:
     """Resolves and mounts a pod's PVC, NFS and CSI volumes concurrently, and returns them by name.
 
@@ -91,11 +91,11 @@ async def mount_claimed_volumes(
         except OSError as error:  # such as a full disk
             raise VolumeError(f'MountVolume.SetUp failed for volume "{volume.name}" : {error}') from error
 
-    volumes = [volume for volume in pod.used_volumes() if is_claimed(pod, volume)]
+    volumes = [volume for volume in pod.used_volumes() if is_pvc_csi_or_nfs_volume(pod, volume)]
     mounted = dict[str, ClaimedVolume]()
     results = await asyncio.gather(*map(mount_volume, volumes), return_exceptions=True)
     for volume, result in sorted(
-        zip(volumes, results, strict=True), key=lambda pair: isinstance(pair[1], NotAttachedError)
+        zip(volumes, results, strict=True), key=lambda pair: isinstance(pair[1], VolumeNotAttachedError)
     ):
         if isinstance(result, BaseException):
             raise result
@@ -104,13 +104,13 @@ async def mount_claimed_volumes(
 
 
 async def _resolve_and_mount(
-    api: Api,
+    api: ApiServerClient,
     pod: Pod,
     volume: Volume,
     node: NodeProperties,
     csi: CsiMounter,
     disks: VolumeMounter,
-    standard: StandardVolumes | None,
+    standard: LocalPathVolumeStore | None,
 ) -> ClaimedVolume:
     if volume.csi is not None:
         return await _mount_csi(csi, pod, source_from_inline_volume(pod, volume))
@@ -118,15 +118,15 @@ async def _resolve_and_mount(
         return await _mount_nfs(disks, pod, volume.name, {"nfs": volume.nfs}, bool(volume.nfs.get("readOnly")))
     pv = await _get_pv(api, await _get_bound_pvc(api, pod, volume), node)
     _check_volume_mode(pod, volume.name, pv["spec"])
-    if standard is not None and is_standard(pv):
-        pv = await probe(str(standard.directory), _with_current_path, pv, standard)
+    if standard is not None and is_local_path_volume(pv):
+        pv = await run_isolated_with_timeout(str(standard.directory), _with_current_path, pv, standard)
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
     mounted = await _mount_pv(pod, pv["metadata"]["name"], pv["spec"], read_only, csi, disks)
     group = parse_unsigned((pv["metadata"].get("annotations") or {}).get(GID_ANNOTATION, ""))
     return replace(mounted, group=group) if group is not None and group < 1 << 32 else mounted
 
 
-def _with_current_path(volume: Obj, standard: StandardVolumes) -> Obj:
+def _with_current_path(volume: Obj, standard: LocalPathVolumeStore) -> Obj:
     """Returns a `standard` PersistentVolume with the path at which its data are now, and records its PVC. Blocks."""
     name = volume["metadata"]["name"]
     spec = volume["spec"]
@@ -146,7 +146,7 @@ async def _mount_pv(
         host_path = msgspec.convert(pv_spec["hostPath"], HostPath)
         if pv_spec.get("volumeMode") == "Block":
             raise VolumeError(f"{host_path.path} is not a local volume's block device")
-        await probe(host_path.path, check_host_path, host_path)
+        await run_isolated_with_timeout(host_path.path, check_host_path, host_path)
         return ClaimedVolume(host_path.path, False, HOST_PATH, read_only=read_only, host_path=host_path)
     if pv_spec.get("nfs"):
         return await _mount_nfs(disks, pod, name, pv_spec, read_only)
@@ -167,16 +167,16 @@ async def _mount_nfs(disks: VolumeMounter, pod: Pod, name: str, source: Obj, rea
     return ClaimedVolume(mount_point, False, NFS, read_only=read_only)
 
 
-async def _mount_csi(csi: CsiMounter, pod: Pod, source: CsiSource) -> ClaimedVolume:
+async def _mount_csi(csi: CsiMounter, pod: Pod, source: CsiVolumeSource) -> ClaimedVolume:
     error_prefix = f'{"MapVolume" if source.is_block else "MountVolume"}.SetUp failed for volume "{source.name}"'
     try:
         path, managed = await csi.mount_volume(pod, source)
     except VolumeError as error:
         error_type = next(
-            (kind for kind in (NotAttachedError, AttachLimitError) if isinstance(error, kind)), VolumeError
+            (kind for kind in (VolumeNotAttachedError, AttachLimitError) if isinstance(error, kind)), VolumeError
         )
         raise error_type(f"{error_prefix} : {error}") from error
-    if source.is_block and not await probe(path, Path(path).is_block_device):
+    if source.is_block and not await run_isolated_with_timeout(path, Path(path).is_block_device):
         raise VolumeError(f"{error_prefix} : {path} is not a block device")
     plugin = f"kubernetes.io/csi:{source.driver}"
     return ClaimedVolume(
@@ -184,7 +184,7 @@ async def _mount_csi(csi: CsiMounter, pod: Pod, source: CsiSource) -> ClaimedVol
     )
 
 
-async def _get_bound_pvc(api: Api, pod: Pod, volume: Volume) -> Obj:
+async def _get_bound_pvc(api: ApiServerClient, pod: Pod, volume: Volume) -> Obj:
     name = claim_name(pod, volume)
     claim = await api.get(f"/api/v1/namespaces/{pod.metadata.namespace}/persistentvolumeclaims/{name}")
     meta = claim["metadata"]
@@ -202,7 +202,7 @@ async def _get_bound_pvc(api: Api, pod: Pod, volume: Volume) -> Obj:
     return claim
 
 
-async def _get_pv(api: Api, claim: Obj, node: NodeProperties) -> Obj:
+async def _get_pv(api: ApiServerClient, claim: Obj, node: NodeProperties) -> Obj:
     """Returns a PVC's PersistentVolume. Raises VolumeError unless it is bound to the PVC and usable on this node."""
     name = claim["spec"]["volumeName"]
     uid = claim["metadata"].get("uid")
@@ -235,10 +235,12 @@ async def _mount_local(disks: VolumeMounter, pod: Pod, name: str, pv_spec: Obj, 
     path = pv_spec["local"]["path"]
     plugin = "kubernetes.io/local-volume"
     # A pod keeps its mount, and so its data, if the source is renamed or unmounted.
-    if not await probe(path, Path(path).exists) and not await disks.is_mounted(str(disks.target(pod.uid, name))):
+    if not await run_isolated_with_timeout(path, Path(path).exists) and not await disks.is_mounted(
+        str(disks.target(pod.uid, name))
+    ):
         error_prefix = f'MountVolume.NewMounter initialization failed for volume "{name}"'
         raise VolumeError(f'{error_prefix} : path "{path}" does not exist')
-    is_disk = await probe(path, Path(path).is_block_device)
+    is_disk = await run_isolated_with_timeout(path, Path(path).is_block_device)
     if pv_spec.get("volumeMode") == "Block":
         if not is_disk:
             raise VolumeError(f"{path} is not a local volume's block device")

@@ -20,13 +20,21 @@ from apimachinery.selectors import from_label_selector
 from component_base.clock import Clock
 from component_base.pki import private_pem
 from component_base.rng import system_rng
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubeclient.views import Condition, TrustBundle
-from kubelet.api import Api, node_path
+from kubelet.api import ApiServerClient, node_path
 from kubelet.config_object_cache import LazyInformer, PodSyncCallback
-from kubelet.events import WARNING, Events, pod_reference
-from kubelet.pod import CertificateSource, Metadata, Pod, TokenSource, TrustBundleSource, View, Volume
-from kubelet.volumes.payload import VolumeError, VolumePendingError
+from kubelet.events import WARNING, KubeletEventRecorder, pod_reference
+from kubelet.pod import (
+    Metadata,
+    PartialApiStruct,
+    Pod,
+    PodCertificateProjection,
+    ServiceAccountTokenProjection,
+    TrustBundleSource,
+    Volume,
+)
+from kubelet.volumes.projected_files import VolumeError, VolumePendingError
 
 log = logging.getLogger(__name__)
 CERTIFICATE_REQUESTS_PATH = "/apis/certificates.k8s.io/v1/podcertificaterequests"
@@ -43,18 +51,18 @@ _OVERDUE, _EXPIRED = "CertificateOverdueForRefresh", "CertificateExpired"
 _EVENT_MESSAGES = {_OVERDUE: "PodCertificate refresh overdue", _EXPIRED: "PodCertificate expired"}
 
 
-class _PodCertificateSpec(View, frozen=True):
+class _PodCertificateSpec(PartialApiStruct, frozen=True):
     podUID: str = ""
 
 
-class _Status(View, frozen=True):
+class _Status(PartialApiStruct, frozen=True):
     conditions: list[Condition] | None = None
     certificateChain: str = ""
     beginRefreshAt: str | None = None
     notAfter: str | None = None
 
 
-class _Request(View, frozen=True):
+class _Request(PartialApiStruct, frozen=True):
     metadata: Metadata
     spec: _PodCertificateSpec = _PodCertificateSpec()
     status: _Status = _Status()
@@ -80,7 +88,9 @@ class _CertificateState:
 
 
 class PodCertificates:
-    def __init__(self, api: Api, clock: Clock, node: str, events: Events, wake_pod: PodSyncCallback) -> None:
+    def __init__(
+        self, api: ApiServerClient, clock: Clock, node: str, events: KubeletEventRecorder, wake_pod: PodSyncCallback
+    ) -> None:
         self._api = api
         self._clock = clock
         self._node = node
@@ -93,7 +103,7 @@ class PodCertificates:
         )
         self._states: dict[tuple[str, str, int], _CertificateState] = {}
 
-    async def get(self, pod: Pod, volume: str, index: int, source: CertificateSource) -> tuple[bytes, bytes]:
+    async def get(self, pod: Pod, volume: str, index: int, source: PodCertificateProjection) -> tuple[bytes, bytes]:
         """Returns the PEM key and chain for the source at `index` of a projected volume. Raises VolumeError."""
         state = self._states.setdefault((pod.uid, volume, index), _CertificateState())
         await self._requests.ensure_synced()
@@ -121,7 +131,7 @@ class PodCertificates:
             raise VolumePendingError("credential bundle is not issued yet")
         return state.key, state.chain
 
-    async def _create_request(self, pod: Pod, source: CertificateSource, state: _CertificateState) -> None:
+    async def _create_request(self, pod: Pod, source: PodCertificateProjection, state: _CertificateState) -> None:
         account = pod.spec.serviceAccountName or "default"
         namespace = pod.metadata.namespace
         accounts_path = f"/api/v1/namespaces/{namespace}/serviceaccounts"
@@ -217,7 +227,7 @@ class _Token:
     renew_at: float
 
 
-async def request_token(api: Api, pod: Pod, audience: str, expiration_seconds: int) -> Obj:
+async def request_token(api: ApiServerClient, pod: Pod, audience: str, expiration_seconds: int) -> Obj:
     """Requests a pod-bound ServiceAccount token, and returns `token` and `expirationTimestamp`.
 
     An empty audience means the apiserver.
@@ -239,13 +249,13 @@ class TokenManager:
     If renewal fails, pods keep their current token.
     """
 
-    def __init__(self, api: Api, clock: Clock) -> None:
+    def __init__(self, api: ApiServerClient, clock: Clock) -> None:
         self._api = api
         self._clock = clock
         #: By the pod's uid, and the audience and expiration seconds of a source.
         self._tokens: dict[tuple[str, str, int], _Token] = {}
 
-    async def get(self, pod: Pod, source: TokenSource) -> str:
+    async def get(self, pod: Pod, source: ServiceAccountTokenProjection) -> str:
         key = (pod.uid, source.audience, source.expirationSeconds)
         cached = self._tokens.get(key)
         now = self._clock.now()
@@ -276,7 +286,9 @@ TRUST_BUNDLES_PATH = "/apis/certificates.k8s.io/v1/clustertrustbundles"
 class ProjectedCredentials:
     """Provides the tokens, pod certificates and trust bundles of projected volumes."""
 
-    def __init__(self, api: Api, clock: Clock, node: str, events: Events, wake_pod: PodSyncCallback) -> None:
+    def __init__(
+        self, api: ApiServerClient, clock: Clock, node: str, events: KubeletEventRecorder, wake_pod: PodSyncCallback
+    ) -> None:
         """`wake_pod` is called with the uid of a pod whose certificate or trust bundles may have changed."""
         self._tokens = TokenManager(api, clock)
         self._certificates = PodCertificates(api, clock, node, events, wake_pod)

@@ -6,13 +6,13 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
 from component_base.clock import Clock
-from component_base.isolated_io import probe, run_isolated
+from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.measurement_cache import MeasurementCache
 from component_base.safe_paths import disk_usage
 from kubelet.pod import Pod, Volume
 from kubelet.volumes.csi.driver import NODE_CAPABILITY
 from kubelet.volumes.csi.mounting import CsiMounter
-from kubelet.volumes.csi.records import CsiVolumeRecord
+from kubelet.volumes.csi.volume_records import CsiVolumeRecord
 from kubelet.volumes.persistent_volumes import HOST_PATH, NFS, ClaimedVolume, claim_name
 from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.csi import csi_pb2 as csi
@@ -66,9 +66,9 @@ class VolumeStatsCollector:
         if volume.hostPath is not None or (claimed is not None and claimed.plugin in (HOST_PATH, NFS)):
             return None
         if claimed is not None:
-            return await probe(path, measure_volume, path, claimed, timeout=STATFS_TIMEOUT)
+            return await run_isolated_with_timeout(path, measure_volume, path, claimed, timeout=STATFS_TIMEOUT)
         # Adding up files may take long, so only this has a timeout. A container may have mounted something here.
-        await probe(path, os.statvfs, path, timeout=STATFS_TIMEOUT)
+        await run_isolated_with_timeout(path, os.statvfs, path, timeout=STATFS_TIMEOUT)
         return await run_isolated(path, measure_volume, path, None)
 
     async def _get_csi_stats(self, record: CsiVolumeRecord) -> VolumeStats | None:

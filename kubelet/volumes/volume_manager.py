@@ -19,32 +19,45 @@ from msgspec import structs
 
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
-from component_base.isolated_io import probe, run_isolated
+from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.safe_paths import is_mount_point, remove_tree
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from kubelet import metrics
-from kubelet.api import Api
+from kubelet.api import ApiServerClient
 from kubelet.config_object_cache import ConfigObjectCache
-from kubelet.containers.config_inputs import ConfigError, NodeProperties, is_recursive_read_only
-from kubelet.containers.env import MAX_ENV_FILE_BYTES, expand
-from kubelet.containers.quantities import int_value
+from kubelet.containers.config_inputs import ContainerConfigError, NodeProperties, is_recursive_read_only
+from kubelet.containers.env import MAX_ENV_FILE_BYTES, expand_env_references
+from kubelet.containers.quantities import quantity_to_int
 from kubelet.containers.resources import pod_cgroup
 from kubelet.pod import Container, EmptyDir, HostPath, Pod, Volume
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
-from kubelet.volumes.mounts import Mounts, bind_subpath, link_block_device, read_file, unlink_block_devices, unmount_all
+from kubelet.volumes.local_path_store import LocalPathVolumeStore
+from kubelet.volumes.mounts import (
+    MountOperations,
+    bind_subpath,
+    link_block_device,
+    read_file,
+    unlink_block_devices,
+    unmount_all,
+)
 from kubelet.volumes.ownership import apply_fs_group
-from kubelet.volumes.payload import VolumeError, VolumePendingError, is_payload_volume, pod_object_refs, volume_payload
 from kubelet.volumes.persistent_volumes import (
     HOST_PATH,
     ClaimedVolume,
     check_host_path,
-    is_claimed,
+    is_pvc_csi_or_nfs_volume,
     mount_claimed_volumes,
 )
 from kubelet.volumes.projected_credentials import ProjectedCredentials
-from kubelet.volumes.standard import StandardVolumes
+from kubelet.volumes.projected_files import (
+    VolumeError,
+    VolumePendingError,
+    has_projected_files,
+    pod_object_refs,
+    volume_payload,
+)
 from skiff_pb.cri import runtime_pb2 as cri
 
 #: The default root directory of upstream's kubelet.
@@ -53,7 +66,7 @@ SUBPATHS = "volume-subpaths"
 _PROPAGATION = {"HostToContainer": cri.PROPAGATION_HOST_TO_CONTAINER, "Bidirectional": cri.PROPAGATION_BIDIRECTIONAL}
 
 
-class Mounter(Mounts, Protocol):
+class Mounter(MountOperations, Protocol):
     def mount_tmpfs(self, target: str, size: int | None = None) -> None: ...
     def mount_hugetlbfs(self, target: str, page_size: int, size: int | None = None) -> None: ...
 
@@ -64,13 +77,13 @@ class VolumeManager:
     def __init__(
         self,
         root: Path,
-        api: Api,
+        api: ApiServerClient,
         config_objects: ConfigObjectCache,
         credentials: ProjectedCredentials,
         node: Callable[[], NodeProperties],
         mounter: Mounter,
         csi: CsiMounter,
-        standard: StandardVolumes | None = None,
+        standard: LocalPathVolumeStore | None = None,
     ) -> None:
         self._root = root
         self._api = api
@@ -113,7 +126,7 @@ class VolumeManager:
         except VolumeError as error:
             errors.append(error)
         payloads: dict[str, dict[str, FileProjection]] = {}
-        for payload_volume in filter(is_payload_volume, used_volumes):
+        for payload_volume in filter(has_projected_files, used_volumes):
             try:
                 payloads[payload_volume.name] = volume_payload(
                     pod,
@@ -129,7 +142,7 @@ class VolumeManager:
             if volume.hostPath is not None and volume.name not in self.volume_paths(pod.uid):
                 source = self._remap_host_path(volume.hostPath)
                 try:
-                    await probe(source.path, check_host_path, source)
+                    await run_isolated_with_timeout(source.path, check_host_path, source)
                 except (OSError, ValueError, VolumeError) as error:
                     errors.append(_setup_error(volume.name, error))
         paths = await run_isolated(pod.uid, self._write_volumes, pod, payloads, errors)
@@ -149,19 +162,21 @@ class VolumeManager:
                 try:
                     await self._verify(volume, self.claimed_volumes(pod.uid).get(volume.name))
                 except (OSError, ValueError, VolumeError) as error:
-                    raise ConfigError(f'volume "{volume.name}" is not available: {error}') from error
+                    raise ContainerConfigError(f'volume "{volume.name}" is not available: {error}') from error
 
     async def _verify(self, volume: Volume, claimed: ClaimedVolume | None) -> None:
         source = claimed.host_path if claimed else None
         if volume.hostPath:
             source = self._remap_host_path(volume.hostPath)
         if source is not None:
-            await probe(source.path, os.path.exists, source.path)  # without a type, nothing else would notice a hang
-            await probe(source.path, check_host_path, source)
+            await run_isolated_with_timeout(
+                source.path, os.path.exists, source.path
+            )  # without a type, nothing else would notice a hang
+            await run_isolated_with_timeout(source.path, check_host_path, source)
         elif claimed is not None:
             if await self._has_lost_mount(claimed):
                 raise VolumeError(f"{claimed.path} is no longer mounted")
-            await probe(claimed.path, os.stat, claimed.path)
+            await run_isolated_with_timeout(claimed.path, os.stat, claimed.path)
 
     async def _has_lost_mount(self, claimed: ClaimedVolume) -> bool:
         return claimed.is_kubelet_mount and not await self._disks.is_mounted(claimed.path)
@@ -203,7 +218,7 @@ class VolumeManager:
 
     async def _ensure_claimed_mounted(self, pod: Pod, used: Sequence[Volume]) -> None:
         """Mounts PVC, CSI and NFS volumes; again only for a CSI republish, a lost mount or an ephemeral container."""
-        claims = {volume.name for volume in used if is_claimed(pod, volume)}
+        claims = {volume.name for volume in used if is_pvc_csi_or_nfs_volume(pod, volume)}
         intact = {
             name for name, claimed in self.claimed_volumes(pod.uid).items() if not await self._has_lost_mount(claimed)
         }
@@ -237,7 +252,7 @@ class VolumeManager:
             raise VolumeError("no volume plugin of this node supports the volume")
         empty_dir = volume.emptyDir or EmptyDir()
         medium = empty_dir.medium or medium
-        size = int_value(empty_dir.sizeLimit or 0)
+        size = quantity_to_int(empty_dir.sizeLimit or 0)
         path = self.pod_dir(pod.uid) / "volumes" / f"kubernetes.io~{plugin}" / volume.name
         if plugin == "empty-dir" and volume.name in self.volume_paths(pod.uid) and is_mount_point(path):
             return str(path)  # a container may have mounted a network filesystem here
@@ -250,7 +265,7 @@ class VolumeManager:
             else:
                 # It counts as the pod's memory, so it cannot become larger than that.
                 node = self._node()
-                node_limit = int_value(node.allocatable.get("memory", node.memory_bytes))
+                node_limit = quantity_to_int(node.allocatable.get("memory", node.memory_bytes))
                 self._mounter.mount_tmpfs(
                     str(path), min(limit for limit in (node_limit, pod_cgroup(pod).memory, size) if limit)
                 )
@@ -297,11 +312,11 @@ class VolumeManager:
                 continue
             root = self.volume_paths(pod.uid).get(ref.volumeName)
             if root is None:
-                raise ConfigError(f'cannot find the volume "{ref.volumeName}" referenced by FileKeyRef')
+                raise ContainerConfigError(f'cannot find the volume "{ref.volumeName}" referenced by FileKeyRef')
             try:
                 contents[ref.volumeName, ref.path] = read_file(Path(root), ref.path, MAX_ENV_FILE_BYTES)
             except (OSError, ValueError, VolumeError) as error:
-                raise ConfigError(f"couldn't parse env file of volume {ref.volumeName!r}: {error}") from error
+                raise ContainerConfigError(f"couldn't parse env file of volume {ref.volumeName!r}: {error}") from error
         return contents
 
     def mounts(
@@ -318,13 +333,15 @@ class VolumeManager:
         """
         cri_mounts: list[cri.Mount] = []
         paths = self.volume_paths(pod.uid)
-        read_only_volumes = {volume.name for volume in pod.spec.volumes or () if is_payload_volume(volume)}
+        read_only_volumes = {volume.name for volume in pod.spec.volumes or () if has_projected_files(volume)}
         read_only_volumes |= {name for name, claimed in self.claimed_volumes(pod.uid).items() if claimed.read_only}
         for index, volume_mount in enumerate(container.volumeMounts or ()):
             try:
-                sub_path = expand(volume_mount.subPathExpr, environment, strict=True) or volume_mount.subPath
+                sub_path = (
+                    expand_env_references(volume_mount.subPathExpr, environment, strict=True) or volume_mount.subPath
+                )
             except KeyError as error:
-                raise ConfigError(f"missing value for {error.args[0]!r} in subPathExpr") from error
+                raise ContainerConfigError(f"missing value for {error.args[0]!r} in subPathExpr") from error
             mount = cri.Mount(
                 container_path=volume_mount.mountPath
                 if volume_mount.mountPath.startswith("/")
@@ -340,14 +357,14 @@ class VolumeManager:
                 continue
             source = paths.get(volume_mount.name)
             if source is None:
-                raise ConfigError(f'volume "{volume_mount.name}" is not mounted')
+                raise ContainerConfigError(f'volume "{volume_mount.name}" is not mounted')
             if sub_path:
                 target = self.pod_dir(pod.uid) / SUBPATHS / volume_mount.name / container.name / str(index)
                 try:
                     bind_subpath(Path(source), sub_path, target, volume_mount.mountPropagation == "Bidirectional")
                 except (OSError, ValueError, VolumeError) as error:
                     subject = f'volumeMount "{volume_mount.name}" of container "{container.name}"'
-                    raise ConfigError(f"failed to prepare subPath for {subject}: {error}") from error
+                    raise ContainerConfigError(f"failed to prepare subPath for {subject}: {error}") from error
                 source = str(target)
             mount.host_path = source
             mount.readonly = volume_mount.readOnly or volume_mount.name in read_only_volumes
@@ -448,9 +465,9 @@ def _page_size(pod: Pod, medium: str) -> int:
     names = {
         name for requirements in resources for name in requirements.requests or () if name.startswith("hugepages-")
     }
-    sizes = {int_value(name.removeprefix("hugepages-")) for name in names}
+    sizes = {quantity_to_int(name.removeprefix("hugepages-")) for name in names}
     if medium != "HugePages":
-        sizes &= {int_value(medium.removeprefix("HugePages-"))}
+        sizes &= {quantity_to_int(medium.removeprefix("HugePages-"))}
     if len(sizes) > 1:
         raise VolumeError(f"medium: {medium} can't be used if container requests multiple huge page sizes")
     if not sizes:

@@ -13,13 +13,13 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.quantity import ZERO, Quantity
 from component_base.rng import uuid4
-from kubeclient.contracts.devices import Constraint, DeviceClass, DeviceSubRequest, ResourceClaim
+from kubeclient.contracts.devices import DeviceClass, DeviceConstraint, DeviceSubRequest, ResourceClaim
 from scheduler.devices.pools import (
     AllocatedDevices,
     CandidateDevice,
     CapacityAmounts,
     Counters,
-    Pool,
+    ResourcePool,
     consumed_capacity,
     consumed_counters,
 )
@@ -45,7 +45,7 @@ def matches_request(request: str, names: Sequence[str]) -> bool:
     return not names or not {request, request.partition("/")[0]}.isdisjoint(names)
 
 
-class SearchLimitError(Exception):
+class DeviceSearchLimitError(Exception):
     """The allocator gave up before it had tried all combinations of devices."""
 
 
@@ -71,7 +71,7 @@ class Allocator:
     allocated: AllocatedDevices
     selects: DeviceMatcher
     #: What is left of the counters that the devices of a pool share.
-    free_counters: Callable[[Pool], Counters]
+    free_counters: Callable[[ResourcePool], Counters]
     #: What remains of MAX_TRIES, plus the free attempts.
     tries_left: int = MAX_TRIES
     _chosen: list[list[SelectedDevice]] = field(default_factory=list)
@@ -83,7 +83,7 @@ class Allocator:
     def run(self) -> list[list[SelectedDevice]] | None:
         """Returns the selected devices of each ResourceClaim, or None if the node lacks them.
 
-        Raises `SearchLimitError`, `AllocationError`, and whatever `selects` raises.
+        Raises `DeviceSearchLimitError`, `AllocationError`, and whatever `selects` raises.
         """
         self._chosen = [[] for _ in self.claims]
         requests = sum(len(request.choices) for claim in self.claims for request in claim.spec.devices.requests or ())
@@ -149,7 +149,7 @@ class Allocator:
             remaining[key] -= 1
             self.tries_left -= 1
             if self.tries_left < 0:
-                raise SearchLimitError
+                raise DeviceSearchLimitError
             if self._try_device(claim_index, name, sub_request, self.candidates[index]):
                 if self._allocate_devices(claim_index, request_index, name, sub_request, missing - 1, index + 1):
                     return True
@@ -258,7 +258,7 @@ class Allocator:
         return all(needed.get(key, ZERO) <= free for key, free in self.free_counters(candidate.pool).items())
 
 
-def _satisfies_constraint(constraint: Constraint, chosen: Sequence[SelectedDevice]) -> bool:
+def _satisfies_constraint(constraint: DeviceConstraint, chosen: Sequence[SelectedDevice]) -> bool:
     """Whether the devices have the same value of an attribute, or each another, as the constraint demands."""
     attribute = constraint.matchAttribute or constraint.distinctAttribute
     if attribute is None:

@@ -14,7 +14,7 @@ CapacityAmounts = Mapping[str, Quantity]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Pool:
+class ResourcePool:
     """The newest generation of a resource pool. Slices are sorted by name, the order in which drivers
     want them used.
     """
@@ -53,7 +53,7 @@ class CandidateDevice:
     id: DeviceId
     device: Device
     slice: SliceSpec
-    pool: Pool
+    pool: ResourcePool
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class AllocatedDevices:
                 del ref_counts[result.id]
 
 
-def current_pools(slices: Iterable[ResourceSlice]) -> list[Pool]:
+def current_pools(slices: Iterable[ResourceSlice]) -> list[ResourcePool]:
     """Groups ResourceSlices into pools of the newest generation, in allocation order: by driver and name."""
     by_pool: dict[tuple[str, str], list[ResourceSlice]] = defaultdict(list)
     for s in slices:
@@ -95,11 +95,13 @@ def current_pools(slices: Iterable[ResourceSlice]) -> list[Pool]:
     for key, pool_slices in sorted(by_pool.items()):
         generation = max(s.spec.pool.generation for s in pool_slices)
         current = [s for s in pool_slices if s.spec.pool.generation == generation]
-        pools.append(Pool(*key, [s.spec for s in sorted(current, key=lambda s: s.metadata.name)]))
+        pools.append(ResourcePool(*key, [s.spec for s in sorted(current, key=lambda s: s.metadata.name)]))
     return pools
 
 
-def candidate_devices(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple[list[CandidateDevice], str]:
+def candidate_devices(
+    pools: Iterable[ResourcePool], node: str, labels: Mapping[str, str]
+) -> tuple[list[CandidateDevice], str]:
     """Returns the devices that a node can use, and a message about a currently unusable pool of the node, or "".
 
     Devices with binding conditions come last, as they may prove unusable.
@@ -135,7 +137,7 @@ def _is_accessible(source: SliceSpec | Device, node: str, labels: Mapping[str, s
     return source.allNodes or source.nodeName == node
 
 
-def free_counters(pool: Pool, allocated: AllocatedDevices) -> Counters:
+def free_counters(pool: ResourcePool, allocated: AllocatedDevices) -> Counters:
     """Returns the pool's shared counters minus the consumption of allocated devices (KEP-4815)."""
     remaining = {
         (shared.name, name): Quantity.parse(counter["value"])

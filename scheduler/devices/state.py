@@ -13,13 +13,13 @@ from kubeclient.contracts import devices
 from kubeclient.informer import InformerFactory
 from scheduler.arrays import Mask
 from scheduler.devices.allocator import SelectedDevice
-from scheduler.devices.extended import ExtendedClaim
-from scheduler.devices.pools import AllocatedDevices, Pool, current_pools
+from scheduler.devices.extended_resource_claims import ExtendedResourceClaim
+from scheduler.devices.pools import AllocatedDevices, ResourcePool, current_pools
 from scheduler.queue import DEVICE_CLASS_CHANGED, DEVICES_CHANGED
 
 
 @dataclass(frozen=True)
-class Reservation:
+class ResourceClaimReservation:
     """An update that must be written to a ResourceClaim before its pod is bound.
 
     It adds the pod to reservedFor, and sets the allocation if the claim has none.
@@ -28,7 +28,7 @@ class Reservation:
     claim: devices.ResourceClaim
     allocation: Obj | None = None
     #: The claim is to be created first.
-    extended: ExtendedClaim | None = None
+    extended: ExtendedResourceClaim | None = None
 
     @cached_property
     def results(self) -> Sequence[devices.DeviceResult]:
@@ -46,17 +46,17 @@ class CachedAllocations:
     nodes_by_pool: dict[tuple[str, str], set[str]] = field(default_factory=dict)
 
 
-class DeviceState:
+class DraCache:
     def __init__(self, informers: InformerFactory) -> None:
         self.claims = informers.informer_for(devices.CLAIMS, devices.ResourceClaim)
         self._classes = informers.informer_for(devices.DEVICE_CLASSES, devices.DeviceClass)
         self._slices = informers.informer_for(devices.SLICES, devices.ResourceSlice)
         self._rules = informers.informer_for(devices.TAINT_RULES, devices.DeviceTaintRule)
         #: By claim UID: assumed allocations that are not written yet, and allocations observed in the API.
-        self._pending: dict[str, Reservation] = {}
+        self._pending: dict[str, ResourceClaimReservation] = {}
         self._observed: dict[str, Sequence[devices.DeviceResult]] = {}
         #: The present pools by the name of their only node, "" for the others; None if they have changed.
-        self._pools_by_node: dict[str, list[Pool]] | None = None
+        self._pools_by_node: dict[str, list[ResourcePool]] | None = None
         self.allocated = AllocatedDevices()
         self.allocation_cache: dict[Hashable, CachedAllocations] = {}
         self.claims.add_index("extended", _pods_with_extended)
@@ -116,7 +116,7 @@ class DeviceState:
         """Returns the extended-resource ResourceClaim of the pod with this UID, or None."""
         return next(iter(self.claims.by_index("extended", pod_uid)), None)
 
-    def pools(self, node: str) -> Sequence[Pool]:
+    def pools(self, node: str) -> Sequence[ResourcePool]:
         """Returns the resource pools that may have devices for the node."""
         if self._pools_by_node is None:
             self._pools_by_node = {}
@@ -168,14 +168,14 @@ class DeviceState:
     def is_pending(self, claim: devices.ResourceClaim) -> bool:
         return claim.metadata.uid in self._pending
 
-    def assume(self, reservations: Sequence[Reservation]) -> None:
+    def assume(self, reservations: Sequence[ResourceClaimReservation]) -> None:
         for reservation in reservations:
             if reservation.allocation is not None:
                 self._drop_pending(_pending_key(reservation))
                 self._update_allocated(reservation.results, 1)
                 self._pending[_pending_key(reservation)] = reservation
 
-    async def forget(self, reservations: Sequence[Reservation], written: Sequence[int]) -> bool:
+    async def forget(self, reservations: Sequence[ResourceClaimReservation], written: Sequence[int]) -> bool:
         """Drops the in-memory (assumed) device allocations of `reservations`, and returns whether that frees any
         devices.
 
@@ -188,7 +188,7 @@ class DeviceState:
         return bool(keys)
 
 
-def _pending_key(reservation: Reservation) -> str:
+def _pending_key(reservation: ResourceClaimReservation) -> str:
     """The claim's uid; that of the pod for a claim that does not exist yet."""
     meta = reservation.claim.metadata
     return meta.uid or meta.ownerReferences[0].uid

@@ -13,13 +13,13 @@ from scheduler.devices.allocator import (
     MAX_TRIES,
     AllocationError,
     Allocator,
-    SearchLimitError,
+    DeviceSearchLimitError,
     SelectedDevice,
     build_allocation,
 )
-from scheduler.devices.extended import ExtendedClaim, build_extended_claim
+from scheduler.devices.extended_resource_claims import ExtendedResourceClaim, build_extended_claim
 from scheduler.devices.pools import CandidateDevice, candidate_devices, free_counters
-from scheduler.devices.state import CachedAllocations, DeviceState, Reservation
+from scheduler.devices.state import CachedAllocations, DraCache, ResourceClaimReservation
 from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult, normalize_scores
 from scheduler.pod_info import PodInfo
@@ -50,12 +50,12 @@ class UnusableClaimError(Exception):
 class DynamicResources:
     name = "DynamicResources"
 
-    def __init__(self, state: DeviceState) -> None:
+    def __init__(self, state: DraCache) -> None:
         self._state = state
         #: What the last filtered pod would get, by node.
         self._last_allocations: tuple[str, dict[str, list[list[SelectedDevice]]]] = ("", {})
         #: And the claim for its extended resources there.
-        self._extended_claim_for: Callable[[str], ExtendedClaim | None] = lambda node: None
+        self._extended_claim_for: Callable[[str], ExtendedResourceClaim | None] = lambda node: None
 
     def is_dra_resource(self, resource: str) -> bool:
         """Returns whether a DRA DeviceClass provides the extended resource `resource` on nodes that have no device
@@ -102,7 +102,7 @@ class DynamicResources:
             lambda names: build_extended_claim(pod.pod, {name: self._state.extended_resources[name] for name in names})
         )
 
-        def extended_claim_on(node: str) -> ExtendedClaim | None:
+        def extended_claim_on(node: str) -> ExtendedResourceClaim | None:
             names = tuple(
                 name for name in resources if not table.column(table.allocatable, name).item(table.rows[node])
             )
@@ -137,7 +137,7 @@ class DynamicResources:
                         cached.allocations[node] = chosen
                     else:
                         rejection = INVALID_POOLS if allocator.pool_error.endswith("invalid") else CANNOT_ALLOCATE
-                except SearchLimitError:
+                except DeviceSearchLimitError:
                     rejection = SEARCH_LIMIT_REACHED
                 except errors.OutOfBudgetError:
                     return FilterResult(prefilter_reason="device selectors exceed the CEL cost limit")
@@ -171,7 +171,7 @@ class DynamicResources:
             scores[table.rows[node]] = sum(map(_subrequest_score, unallocated, chosen))
         return normalize_scores(scores, feasible)
 
-    def reservations(self, pod: PodInfo, node: str) -> list[Reservation]:
+    def reservations(self, pod: PodInfo, node: str) -> list[ResourceClaimReservation]:
         """Returns the ResourceClaim updates needed to bind the pod to `node`, which just passed the filter."""
         if self._last_allocations[0] != pod.uid:
             return []
@@ -179,12 +179,14 @@ class DynamicResources:
         result = []
         for claim in self._get_pod_claims(pod):
             if claim.status.allocation is None:
-                result.append(Reservation(claim, build_allocation(claim, next(chosen), self._state.classes, node)))
+                result.append(
+                    ResourceClaimReservation(claim, build_allocation(claim, next(chosen), self._state.classes, node))
+                )
             elif not claim.is_reserved_for(pod.uid):
-                result.append(Reservation(claim))
+                result.append(ResourceClaimReservation(claim))
         if (extended := self._extended_claim_for(node)) is not None:
             allocated = build_allocation(extended.claim, next(chosen), self._state.classes, node)
-            result.append(Reservation(extended.claim, allocated, extended))
+            result.append(ResourceClaimReservation(extended.claim, allocated, extended))
         return result
 
     def claims_with_binding_conditions(
@@ -247,7 +249,7 @@ def _device_matches(
         device = candidate.device
         device_fields = candidate.id[0], device.attributes, device.capacity, device.allowMultipleAllocations
 
-        def matches_all(selectors: Sequence[devices.Selector], source: str) -> bool:
+        def matches_all(selectors: Sequence[devices.DeviceSelector], source: str) -> bool:
             for index, selector in enumerate(selectors):
                 try:
                     if not device_matches(selector.cel.expression, *device_fields, budget):

@@ -12,9 +12,9 @@ from scheduler.arrays import Ints, Mask, Scores, np
 from scheduler.cache import Cache
 from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
-from scheduler.pod_counts import PlacedTerm, PodQuery
-from scheduler.pod_info import HARD_AFFINITY_WEIGHT, PodInfo, preferred_terms, required_terms
-from scheduler.views import PodTerm
+from scheduler.pod_counts import PodQuery, ScheduledAffinityTerm
+from scheduler.pod_info import HARD_AFFINITY_WEIGHT, PodInfo, preferred_affinity_terms, required_affinity_terms
+from scheduler.views import PodAffinityTerm
 
 NamespaceLabels = Callable[[str], Mapping[str, str]]
 
@@ -23,7 +23,7 @@ ANTI_AFFINITY_VIOLATED = "node(s) didn't match pod anti-affinity rules"
 EXISTING_ANTI_AFFINITY_VIOLATED = "node(s) didn't satisfy existing pods anti-affinity rules"
 
 
-def term_matches(term: PodTerm, owner: PodInfo, other: PodInfo, labels_of: NamespaceLabels) -> bool:
+def term_matches(term: PodAffinityTerm, owner: PodInfo, other: PodInfo, labels_of: NamespaceLabels) -> bool:
     """Returns whether the pod `other` matches an affinity term of the pod `owner`."""
     namespace = other.pod.metadata.namespace
     namespaces = term.namespaces
@@ -67,7 +67,7 @@ class InterPodAffinity:
         result.add(AFFINITY_NOT_MATCHED, table.live & self._affinity_unsatisfied(pod, table))
         anti_affinity = [
             (ANTI_AFFINITY_VIOLATED, term, self._count_matching_pods([term], pod)[0])
-            for term in required_terms(affinity, anti=True)
+            for term in required_affinity_terms(affinity, anti=True)
         ]
         anti_affinity += [
             (EXISTING_ANTI_AFFINITY_VIOLATED, existing.term, existing.counts) for existing in existing_anti_affinity
@@ -78,12 +78,12 @@ class InterPodAffinity:
             )
         return result
 
-    def _existing_terms_matching(self, pod: PodInfo) -> list[PlacedTerm]:
+    def _existing_terms_matching(self, pod: PodInfo) -> list[ScheduledAffinityTerm]:
         candidates = self.cache.pod_counts.affinity_terms.candidates_for(pod)
         return [existing for existing in candidates if term_matches(existing.term, existing.owner, pod, self.labels_of)]
 
     def _affinity_unsatisfied(self, pod: PodInfo, table: NodeTable) -> Mask:
-        terms = required_terms(pod.pod.spec.affinity, anti=False)
+        terms = required_affinity_terms(pod.pod.spec.affinity, anti=False)
         unsatisfied = np.zeros(table.size, dtype=np.bool_)
         if not terms:
             return unsatisfied
@@ -96,12 +96,12 @@ class InterPodAffinity:
                 unsatisfied |= (table.domain_ids(term.topologyKey) if is_first else matching) == 0
         return unsatisfied
 
-    def _count_matching_pods(self, terms: Sequence[PodTerm], pod: PodInfo) -> list[Ints]:
+    def _count_matching_pods(self, terms: Sequence[PodAffinityTerm], pod: PodInfo) -> list[Ints]:
         """Returns per node the number of pods that match all `terms`.
 
         As in upstream, a single pod must match them all.
         """
-        labels = selectors.exact_labels(terms[0].labelSelector)
+        labels = selectors.labels_required_by_selector(terms[0].labelSelector)
         key = ("near", *map(pod.term_key, terms))
         labels_of = self.labels_of
         query = PodQuery(key, labels, lambda other: all(term_matches(term, pod, other, labels_of) for term in terms))
@@ -110,7 +110,7 @@ class InterPodAffinity:
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         weighted = [
             (weight, term, self._count_matching_pods([term], pod)[0])
-            for term, weight in preferred_terms(pod.pod.spec.affinity)
+            for term, weight in preferred_affinity_terms(pod.pod.spec.affinity)
         ]
         if weighted or not self.ignorePreferredTermsOfExistingPods:
             for existing in self._existing_terms_matching(pod):

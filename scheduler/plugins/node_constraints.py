@@ -73,7 +73,7 @@ class NodeAffinity:
             return None
         scores = np.zeros(table.size)
         for preferred in (*pod_terms, *self._preferred):
-            scores += selectors.term_mask(preferred.preference, table) * float(preferred.weight)
+            scores += selectors.node_selector_term_mask(preferred.preference, table) * float(preferred.weight)
         return normalize_scores(scores, feasible)
 
 

@@ -155,7 +155,7 @@ class PodTopologySpread:
             return is_counted and selectors.matches(selector, meta.labels)
 
         key = ("spread", namespace, msgspec.json.encode(selector))
-        return self.cache.count_matching(PodQuery(key, selectors.exact_labels(selector), matches))
+        return self.cache.count_matching(PodQuery(key, selectors.labels_required_by_selector(selector), matches))
 
 
 def _nodes_with_topology_labels(constraints: Sequence[SpreadConstraint], table: NodeTable) -> Mask:

@@ -12,7 +12,7 @@ from itertools import chain
 
 import msgspec
 
-from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement
+from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, SelectorRequirement
 from kubeclient.contracts import volumes
 from scheduler import selectors
 from scheduler.arrays import Mask, Scores, np
@@ -211,7 +211,9 @@ def _best_volume_per_node(
         seen[affinity_key] += 1
         if seen[affinity_key] > len(earlier) + 1:  # these nodes have had a better volume for each claim
             continue
-        rows_by_term = [selectors.term_rows(term, table) for term in required.nodeSelectorTerms] if required else []
+        rows_by_term = (
+            [selectors.node_rows_matching_term(term, table) for term in required.nodeSelectorTerms] if required else []
+        )
         for row in chain(*rows_by_term) if required else table.rows.values():
             if row not in best and all(other.existing.get(row) is not volume for other in earlier):
                 best[row] = volume
@@ -223,7 +225,8 @@ def _provisionable_nodes(storage_class: volumes.StorageClass | None, table: Node
     if storage_class is None or storage_class.provisioner == NO_PROVISIONER:
         return table.mask(())
     terms = [
-        [Requirement(e.key, "In", e.values) for e in t.matchLabelExpressions] for t in storage_class.allowedTopologies
+        [SelectorRequirement(e.key, "In", e.values) for e in t.matchLabelExpressions]
+        for t in storage_class.allowedTopologies
     ]
     return selectors.selector_mask(NodeSelector(list(map(NodeSelectorTerm, terms))) if terms else None, table)
 

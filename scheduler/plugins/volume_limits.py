@@ -5,7 +5,7 @@ attached. VolumeZone: a volume whose labels name a zone or region is used there.
 from collections import Counter
 from collections.abc import Mapping
 
-from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement
+from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, SelectorRequirement
 from scheduler import selectors
 from scheduler.arrays import np
 from scheduler.cache import Cache
@@ -120,13 +120,15 @@ class VolumeZone:
             return FilterResult()
         matching = table.live.copy()
         for label, values in topologies:
-            mask = selectors.requirement_mask(Requirement(label, "In", values), table)
+            mask = selectors.requirement_mask(SelectorRequirement(label, "In", values), table)
             if LABELS[label] != label:
-                lacks_label = selectors.requirement_mask(Requirement(label, "DoesNotExist"), table)
-                mask |= lacks_label & selectors.requirement_mask(Requirement(LABELS[label], "In", values), table)
+                lacks_label = selectors.requirement_mask(SelectorRequirement(label, "DoesNotExist"), table)
+                mask |= lacks_label & selectors.requirement_mask(
+                    SelectorRequirement(LABELS[label], "In", values), table
+                )
             matching &= mask
         # Nodes without any such label belong to a cluster without zones.
-        has_topology = NodeSelector([NodeSelectorTerm([Requirement(label, "Exists")]) for label in LABELS])
+        has_topology = NodeSelector([NodeSelectorTerm([SelectorRequirement(label, "Exists")]) for label in LABELS])
         return FilterResult({ZONE_CONFLICT: selectors.selector_mask(has_topology, table) & ~matching})
 
     def _pv_topologies(self, key: str) -> list[tuple[str, list[str]]]:

@@ -25,7 +25,7 @@ PROTOCOL_HEADER = "Sec-WebSocket-Protocol"
 PONG_INTERVAL_BYTES = 128 << 10
 
 
-def reset(writer: asyncio.StreamWriter) -> None:
+def reset_tcp_connection(writer: asyncio.StreamWriter) -> None:
     """Aborts a connection that is still open with a TCP reset: the peer sees an error instead of end of file."""
     if not writer.is_closing():
         with contextlib.suppress(OSError):
@@ -33,7 +33,7 @@ def reset(writer: asyncio.StreamWriter) -> None:
         writer.transport.abort()
 
 
-async def write(writer: asyncio.StreamWriter, data: bytes) -> None:
+async def write_and_drain(writer: asyncio.StreamWriter, data: bytes) -> None:
     """Writes and drains. Raises ConnectionError if the peer has gone, where uvloop would raise RuntimeError."""
     if writer.is_closing():
         raise ConnectionResetError("the client has gone")
@@ -70,7 +70,7 @@ class ConnectionPipe:
             return b""
 
     async def send(self, data: bytes) -> None:
-        await write(self._writer, data)
+        await write_and_drain(self._writer, data)
 
     async def close(self) -> None:
         if not self._writer.is_closing():

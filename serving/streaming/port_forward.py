@@ -10,8 +10,8 @@ from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Sequence
 
 from component_base.task_groups import background_tasks
-from component_base.tasks import first_of
-from serving.streaming.pipes import READ_SIZE, WebSocketPipe, reset, write
+from component_base.tasks import wait_for_first
+from serving.streaming.pipes import READ_SIZE, WebSocketPipe, reset_tcp_connection, write_and_drain
 from serving.streaming.spdy_session import SpdySession, SpdyStream
 
 Connect = Callable[[int], Awaitable[tuple[StreamReader, StreamWriter]]]
@@ -53,7 +53,7 @@ async def _forward_pair(data: SpdyStream, error: SpdyStream, connect: Connect) -
     except (OSError, ValueError) as failure:
         await error.write(f"error forwarding port {data.headers.get('port', '')}: {failure}".encode())
     else:
-        await first_of(_copy(data, error, reader, writer), data.was_reset.wait())
+        await wait_for_first(_copy(data, error, reader, writer), data.was_reset.wait())
     await data.finish()
     await error.finish()
     # Input that nobody takes would stop the whole session, and a stream counts as open until its end was read.
@@ -67,7 +67,7 @@ async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, write
     async def upload() -> bool:
         with contextlib.suppress(OSError, RuntimeError):
             while chunk := await data.read():
-                await write(writer, chunk)
+                await write_and_drain(writer, chunk)
             if data.is_complete:
                 writer.write_eof()
                 return True
@@ -86,7 +86,7 @@ async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, write
     except ConnectionError as failure:
         await error.write(str(failure).encode())
     finally:
-        reset(writer)
+        reset_tcp_connection(writer)
 
 
 async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], connect: Connect) -> None:
@@ -110,7 +110,7 @@ async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], co
             channel, payload = message
             if writer := writers.get(channel):
                 with contextlib.suppress(ConnectionError):  # this port has ended, others may go on
-                    await write(writer, payload)
+                    await write_and_drain(writer, payload)
         for writer in writers.values():
             writer.close()  # which also ends reading
 

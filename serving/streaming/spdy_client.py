@@ -9,7 +9,7 @@ from serving.streaming.spdy import SYN_STREAM, SpdyConnection
 from serving.streaming.spdy_session import SpdySession, SpdyStream
 
 
-class ClientConnection(SpdyConnection):
+class SpdyClientConnection(SpdyConnection):
     _peer_parity = 0
     _next_id = 1
 
@@ -26,10 +26,10 @@ class ClientConnection(SpdyConnection):
         return stream_id
 
 
-class ClientSession(SpdySession):
+class SpdyClientSession(SpdySession):
     def __init__(self, pipe: BytePipe) -> None:
         super().__init__(pipe)
-        self.connection = self._client = ClientConnection()
+        self.connection = self._client = SpdyClientConnection()
 
     async def open(self, headers: Mapping[str, str]) -> SpdyStream:
         stream = SpdyStream(self, self._client.open_stream(headers), headers)

@@ -115,7 +115,7 @@ class SpdySession:
         finally:
             for stream in list(self._streams.values()):
                 stream.incoming.end()
-            put_newest(self._accepted, None)
+            put_dropping_oldest(self._accepted, None)
 
     async def accept(self) -> SpdyStream | None:
         return await self._accepted.get()
@@ -163,7 +163,7 @@ class SpdySession:
                     target.incoming.end()
 
 
-def put_newest(queue: asyncio.Queue[Any], item: Any) -> None:
+def put_dropping_oldest(queue: asyncio.Queue[Any], item: Any) -> None:
     """Enqueues without waiting, dropping the oldest item if the queue is full. For terminal sizes and end markers."""
     if queue.full():
         queue.get_nowait()

@@ -12,23 +12,23 @@ from contextlib import suppress
 
 from component_base.rng import system_rng
 from etcd_raft.front import settings as etcd
-from etcd_raft.front.monitoring import Monitoring
+from etcd_raft.front.monitoring import MonitoringEndpoints
 from etcd_raft.store.machine import StoreMachine
 from simcluster.bytecode_cache import ImportCache
 from simcluster.clock import ClusterClock
 from simcluster.envtest.program import RESTART, peer_credentials
-from simcluster.memory_transport import ClusterLoop
-from simcluster.store import SingleMember, start_datastore
+from simcluster.memory_transport import ForkableEventLoop
+from simcluster.store import InMemoryEtcdMember, start_datastore
 
 
 def run(stub: socket.socket, import_cache: ImportCache) -> None:
     """Runs the control plane and never returns. `stub` is the connection from the `etcd` stub."""
-    loop = ClusterLoop()
+    loop = ForkableEventLoop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(_run(loop, stub, import_cache))
 
 
-async def _run(loop: ClusterLoop, stub: socket.socket, import_cache: ImportCache) -> None:
+async def _run(loop: ForkableEventLoop, stub: socket.socket, import_cache: ImportCache) -> None:
     flags, (apiservers,) = receive_flags(stub)
     settings = etcd.parse(["--allow-plaintext", *flags])  # Java's kube-api-test listens on all addresses
     os.umask(0o077)
@@ -50,7 +50,7 @@ async def _run(loop: ClusterLoop, stub: socket.socket, import_cache: ImportCache
 
     loop.add_reader(stub, save_and_exit)
     store = start_datastore(loop, clock, system_rng(), machine)
-    store.http_handler = Monitoring(SingleMember(machine), lambda: b"").handle
+    store.http_handler = MonitoringEndpoints(InMemoryEtcdMember(machine), lambda: b"").handle
     for address in settings.listen_client:
         store.add_listener(address.target, settings.client_tls if address.is_tls else None)
     await store.start()

@@ -30,7 +30,7 @@ def main(packages: str, executable: str, *flags: str) -> int:
     etcd_port = found[1] if found else ":2379"  # Abstract socket names are per network namespace, like ports.
     if executable.endswith("kube-apiserver"):
         for _ in range(100):  # Java's kube-api-test starts both at once
-            if (status := delegate(etcd_port, flags, parent_fd)) != NO_LISTENER:
+            if (status := delegate_to_cluster_process(etcd_port, flags, parent_fd)) != NO_LISTENER:
                 break
             time.sleep(0.05)
         else:
@@ -43,7 +43,7 @@ def main(packages: str, executable: str, *flags: str) -> int:
     fork_server_name = (
         f"{os.stat('/proc/self/ns/mnt').st_ino}-{file_stat.st_dev}-{file_stat.st_ino}-{file_stat.st_mtime_ns}"
     )
-    while (status := delegate(fork_server_name, flags, parent_fd, apiservers.fileno())) in (
+    while (status := delegate_to_cluster_process(fork_server_name, flags, parent_fd, apiservers.fileno())) in (
         RESTART,
         NO_LISTENER,
     ) and tries < 5:
@@ -70,7 +70,7 @@ def listen(name: str) -> socket:
     return listener
 
 
-def delegate(name: str, flags: tuple[str, ...], parent_fd: int, *extra_fds: int) -> int:
+def delegate_to_cluster_process(name: str, flags: tuple[str, ...], parent_fd: int, *extra_fds: int) -> int:
     """Sends flags and file descriptors to the process that listens on the socket `name`.
 
     Returns an exit status once that process or the test process has exited.

@@ -1,7 +1,7 @@
 """Creates, runs and removes a cluster on this host: settings, certificates, processes, add-ons.
 
-Start with `config/plan.py` (the components, their flags and their order), `supervisor/daemon.py` (keeps them running)
-and the lists of phases at the end of `phases/startup.py`, `phases/join.py` and `phases/teardown.py`.
+Start with `config/component_processes.py` (the components, their flags and their order), `supervisor/daemon.py` (keeps
+them running) and the lists of phases at the end of `phases/startup.py`, `phases/join.py` and `phases/teardown.py`.
 """
 
-from skiff import packages  # noqa: F401 - makes sibling packages importable in a wheel
+from skiff import bundled_packages  # noqa: F401 - makes sibling packages importable in a wheel

@@ -10,11 +10,11 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.hosts import is_local_ip
 from component_base.pki import LEAF_DAYS
-from skiff.cluster.config.plan import UNPRIVILEGED
+from skiff.cluster.config.component_processes import UNPRIVILEGED
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import fallback_address, node_ip, preflight, storage
+from skiff.cluster.host import fallback_address, node_ip, preflight, storage_checks
 from skiff.cluster.host.preflight import Finding
-from skiff.cluster.membership import versions
+from skiff.cluster.membership import node_versions
 from skiff.cluster.pki import certificates, rotation_record, worker_certificates
 from skiff.cluster.supervisor import launch, status
 
@@ -32,13 +32,13 @@ def inspect_node(layout: Layout) -> Iterator[Finding]:
     Works even if the settings file is missing.
     """
     try:
-        storage.check(layout)
+        storage_checks.check(layout)
     except SettingsError as error:
         yield Finding("data", False, "this node cannot start", str(error))
     if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):
         hint = "this node is partly stopped; run `skiff down` to finish that, or `skiff up`"
         yield Finding("supervisor", False, "shutting down", hint)
-    if names := versions.outdated(layout):
+    if names := node_versions.outdated(layout):
         detail = f"skiff's code has changed, but the old code is still running in {', '.join(names)}"
         yield Finding("version", False, detail, "`skiff upgrade` restarts them; pods keep running", fatal=False)
 
@@ -119,7 +119,7 @@ def _inspect_addresses(node: ClusterSettings) -> Iterator[Finding]:
             detail = f"{address}, a placeholder that other hosts cannot reach"
         is_explicit = address in node.explicit_node_ips
         is_pinned = is_explicit or bool(node.node_interface)
-        if not is_explicit and (new_address := node_ip.replacement(node, version)):
+        if not is_explicit and (new_address := node_ip.replacement_node_ip(node, version)):
             hint = f"`skiff up` changes it to {new_address}"
         elif is_pinned:
             hint = "bring its interface up, or change it with `skiff up --node-ip=ADDRESS` or `--node-ip=auto`"

@@ -1,3 +1,3 @@
 """The commands of `skiff`, one file each."""
 
-from skiff import packages  # noqa: F401 - makes sibling packages importable in a wheel
+from skiff import bundled_packages  # noqa: F401 - makes sibling packages importable in a wheel

@@ -15,7 +15,7 @@ from kubeclient.contracts.routes import GATEWAY_CONTROLLER, INGRESS_CONTROLLER
 from kubeclient.contracts.volumes import CLASSES as STORAGE_CLASSES
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import bootstrap_objects, gateway_api
-from skiff.cluster.addons.manifests import INGRESS_CLASSES
+from skiff.cluster.addons.bootstrap_manifests import INGRESS_CLASSES
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import preflight

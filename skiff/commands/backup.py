@@ -15,16 +15,16 @@ from component_base.durability import make_directories
 from component_base.safe_paths import disk_usage
 from kubeclient.kubeconfig import KubeConfigError
 from skiff.cluster import workflow
-from skiff.cluster.backup import archive, catalog, datastore, journal, retention, schedules, worker_passwords
+from skiff.cluster.backup import archive, catalog, datastore, file_move_journal, retention, schedules, worker_passwords
 from skiff.cluster.backup.node_backup import BackupRun
 from skiff.cluster.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
 from skiff.cluster.backup.schedules import RepositorySchedule, backup_lock
-from skiff.cluster.config import schedule, settings
+from skiff.cluster.config import backup_schedule, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import storage
+from skiff.cluster.host import storage_checks
 from skiff.cluster.supervisor import launch
 from skiff.cluster.workflow import Reporter
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 
@@ -51,7 +51,7 @@ PASSWORD_FILE = click.option(
 @click.option("--every", default="", metavar="TIME", help="Schedule backups at this interval; `never` turns them off.")
 @click.option(
     "--keep",
-    default=schedule.DEFAULT_KEEP,
+    default=backup_schedule.DEFAULT_KEEP,
     show_default=True,
     type=click.IntRange(1),
     help="Number of scheduled backups to keep.",
@@ -86,7 +86,7 @@ def backup(
     skiff backup --repository /mnt/nas/skiff --password-file pw --every 24h
     """
     layout = Layout.of(state_dir)
-    report = Progress(SystemClock()).report
+    report = ProgressPrinter(SystemClock()).report
     modes = sum(map(bool, (every, lists, now, worker)))
     if modes > 1 or (file and (repository or lists or now or worker)) or (now and repository):
         fail("these options cannot be combined; see `skiff backup --help`", 2)
@@ -137,13 +137,13 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, report: Reporter
     directory = Path(planned.folder)
     with backup_lock(layout, report):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for leftover in schedule.leftovers(planned):
-            journal.remove(leftover)
+        for leftover in backup_schedule.interrupted_backup_dirs(planned):
+            file_move_journal.remove(leftover)
         # The snapshot and the archive exist at the same time, and the datastore must still be able to write.
         shares_disk = directory.stat().st_dev == layout.state.stat().st_dev
         if shares_disk and shutil.disk_usage(directory).free < 3 * disk_usage(layout.etcd)[0]:
             fail(f"too little free space for a backup in {directory}; free some, or choose another with --every")
-        _write_file(layout, config, schedule.backup_path(planned, clock.now()), report)
+        _write_file(layout, config, backup_schedule.backup_path(planned, clock.now()), report)
         retention.rotate_files(planned, clock.now())
 
 
@@ -160,7 +160,7 @@ def _schedule_files(layout: Layout, directory: Path | None, every: str, keep: in
         planned = None
         if every != "never":
             name = os.path.abspath(directory) if directory else ""
-            planned = schedule.BackupSchedule(
+            planned = backup_schedule.BackupSchedule(
                 folder=name, node=config.node_name, every_seconds=_parse_interval(every), keep=keep
             )
             if directory is not None and directory.is_file():
@@ -186,7 +186,7 @@ def _use_repository(layout: Layout, access: RepositoryAccess, every: str, keep: 
     restic = Restic(access, layout.backup_cache / "restic", report)
     worker_passwords.check_owner(access.password, config.role, config.node_name)
     interval = _parse_interval(every) if every else 0.0
-    if Path(access.location).is_relative_to(storage.volumes_directory(layout)):
+    if Path(access.location).is_relative_to(storage_checks.volumes_directory(layout)):
         fail("--repository: it must not be inside the volumes directory", 2)
     with backup_lock(layout, report):
         if not interval:
@@ -232,7 +232,7 @@ def _list_files(layout: Layout) -> None:
         try:
             summary = archive.read_contents(path).summary
             rows.append((str(path), summary.cluster_id[:8] or "-", ",".join(sorted(summary.defects)) or "-"))
-        except archive.ArchiveError:
+        except archive.BackupArchiveError:
             rows.append((str(path), "-", "damaged"))
     print_table([("FILE", "CLUSTER", "NOTES"), *rows])
 

@@ -9,17 +9,17 @@ import click
 
 from component_base.clock import SystemClock
 from component_base.pki import write_private
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 from skiff.cluster import workflow
 from skiff.cluster.config import settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases import rotation_node, startup
-from skiff.cluster.phases.rotation import Coordinator
+from skiff.cluster.phases import key_rotation_on_node, startup
+from skiff.cluster.phases.key_rotation import KeyRotationCoordinator
 from skiff.cluster.pki import ca_rotation, certificates, encryption, external_etcd, worker_certificates
 from skiff.cluster.pki.certificates import RENEW_DAYS
 from skiff.cluster.pki.rotation_record import Rotation
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, add_deprecated_alias, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 
@@ -86,7 +86,7 @@ def certs_renew(state_dir: Path, due: bool) -> None:
         renewed = certificates.ensure(node, layout, SystemClock(), renew=renews_all)
     for name in renewed:
         click.echo(name)
-    if restarted := launch.restart_readers(layout, renewed):
+    if restarted := launch.restart_kubeconfig_users(layout, renewed):
         click.echo(f"\nRestarted with new certificates: {', '.join(restarted)}.")
     layout.renewal_marker.unlink(missing_ok=True)
     # Also if nothing was due, since the last attempt may have failed.
@@ -114,9 +114,11 @@ def certs_rotate_ca(state_dir: Path, timeout: str, grace_period: str, skip_node:
             "All kubeconfigs and tokens that are used outside the cluster stop working. Continue?", abort=True
         )
     clock = SystemClock()
-    report = Progress(clock).report
+    report = ProgressPrinter(clock).report
     _start_with_expired_cas(node, layout, report)
-    rotation = _rotate(Coordinator("ca", node, layout, clock, report, step_seconds, grace_seconds, skip_node))
+    rotation = _rotate(
+        KeyRotationCoordinator("ca", node, layout, clock, report, step_seconds, grace_seconds, skip_node)
+    )
     click.echo("\nThe CAs and the ServiceAccount key are replaced, and the old ones are no longer accepted.")
     click.echo("Hand out new kubeconfigs with `skiff kubeconfig`, and make a new backup.")
     if node.etcd_servers:
@@ -136,7 +138,11 @@ def certs_rotate_encryption_key(state_dir: Path, timeout: str) -> None:
     layout, node = require_control_plane(state_dir)
     encryption.check_rotatable(node, layout)
     clock = SystemClock()
-    _rotate(Coordinator("encryption-key", node, layout, clock, Progress(clock).report, _step_timeout(timeout)))
+    _rotate(
+        KeyRotationCoordinator(
+            "encryption-key", node, layout, clock, ProgressPrinter(clock).report, _step_timeout(timeout)
+        )
+    )
     click.echo("\nAll Secrets are encrypted with the new key. Make a new backup: earlier ones do not contain it.")
 
 
@@ -150,7 +156,7 @@ def certs_sync(state_dir: Path) -> None:
         if not acquired:
             fail("another `skiff certs sync` is running")
         try:
-            asyncio.run(rotation_node.sync(node, layout, SystemClock()))
+            asyncio.run(key_rotation_on_node.sync(node, layout, SystemClock()))
         except failures() as error:
             fail(f"credentials could not be synchronized: {error}")
     if errors := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
@@ -161,7 +167,7 @@ def _step_timeout(text: str) -> float:
     return parse_duration_flag("--timeout", text) or float("inf")
 
 
-def _rotate(coordinator: Coordinator) -> Rotation:
+def _rotate(coordinator: KeyRotationCoordinator) -> Rotation:
     if not launch.supervisor_pid(coordinator.layout):
         fail("this node is not running; `skiff up` starts it")
     try:
@@ -174,7 +180,7 @@ def _start_with_expired_cas(node: ClusterSettings, layout: Layout, report: workf
     """Makes expired CAs valid for a while, and starts the node with them. Does nothing if none has expired."""
     clock = SystemClock()
     marker = layout.pki / ca_rotation.RESTART_NEEDED
-    if expired := ca_rotation.extend_expired(layout, clock):
+    if expired := ca_rotation.extend_expired_cas(layout, clock):
         report(f"expired CAs are valid again for {ca_rotation.EXTENSION_DAYS} days: {', '.join(expired)}")
     if not marker.exists():
         return

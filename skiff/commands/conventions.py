@@ -13,7 +13,7 @@ from skiff.cluster.config.settings import DEFAULT_STATE
 from skiff.cluster.supervisor import status
 
 
-class Progress:
+class ProgressPrinter:
     """Prints progress lines with the seconds since the command started: `  1.3 s  apiserver is ready`."""
 
     def __init__(self, clock: Clock) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from component_base.clock import SystemClock
-from skiff.commands.conventions import Progress, fail
+from skiff.commands.conventions import ProgressPrinter, fail
 from skiff.commands.version_option import kubernetes_version_option
 from skiff.testing.cluster import Cluster, ClusterError
 from skiff.testing.fork_server import ForkServer
@@ -33,7 +33,7 @@ def dev(nodes: int, kubernetes_version: str, feature_gates: str, command: tuple[
     skiff dev -- pytest tests/operator      runs a command with KUBECONFIG set, then exits
     """
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    progress = Progress(SystemClock())
+    progress = ProgressPrinter(SystemClock())
     with (
         contextlib.suppress(KeyboardInterrupt),
         contextlib.closing(ForkServer("", kubernetes_version, feature_gates)) as host,

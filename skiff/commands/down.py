@@ -9,11 +9,11 @@ import click
 from component_base.clock import SystemClock
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import directories, preflight, record, removal, storage, systemd
+from skiff.cluster.host import created_resources, directories, node_file_removal, preflight, storage_checks, systemd
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.phases import teardown
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 GRACE_PERIOD = click.option(
@@ -32,7 +32,7 @@ GRACE_PERIOD = click.option(
 def down(state_dir: Path, purge: bool, grace_period: int | None, yes: bool) -> None:
     """Stop this node's pods gracefully, then its components. `skiff up` brings everything back."""
     layout = Layout.of(state_dir)
-    report = Progress(SystemClock()).report
+    report = ProgressPrinter(SystemClock()).report
     if purge:
         remove(layout, grace_period, yes)
     elif not _node_exists(layout):
@@ -58,12 +58,12 @@ def remove(layout: Layout, grace_period: int | None, yes: bool) -> None:
         return
     if not yes:
         _confirm_deletion(layout)
-    teardown.delete_node(layout, Progress(SystemClock()).report, grace_period)
+    teardown.delete_node(layout, ProgressPrinter(SystemClock()).report, grace_period)
 
 
 def _node_exists(layout: Layout) -> bool:
     preflight.require_root("stopping a cluster needs root")
-    return layout.settings.exists() or record.exists(layout) or launch.supervisor_pid(layout) != 0
+    return layout.settings.exists() or created_resources.exists(layout) or launch.supervisor_pid(layout) != 0
 
 
 def _confirm_deletion(layout: Layout) -> None:
@@ -87,12 +87,12 @@ def deletion_summary(layout: Layout) -> list[str]:
     """
     node = teardown.readable_settings(layout)
     lines = [_describe_node(node, layout)]
-    volumes = [path for path in storage.volumes_directory(layout).glob("pvc-*") if path.is_dir()]
-    keeps_volumes = removal.keeps_volumes(layout)
+    volumes = [path for path in storage_checks.volumes_directory(layout).glob("pvc-*") if path.is_dir()]
+    keeps_volumes = node_file_removal.keeps_volumes(layout)
     if volumes and not keeps_volumes:
         count = "1 volume" if len(volumes) == 1 else f"{len(volumes)} volumes"
         lines.append(f"volume data: {count}{_format_size(volumes[0].parent)} in {volumes[0].parent}")
-    trash = storage.volumes_directory(layout) / ".trash"
+    trash = storage_checks.volumes_directory(layout) / ".trash"
     if any(trash.glob("*")) and not keeps_volumes:
         lines.append(f"deleted volumes that could still be recovered, in {trash}")
     for title, directory in (

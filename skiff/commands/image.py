@@ -16,14 +16,14 @@ import click
 
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
-from cri_shim.images.built_in import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
-from cri_shim.images.dockerfile_build import Builder, BuildError
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
+from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
 from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import ImageStore, open_images
-from cri_shim.images.registry_types import Credentials, RegistryError
+from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 from kubelet.entry import docker_logins
-from skiff.cluster.config import pull_environment, settings
+from skiff.cluster.config import image_pull_environment, settings
 from skiff.cluster.config.settings import Layout
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.ctl.printing.columns import print_table
@@ -53,8 +53,8 @@ def with_image_store(handler: Callable[..., Coroutine[Any, Any, None]]) -> Calla
         if node is not None and node.container_runtime == "docker":
             fail("this node uses Docker's images: use `docker build`, `docker load` and `docker images`")
         mirrors = node.registry_mirrors if node is not None else {}
-        saved = pull_environment.load(layout)
-        overridden = pull_environment.select(os.environ)
+        saved = image_pull_environment.load(layout)
+        overridden = image_pull_environment.select(os.environ)
         os.environ.update({name: value for name, value in saved.items() if value and name not in overridden})
         try:
             asyncio.run(handler(ImageStoreOpener(layout, mirrors), **options))
@@ -62,7 +62,7 @@ def with_image_store(handler: Callable[..., Coroutine[Any, Any, None]]) -> Calla
             if error.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
                 fail(error.message)
             fail(f"containerd does not respond ({error.message}); check `skiff status`")
-        except (ArchiveError, BuildError, NoBusyboxError, RegistryError, OSError, ValueError) as error:
+        except (ArchiveError, ImageBuildError, NoBusyboxError, RegistryError, OSError, ValueError) as error:
             fail(str(error))
 
     return command
@@ -130,7 +130,7 @@ async def build(
     if not tag:
         fail("-t NAME is required, for example -t skiff.local/app:1")
     layout = opened.layout
-    builder = Builder(layout.builds, layout.builds_run, layout.containerd_root, opened.mirrors)
+    builder = BuildahImageBuilder(layout.builds, layout.builds_run, layout.containerd_root, opened.mirrors)
     file = dockerfile or Path(context, "Dockerfile")
     if not await asyncio.to_thread(file.exists):
         fail(f"there is no Dockerfile in {context}; pass one with -f, and put the context directory last")
@@ -150,10 +150,10 @@ async def pull(opened: ImageStoreOpener, names: tuple[str, ...]) -> None:
             logins = docker_logins(str(parse_reference(name)), opened.layout.kubelet, os.environ)
             async with background_tasks() as start:
                 start(_print_progress(images, name))
-                click.echo(await _pull_with_any(images, name, [Credentials(*login) for login in logins]))
+                click.echo(await _pull_with_any(images, name, [RegistryCredentials(*login) for login in logins]))
 
 
-async def _pull_with_any(images: ImageStore, name: str, logins: list[Credentials]) -> str:
+async def _pull_with_any(images: ImageStore, name: str, logins: list[RegistryCredentials]) -> str:
     for login in logins[:-1]:
         with suppress(RegistryError):
             return await images.pull(name, login)
@@ -186,8 +186,8 @@ def prune(state_dir: Path) -> None:
     """Discard the layers that `skiff image build` has cached. Images are kept, and the cluster need not run."""
     layout = Layout.of(state_dir)
     try:
-        freed = Builder(layout.builds, layout.builds_run, layout.containerd_root, {}).prune()
-    except (BuildError, OSError) as error:
+        freed = BuildahImageBuilder(layout.builds, layout.builds_run, layout.containerd_root, {}).prune()
+    except (ImageBuildError, OSError) as error:
         fail(f"cannot discard the build cache: {error}")
     click.echo(f"Freed {freed / 1e6:.1f} MB of build cache.")
 

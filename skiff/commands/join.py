@@ -9,7 +9,7 @@ import msgspec
 
 from component_base.clock import SystemClock
 from skiff.cluster import workflow
-from skiff.cluster.config import plan, settings
+from skiff.cluster.config import component_processes, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.connectivity import checks, diagnosis
 from skiff.cluster.host import preflight
@@ -17,7 +17,7 @@ from skiff.cluster.membership import pod_network
 from skiff.cluster.phases.join import JoinOptions, join_node
 from skiff.cluster.phases.startup import start_node
 from skiff.cluster.pki.shared_keys import check_key
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.findings import print_findings
 from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, check_extra_flags, parse_extra_config
@@ -66,7 +66,7 @@ def join(
     datastore is lost, damaged or outdated, it replaces the etcd member and keeps the volumes.
     """
     clock = SystemClock()
-    progress = Progress(clock)
+    progress = ProgressPrinter(clock)
     layout = Layout.of(state_dir)
     try:
         settings.check_mirrors({registry: url for registry, url in registry_mirrors.items() if url})
@@ -85,7 +85,7 @@ def join(
             provisional = ClusterSettings(
                 node_name="", role="control-plane" if control_plane else "worker", **overrides
             )
-            check_extra_flags(provisional.extra_config, plan.processes(provisional, layout))
+            check_extra_flags(provisional.extra_config, component_processes.processes(provisional, layout))
         options = JoinOptions(server, token, ca_hash, node_name, node_ip, certificate_key, pods is not False, ca_data)
         options = replace(options, behind_nat=network["behind_nat"])
         preflight.require_root("joining a cluster needs root, for containers and network")
@@ -104,7 +104,7 @@ def join(
         click.echo(f"\nThis host is control-plane node {node.node_name}; its apiserver is {node.server}.")
 
 
-def _test_connectivity(node: ClusterSettings, layout: Layout, progress: Progress) -> None:
+def _test_connectivity(node: ClusterSettings, layout: Layout, progress: ProgressPrinter) -> None:
     progress.report("testing connectivity")
     findings = diagnosis.inspect_network(node, layout, SystemClock(), diagnosis.JOIN_SECONDS, progress.report)
     print_findings(findings)

@@ -126,7 +126,7 @@ def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None,
     call_api(layout, revoke)
     click.echo(f"all certificates of {user} are revoked" if user else f"kubeconfig {identifier} is revoked")
     if user == ADMIN:
-        launch.restart_readers(layout, certificates.ensure(settings, layout, clock))
+        launch.restart_kubeconfig_users(layout, certificates.ensure(settings, layout, clock))
         if errors := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
             fail("; ".join(errors))
         click.echo(f"{layout.admin_kubeconfig} has a new certificate; `skiff kubeconfig` prints it for other machines")

@@ -16,7 +16,7 @@ from skiff.cluster.backup import schedules
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.connectivity import checks, diagnosis
-from skiff.cluster.host import preflight, storage, systemd
+from skiff.cluster.host import preflight, storage_checks, systemd
 from skiff.cluster.membership import leaders
 from skiff.cluster.pki import certificates
 from skiff.cluster.supervisor import launch, status
@@ -36,7 +36,7 @@ def show_status(state_dir: Path) -> None:
     clock = SystemClock()
     current = status.read(layout.status)
     if current is None:
-        storage.check(layout)
+        storage_checks.check(layout)
         if layout.settings.exists():
             fail(f"the cluster in {layout.state} has not run since this host started; `skiff up` starts it")
         fail(f"there is no cluster in {layout.state}; `skiff up` creates one")
@@ -68,7 +68,7 @@ def show_status(state_dir: Path) -> None:
             )
     for expiry in certificates.expiries(layout, clock)[:1]:
         click.echo(f"\nThe first certificate to expire is {expiry.name}, in {expiry.days:.0f} days.")
-    for finding in schedules.inspect(node, layout, now) if node is not None else ():
+    for finding in schedules.check_backup_schedules(node, layout, now) if node is not None else ():
         click.echo(f"{finding.subject.capitalize()}: {finding.detail}{'' if finding.ok else f'; {finding.hint}'}.")
     for finding in health.inspect_node(layout):
         if finding.fatal:
@@ -99,7 +99,7 @@ def doctor(state_dir: Path) -> None:
     findings = preflight.inspect_host(node is None or node.pods)
     if node is not None and os.access(layout.pki, os.R_OK):
         findings += health.inspect_cluster(node, layout, SystemClock())
-        findings += schedules.inspect(node, layout, SystemClock().now())
+        findings += schedules.check_backup_schedules(node, layout, SystemClock().now())
     if os.geteuid() == 0:
         findings += health.inspect_node(layout)
     print_findings(findings)

@@ -12,11 +12,11 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
-from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
+from skiff.cluster.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.cluster.config.settings import DELETE_HINT, SettingsError
-from skiff.cluster.membership import etcd_members, quorum, versions
+from skiff.cluster.membership import etcd_members, node_versions, quorum_recovery
 from skiff.cluster.pki import config_maps, revocation
-from skiff.commands.conventions import STATE_DIR, Progress, add_deprecated_alias, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
 from skiff.commands.down import YES
 from skiff.commands.token import call_api, require_control_plane
 
@@ -48,9 +48,9 @@ def node_reset_quorum(state_dir: Path, yes: bool) -> None:
     clock = SystemClock()
     if not yes:
         click.confirm("The other control-plane nodes must never restart with their old data. Continue?", abort=True)
-    report = Progress(clock).report
+    report = ProgressPrinter(clock).report
     with workflow.lock(layout, report):
-        asyncio.run(quorum.force_new_cluster(config, layout, clock, report))
+        asyncio.run(quorum_recovery.force_new_cluster(config, layout, clock, report))
     click.echo("\nRun `skiff node remove NAME` for each lost node, then add control-plane nodes again.")
 
 
@@ -85,7 +85,9 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
     async def remove(client: RestClient) -> None:
         path = f"/api/v1/nodes/{name}"
         node_object = await client.find(path)
-        was_control_plane = was_member or versions.PREFIX + name in await config_maps.read(client, CLUSTER_SETTINGS)
+        was_control_plane = was_member or node_versions.PREFIX + name in await config_maps.read(
+            client, CLUSTER_SETTINGS
+        )
         if not (node_object or was_control_plane or force):
             raise SettingsError(
                 f"{name} is not a node of this cluster; see `kubectl get nodes`. --force locks out a node that "
@@ -96,7 +98,7 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
         # First, so that the node cannot register again, and a repeated command still finds it.
         await revocation.revoke_node(client, layout, name, SystemClock())
         click.echo(f"the node credentials of {name} are revoked")
-        await versions.remove(client, name)
+        await node_versions.remove(client, name)
         with tolerate(404):
             await client.delete(path)
             click.echo(f"node {name} is deleted; its pods go to other nodes")

@@ -17,11 +17,11 @@ from skiff.cluster.host import preflight
 from skiff.cluster.phases import restore as phases
 from skiff.cluster.supervisor import launch
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 
 
 @dataclass(frozen=True)
-class Prompts:
+class RestorePrompts:
     """Asks the user whether `skiff restore` may replace the datastore and overwrite volumes, unless command-line flags
     have already answered that.
     """
@@ -31,17 +31,17 @@ class Prompts:
 
     def replace_datastore(self, description: str) -> None:
         click.echo(description)
-        if not self.yes and not confirm("Continue?", "--yes"):
+        if not self.yes and not confirm_or_exit("Continue?", "--yes"):
             fail("nothing was changed")
 
     def overwrite_volumes(self, claims: Sequence[str]) -> bool:
         if self.overwrite is not None:
             return self.overwrite
         click.echo("\n  ".join(["These volumes exist on this node:", *claims]))
-        return confirm("Overwrite them with the backup's data?", "--overwrite-volumes or --keep-volumes")
+        return confirm_or_exit("Overwrite them with the backup's data?", "--overwrite-volumes or --keep-volumes")
 
 
-def confirm(question: str, flags: str) -> bool:
+def confirm_or_exit(question: str, flags: str) -> bool:
     """Asks a yes/no question on the terminal and returns whether the user agreed.
 
     If no answer can be read, exits with a message that suggests passing `flags` instead.
@@ -90,7 +90,7 @@ def restore(
     command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
     """
     layout = Layout.of(state_dir)
-    report = Progress(SystemClock()).report
+    report = ProgressPrinter(SystemClock()).report
     if namespace == "":  # an unset shell variable must not restore the whole cluster
         fail("--namespace: the name is empty", 2)
     if flags["file"] and repository:
@@ -101,9 +101,9 @@ def restore(
         fail("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
     try:
         access = RepositoryAccess.from_flags(repository, password_file) if repository else None
-        options = phases.Options(repository=access, namespace=namespace or "", **flags)
+        options = phases.RestoreOptions(repository=access, namespace=namespace or "", **flags)
         with backup_lock(layout, report) if layout.run.exists() else nullcontext(), workflow.lock(layout, report):
-            problems = phases.run(layout, options, Prompts(yes, overwrite), report)
+            problems = phases.run(layout, options, RestorePrompts(yes, overwrite), report)
     except OSError as error:
         fail(f"cannot restore to {layout.state}: {error}")
     exit_if_incomplete("restore", problems)

@@ -22,11 +22,11 @@ from kubeclient.contracts.bootstrap_tokens import PREFIX, SECRET_TYPE, Bootstrap
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
-from skiff.cluster.addons import manifests
+from skiff.cluster.addons import bootstrap_manifests
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.membership import etcd_exposure, etcd_members, token_discovery
-from skiff.cluster.phases.rotation import pending_rotation
+from skiff.cluster.phases.key_rotation import pending_rotation
 from skiff.cluster.pki import bootstrap_tokens, shared_keys
 from skiff.cluster.pki.bootstrap_tokens import SECRETS
 from skiff.commands.conventions import STATE_DIR, fail
@@ -44,7 +44,9 @@ def token() -> None:
 @STATE_DIR
 @click.option("--ttl", default=None, help="Token lifetime; 0 never expires. Default: 24h, or 2h with --control-plane.")
 @click.option("--usages", default=",".join(bootstrap_tokens.USAGES), show_default=True, help="Allowed token usages.")
-@click.option("--groups", default=manifests.BOOTSTRAPPERS, show_default=True, help="Groups it authenticates as.")
+@click.option(
+    "--groups", default=bootstrap_manifests.BOOTSTRAPPERS, show_default=True, help="Groups it authenticates as."
+)
 @click.option("--description", default="", help="Description shown by `skiff token list`.")
 @click.option(
     "--control-plane",

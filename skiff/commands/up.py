@@ -16,21 +16,21 @@ import msgspec
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import check_docker
-from cri_shim.images.built_in import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.cluster import workflow
 from skiff.cluster.backup import volume_data
-from skiff.cluster.backup.journal import check_finished
-from skiff.cluster.config import plan, settings, user_kubeconfig
+from skiff.cluster.backup.file_move_journal import check_finished
+from skiff.cluster.config import component_processes, settings, user_kubeconfig
 from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.config.user_kubeconfig import CONTEXT
 from skiff.cluster.connectivity import diagnosis
-from skiff.cluster.host import cidrs, node_ip, preflight
+from skiff.cluster.host import cidr_conflicts, node_ip, preflight
 from skiff.cluster.membership import pod_network
 from skiff.cluster.phases import startup
 from skiff.cluster.pki import encryption, external_etcd
 from skiff.cluster.pki.bootstrap_tokens import parse_ttl
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.network_options import BEHIND_NAT, NETWORK_BACKEND, NODE_EXTERNAL_IP, POD_MTU
 
 #: Seconds for --history.
@@ -170,7 +170,7 @@ def up(
     """
     clock = SystemClock()
     layout = Layout.of(state_dir)
-    progress = Progress(clock)
+    progress = ProgressPrinter(clock)
     # The other flags have the names of settings.
     overrides: dict[str, object] = {name: value for name, value in flags.items() if value not in (None, (), {})}
     if etcd_servers:
@@ -244,7 +244,7 @@ def resolve_settings(layout: Layout, overrides: dict[str, object], apiserver_por
     check_finished(layout)
     existing = settings.load(layout.settings)
     preflight.require_tools(bool(overrides.get("pods", existing is None or existing.pods)))
-    ports = existing.ports if existing else settings.Ports()
+    ports = existing.ports if existing else settings.ComponentPorts()
     if overrides.get("profile") == "hardened":
         overrides.setdefault("classic_tokens", False)
     addresses = str(overrides.pop("node_ip", ""))
@@ -257,14 +257,18 @@ def resolve_settings(layout: Layout, overrides: dict[str, object], apiserver_por
     defaults = {"classic_tokens": bool(overrides.get("pods", True))}
     fields = {"node_name": os.uname().nodename.lower(), "ports": ports, "etcd_exposed": False, **defaults, **overrides}
     node = ClusterSettings(**fields)  # type: ignore[arg-type]
-    merged = cidrs.choose(settings.merge(existing, node, frozenset(changed)), existing, changed, click.echo)
+    merged = cidr_conflicts.choose_free_cidrs(
+        settings.merge(existing, node, frozenset(changed)), existing, changed, click.echo
+    )
     node_ip.check_reachable_from_pods(addresses, merged.pods, existing)
     merged = node_ip.select(merged, addresses)
     pod_network.check_flags(merged, overrides)
     if "extra_config" in overrides or "profile" in overrides or launch.stale_components(layout):
-        check_extra_flags(merged.extra_config, plan.processes(merged, layout), launch.supervisor_pid(layout) != 0)
+        check_extra_flags(
+            merged.extra_config, component_processes.processes(merged, layout), launch.supervisor_pid(layout) != 0
+        )
     if existing is None and merged.volumes_dir:
-        volume_data.check_dedicated(Path(merged.volumes_dir))
+        volume_data.check_dedicated_volumes_dir(Path(merged.volumes_dir))
         volume_data.make_private(Path(merged.volumes_dir))
     if merged.role == "worker":
         return merged
@@ -286,7 +290,9 @@ def parse_extra_config(entries: Sequence[str]) -> dict[str, str]:
     return parsed
 
 
-def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process], is_running: bool = False) -> None:
+def check_extra_flags(
+    extra: Mapping[str, str], processes: Sequence[component_processes.ComponentProcess], is_running: bool = False
+) -> None:
     """Validates the --extra-config flags by having each component check them, before anything is changed. Raises
     SettingsError if one is invalid.
 

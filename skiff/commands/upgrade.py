@@ -8,14 +8,14 @@ import click
 
 from component_base.clock import Clock, SystemClock
 from skiff.cluster import workflow
-from skiff.cluster.config import plan, settings
+from skiff.cluster.config import component_processes, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import preflight, storage, systemd
-from skiff.cluster.membership import etcd_exposure, identity, versions
+from skiff.cluster.host import preflight, storage_checks, systemd
+from skiff.cluster.membership import cluster_identity, etcd_exposure, node_versions
 from skiff.cluster.phases import post_start, startup
-from skiff.cluster.phases.upgrade import RolledBackError, Upgrade
+from skiff.cluster.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 
 
 @click.command(short_help="Upgrade the running node to this version.")
@@ -29,18 +29,18 @@ def upgrade(state_dir: Path) -> None:
     preflight.require_root("upgrading needs root")
     clock = SystemClock()
     layout = Layout.of(state_dir)
-    progress = Progress(clock)
+    progress = ProgressPrinter(clock)
     try:
         node = settings.require(layout)
         if not launch.supervisor_pid(layout):
             fail("this node is not running, so there is nothing to upgrade; `skiff up` starts this version")
         preflight.require_tools(node.pods)  # a new version may need additional binaries
         with workflow.lock(layout, progress.report):
-            storage.check(layout)
+            storage_checks.check(layout)
             startup.record_node(layout)
-            storage.accept(layout)
+            storage_checks.accept_current_storage(layout)
             asyncio.run(upgrade_node(node, layout, clock, progress))
-    except RolledBackError as error:
+    except UpgradeRolledBackError as error:
         # The earlier version restores its objects and files, which this version may have changed.
         up_args = ("-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}")
         subprocess.run([str(error), *up_args], cwd="/", stdout=subprocess.DEVNULL, check=False)
@@ -50,12 +50,12 @@ def upgrade(state_dir: Path) -> None:
     progress.report("upgrade complete")
 
 
-async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, progress: Progress) -> None:
+async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, progress: ProgressPrinter) -> None:
     """Upgrades the components, the systemd unit and the recorded version. Raises SettingsError, RolledBackError."""
     if node.role == "worker":
-        await versions.check_control_plane(node, layout)
-    planned = plan.processes(node, layout)
-    rollout = Upgrade(planned, layout, clock, progress.report)
+        await node_versions.check_control_plane(node, layout)
+    planned = component_processes.processes(node, layout)
+    rollout = NodeUpgrade(planned, layout, clock, progress.report)
     await startup.prepare(node, layout, clock, progress.report)
 
     async def on_upgraded(name: str) -> None:
@@ -69,5 +69,5 @@ async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, prog
         systemd.install(layout)
     if node.role == "control-plane":
         await post_start.record_version(node, layout)
-    await identity.record(node, layout)
+    await cluster_identity.record(node, layout)
     await etcd_exposure.migrate(layout, clock, progress.report)

@@ -15,19 +15,19 @@ from component_base.safe_paths import disk_usage
 from kubeclient.contracts.local_path_volumes import PROVISIONER
 from kubeclient.contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubeclient.rest import RestClient
-from kubelet.volumes.standard import DELETED, ClaimRecord, StandardVolumes, TrashEntry
+from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, TrashedVolume
 from skiff.cluster import workflow
-from skiff.cluster.backup import inventory, journal, volume_data
+from skiff.cluster.backup import file_move_journal, inventory, volume_data
 from skiff.cluster.backup.schedules import backup_lock
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import storage
+from skiff.cluster.host import storage_checks
 from skiff.cluster.phases import startup, teardown
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, fail
-from skiff.commands.restore import confirm
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
-from skiff.ctl.printing.documents import to_yaml
+from skiff.ctl.printing.yaml_json import to_yaml
 
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 
@@ -37,10 +37,10 @@ def volumes() -> None:
     """Manage the data of this node's `standard` volumes."""
 
 
-def _open(layout: Layout) -> StandardVolumes:
+def _open(layout: Layout) -> LocalPathVolumeStore:
     settings.require(layout)
-    journal.check_finished(layout)
-    return StandardVolumes(storage.volumes_directory(layout))
+    file_move_journal.check_finished(layout)
+    return LocalPathVolumeStore(storage_checks.volumes_directory(layout))
 
 
 @volumes.command("list")
@@ -64,7 +64,7 @@ def purge(state_dir: Path, yes: bool) -> None:
     """Permanently remove deleted volumes now."""
     local = _open(Layout.of(state_dir))
     entries = local.trashed()
-    if entries and not yes and not confirm(f"Permanently remove {len(entries)} deleted volumes?", "--yes"):
+    if entries and not yes and not confirm_or_exit(f"Permanently remove {len(entries)} deleted volumes?", "--yes"):
         fail("nothing was removed")
     click.echo(f"Volumes removed: {len(local.purge(entries.__contains__))}")
 
@@ -118,13 +118,13 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
         click.echo(f"PVC {claim} has the data in {local.directory / volume}.")
 
 
-def _find(local: StandardVolumes, name: str) -> tuple[str, TrashEntry | None]:
+def _find(local: LocalPathVolumeStore, name: str) -> tuple[str, TrashedVolume | None]:
     """Returns the volume that the user means, and its entry if it is in the trash."""
 
     def matches(volume: str, path: Path) -> bool:
         return name in (volume, str(local.claim(volume)), path.name, str(path))
 
-    found: list[tuple[str, TrashEntry | None]]
+    found: list[tuple[str, TrashedVolume | None]]
     found = [(entry.volume, entry) for entry in local.trashed() if matches(entry.volume, entry.path)]
     found = found or [(volume, None) for volume in local.names() if matches(volume, local.directory / volume)]
     if len(found) != 1:
@@ -149,7 +149,7 @@ def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
                 "claimRef": reference,
                 "persistentVolumeReclaimPolicy": "Delete",
                 "local": {"path": str(path)},
-                "nodeAffinity": inventory.affinity_to(node),
+                "nodeAffinity": inventory.node_affinity_for(node),
             },
         },
         f"/api/v1/namespaces/{claim.namespace}/persistentvolumeclaims": {
@@ -168,11 +168,15 @@ def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
 def move(directory: Path, state_dir: Path, yes: bool) -> None:
     """Move this node's volumes to DIRECTORY, where new ones are then created. A running node is stopped meanwhile."""
     layout = Layout.of(state_dir)
-    report = Progress(SystemClock()).report
+    report = ProgressPrinter(SystemClock()).report
     directory = Path(os.path.abspath(directory))
     settings.require(layout)
     was_running = launch.supervisor_pid(layout) != 0
-    if was_running and not yes and not confirm("This stops the node and its pods meanwhile. Continue?", "--yes"):
+    if (
+        was_running
+        and not yes
+        and not confirm_or_exit("This stops the node and its pods meanwhile. Continue?", "--yes")
+    ):
         fail("nothing was moved")
     with backup_lock(layout, report), workflow.lock(layout, report):
         try:
@@ -188,22 +192,22 @@ def _relocate(layout: Layout, directory: Path, report: workflow.Reporter) -> Non
     def finish() -> None:
         setting = "" if directory == layout.default_volumes else str(directory)
         settings.save(layout.settings, msgspec.structs.replace(settings.require(layout), volumes_dir=setting))
-        storage.accept(layout)
-        journal.remove(directory / volume_data.STAGING)
+        storage_checks.accept_current_storage(layout)
+        file_move_journal.remove(directory / volume_data.STAGING)
 
-    storage.check_mounts(layout)
-    if (interrupted := journal.pending(layout)) and interrupted.subject == str(directory):
+    storage_checks.check_mounts(layout)
+    if (interrupted := file_move_journal.pending(layout)) and interrupted.subject == str(directory):
         volume_data.check_resumable(directory, layout)
-        return journal.complete(layout, interrupted, finish)
+        return file_move_journal.complete(layout, interrupted, finish)
     old = _open(layout).directory
     if directory.resolve() == old.resolve():
         return None
-    storage.check_volumes(layout)
+    storage_checks.check_volumes(layout)
     volume_data.check_new_directory(old, directory, layout)
     with volume_data.staging_directory(directory, layout) as staging:
         if node_state.has_run(layout):
             teardown.stop_node(layout, report)
         moves = volume_data.relocate(old, staging, report)
-        journal.complete(
-            layout, journal.begin(layout, f"skiff volumes move {directory}", str(directory), moves), finish
+        file_move_journal.complete(
+            layout, file_move_journal.begin(layout, f"skiff volumes move {directory}", str(directory), moves), finish
         )

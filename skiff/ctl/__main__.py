@@ -12,7 +12,7 @@ import click
 
 from skiff.click_versions import NoArgsIsHelpError
 from skiff.ctl.command_line import CommandEntry, CommandGroup
-from skiff.pipes import wrap_std_streams
+from skiff.std_streams import wrap_std_streams
 
 TRACE_VARIABLE = "SKIFFCTL_TRACE"
 #: Name prefixes of plugin executables.
@@ -54,7 +54,7 @@ def run(arguments: list[str]) -> int:
     if (arguments[:1] == ["create"] or not COMMANDS.keys() & arguments[:1]) and (plugin_argv := find_plugin(arguments)):
         os.execv(plugin_argv[0], plugin_argv)
     try:
-        # With `color`, click removes nothing: `skiff.pipes` shows control characters instead.
+        # With `color`, click removes nothing: `skiff.std_streams` shows control characters instead.
         result = root.main(arguments, prog_name="skiffctl", standalone_mode=False, color=True)
         return result if isinstance(result, int) else 0
     except NoArgsIsHelpError as help_request:

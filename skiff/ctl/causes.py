@@ -17,7 +17,7 @@ from apimachinery.jsonpath import find
 from apimachinery.quantity import ZERO, Quantity
 from kinds.podspec import resources
 from kinds.podspec.node_matching import NodeSelectorTerm, Taint, Toleration, node_matches, tolerates
-from skiff.ctl.owners import controller_of
+from skiff.ctl.owner_references import controller_of
 
 _TABLE = Path(__file__).with_suffix(".txt").read_text().partition("\n\n")[2]
 _EXPLANATIONS = re.findall(r"^(\S.*)\n((?:  .+\n)+)", _TABLE, re.MULTILINE)
@@ -49,7 +49,7 @@ _DEPENDENCIES = (
 RequestsByNode = dict[tuple[str, str], Quantity]
 
 
-def rank(message: str) -> int:
+def rank_error_message(message: str) -> int:
     """Returns the index of the first pattern in `causes.txt` that matches a message; lower is more informative."""
     matches = (index for index, (pattern, _) in enumerate(_EXPLANATIONS) if re.search(pattern, message, re.DOTALL))
     return next(matches, len(_EXPLANATIONS))
@@ -121,7 +121,7 @@ def status_problems(obj: Obj) -> list[str]:
     return problems
 
 
-def lost_node(volume: Obj, nodes: Sequence[Obj]) -> str:
+def diagnose_missing_volume_node(volume: Obj, nodes: Sequence[Obj]) -> str:
     """Returns a problem description if a PersistentVolume's node affinity names only hosts that are not nodes of the
     cluster, otherwise "".
     """
@@ -168,7 +168,7 @@ def selector_mismatch(service: Obj, pods: Sequence[Obj]) -> str:
     return ""
 
 
-def pod_placeholders(pod: Obj, container: str = "") -> dict[str, str]:
+def pod_message_placeholders(pod: Obj, container: str = "") -> dict[str, str]:
     """Returns the values to fill into the message templates of `skiffctl why` for a pod.
 
     For example, `owner` is the object that the user should edit, such as `deployment/web`.

@@ -14,14 +14,14 @@ from kubeclient.connection_pool import RoundTripper, StreamedResponse
 from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestResponse
-from skiff.ctl.session import Flags, parse_seconds
+from skiff.ctl.session import GlobalFlags, parse_seconds
 
 _WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
 LOG_REQUESTS_VERBOSITY = 6
 
 
-class Client(ExecAuthClient):
-    def __init__(self, config: KubeConfig, flags: Flags, clock: Clock) -> None:
+class CliRestClient(ExecAuthClient):
+    def __init__(self, config: KubeConfig, flags: GlobalFlags, clock: Clock) -> None:
         #: The connections that OpenSSL verified, once the client has switched to Go's rules.
         self._retired: RoundTripper | None = None
         super().__init__(config, user_agent="skiffctl/0.1", clock=clock)

@@ -107,11 +107,11 @@ class Command(click.Command):
 
 def invoke_with_session(callback: Callable[..., Any] | None, ctx: click.Context) -> Any:
     """Runs a command's function with a session that is closed afterwards."""
-    from skiff.ctl.session import Flags, Session
+    from skiff.ctl.session import GlobalFlags, Session
 
     assert callback is not None
     params = {**ctx.params}
-    session = Session(Flags.collect(ctx, params))
+    session = Session(GlobalFlags.collect(ctx, params))
 
     async def run_and_close() -> Any:
         try:

@@ -13,8 +13,8 @@ from apimachinery import Obj
 from apimachinery.content_cache import json_equal
 from apimachinery.errors import StatusError
 from skiff.ctl.failures import CommandError, format_error
-from skiff.ctl.manifests import parse_documents
-from skiff.ctl.printing.documents import to_yaml
+from skiff.ctl.manifest_loader import parse_documents
+from skiff.ctl.printing.yaml_json import to_yaml
 
 _HEADER = "# Lines beginning with # are ignored, and an empty file aborts the edit. An error reopens this file.\n#\n"
 

@@ -12,12 +12,12 @@ from websockets.typing import Subprotocol
 
 from component_base.task_groups import background_tasks
 from serving.byte_streams import Connection
-from serving.streaming.pipes import MESSAGE_CHUNK_BYTES, write
+from serving.streaming.pipes import MESSAGE_CHUNK_BYTES, write_and_drain
 from serving.streaming.port_forward import HALF_CLOSE, TUNNEL_PROTOCOL
-from serving.streaming.spdy_client import ClientSession
+from serving.streaming.spdy_client import SpdyClientSession
 from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
-from skiff.ctl.streams import STDIN, V4, frame, open_websocket, parse
+from skiff.ctl.streams import STDIN, V4, decode_channel_message, encode_channel_message, open_websocket
 
 #: Channels cannot tell the pod that the client has finished sending. The pod may then be silent for this long.
 IDLE_SECONDS = 30.0
@@ -61,7 +61,7 @@ class _Tunnel:
 async def _over_spdy(
     socket: ClientConnection, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    session = ClientSession(_Tunnel(socket))
+    session = SpdyClientSession(_Tunnel(socket))
     headers = {"port": str(port), "requestid": "0", HALF_CLOSE: "true"}
     errors = await session.open({"streamtype": "error", **headers})
     data = await session.open({"streamtype": "data", **headers})
@@ -83,7 +83,7 @@ async def _over_spdy(
         start(upload())
         outcome = start(check_errors())
         while chunk := await data.read():
-            await write(writer, chunk)
+            await write_and_drain(writer, chunk)
         if not data.is_complete:
             raise CommandError("lost connection to pod")
         if not outcome.done():
@@ -95,7 +95,7 @@ async def _over_channels(socket: ClientConnection, reader: asyncio.StreamReader,
     async def upload() -> None:
         with contextlib.suppress(ConnectionClosed):  # the loop below reports it
             while chunk := await reader.read(MESSAGE_CHUNK_BYTES):
-                await socket.send(frame(STDIN, chunk))
+                await socket.send(encode_channel_message(STDIN, chunk))
 
     initialized_channels = set()
     async with background_tasks() as start:
@@ -104,7 +104,7 @@ async def _over_channels(socket: ClientConnection, reader: asyncio.StreamReader,
             was_uploaded = uploading.done()
             try:
                 async with asyncio.timeout(IDLE_SECONDS):
-                    channel, data = parse(await socket.recv())
+                    channel, data = decode_channel_message(await socket.recv())
             except ConnectionClosedOK:
                 return
             except TimeoutError:
@@ -118,4 +118,4 @@ async def _over_channels(socket: ClientConnection, reader: asyncio.StreamReader,
             elif channel != STDIN:
                 raise CommandError(data.decode(errors="replace"))
             else:
-                await write(writer, data)
+                await write_and_drain(writer, data)

@@ -16,7 +16,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session, parse_seconds
-from skiff.ctl.targets import ObjectTarget, items_of
+from skiff.ctl.targets import ObjectTarget, list_items_with_type_meta
 
 #: Seconds since 1970, and the newest revision then; oldest first.
 RevisionTimes = list[tuple[float, int]]
@@ -81,10 +81,13 @@ async def version_at(session: Session, target: ObjectTarget, revision: str) -> O
     Raises StatusError 410 if the revision was compacted.
     """
     params = {"fieldSelector": f"metadata.name={target.name}", **exact_revision_params(revision)}
-    return next(iter(items_of(await session.client.get(target.path.rpartition("/")[0], params), target.type)), None)
+    return next(
+        iter(list_items_with_type_meta(await session.client.get(target.path.rpartition("/")[0], params), target.type)),
+        None,
+    )
 
 
-async def changes(session: Session, target: ObjectTarget) -> AsyncIterator[tuple[str, Obj, Obj | None]]:
+async def iter_object_history(session: Session, target: ObjectTarget) -> AsyncIterator[tuple[str, Obj, Obj | None]]:
     """Yields an object's history, newest first, as (ADDED, MODIFIED or DELETED, object after, object before). The last
     event type is "" if earlier versions were compacted.
     """

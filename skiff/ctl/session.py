@@ -18,13 +18,13 @@ from skiff.ctl.failures import ErrorCollector
 
 if TYPE_CHECKING:
     from kubeclient.rest_mapper import RESTMapper
-    from skiff.ctl.client import Client
+    from skiff.ctl.client import CliRestClient
 
 _PATH_FIELDS = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
 @dataclass(frozen=True, slots=True)
-class Flags:
+class GlobalFlags:
     """The global flags of every command; None if a flag was not given."""
 
     namespace: str | None = None
@@ -48,7 +48,7 @@ class Flags:
     verbosity: int | None = None
 
     @classmethod
-    def collect(cls, ctx: click.Context, params: dict[str, Any]) -> "Flags":
+    def collect(cls, ctx: click.Context, params: dict[str, Any]) -> "GlobalFlags":
         """Extracts the global flags from a command's parameters, falling back to those of its parent groups."""
         values: dict[str, Any] = {}
         for field in fields(cls):
@@ -70,7 +70,7 @@ def parse_seconds(text: str) -> float:
         raise click.UsageError(f"{text!r} is not a duration; use a value like 90s or 1m30s") from None
 
 
-def kubeconfig_paths(flags: Flags) -> list[Path]:
+def kubeconfig_paths(flags: GlobalFlags) -> list[Path]:
     """Returns the kubeconfig files in order of precedence: the --kubeconfig file, or else those in $KUBECONFIG, or else
     ~/.kube/config.
     """
@@ -81,7 +81,7 @@ def kubeconfig_paths(flags: Flags) -> list[Path]:
     return [Path.home() / ".kube" / "config"]
 
 
-def load_merged_kubeconfig(flags: Flags) -> dict[str, Any]:
+def load_merged_kubeconfig(flags: GlobalFlags) -> dict[str, Any]:
     """Merges all kubeconfig files; the first entry with a given name wins. Only the --kubeconfig file must exist."""
     merged: dict[str, Any] = {}
     for path in kubeconfig_paths(flags):
@@ -106,7 +106,7 @@ def load_merged_kubeconfig(flags: Flags) -> dict[str, Any]:
 class Session:
     """The state of one command invocation. The kubeconfig, client and REST mapper are created lazily."""
 
-    def __init__(self, flags: Flags) -> None:
+    def __init__(self, flags: GlobalFlags) -> None:
         self.flags = flags
         self.clock = SystemClock()
         self.failures = ErrorCollector()
@@ -157,17 +157,17 @@ class Session:
         return self.flags.namespace or self.config.namespace
 
     @cached_property
-    def client(self) -> "Client":
-        from skiff.ctl.client import Client
+    def client(self) -> "CliRestClient":
+        from skiff.ctl.client import CliRestClient
 
-        return Client(self.config, self.flags, self.clock)
+        return CliRestClient(self.config, self.flags, self.clock)
 
     async def rest_mapper(self, refresh: bool = False) -> "RESTMapper":
         if self._rest_mapper is None or refresh:
-            from kubeclient.discovery import fetch_documents
+            from kubeclient.discovery import fetch_discovery_documents
             from kubeclient.rest_mapper import build_rest_mapper
 
-            self._rest_mapper = build_rest_mapper(await fetch_documents(self.client))
+            self._rest_mapper = build_rest_mapper(await fetch_discovery_documents(self.client))
         return self._rest_mapper
 
     async def close(self) -> None:

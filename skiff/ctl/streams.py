@@ -120,7 +120,7 @@ async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, st
     result = None
     try:
         async for message in socket:
-            channel, data = parse(message)
+            channel, data = decode_channel_message(message)
             if channel == ERROR and data:
                 result = exit_code(json.loads(data))
             elif (sink := sinks.get(channel)) is not None and data:
@@ -134,26 +134,26 @@ async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, st
 async def _resize(socket: ClientConnection) -> None:
     columns, rows = shutil.get_terminal_size()
     with contextlib.suppress(ConnectionClosed):
-        await socket.send(frame(RESIZE, json.dumps({"Width": columns, "Height": rows}).encode()))
+        await socket.send(encode_channel_message(RESIZE, json.dumps({"Width": columns, "Height": rows}).encode()))
 
 
 async def _send(socket: ClientConnection, data: IO[bytes] | None) -> None:
     with contextlib.suppress(ConnectionClosed):
         if data is not None:
             while chunk := await asyncio.to_thread(data.read, _CHUNK):
-                await socket.send(frame(STDIN, chunk))
+                await socket.send(encode_channel_message(STDIN, chunk))
         else:
             async for keys in _read_stdin():
-                await socket.send(frame(STDIN, keys))
+                await socket.send(encode_channel_message(STDIN, keys))
         if socket.subprotocol == V5:
             await socket.send(END_OF_INPUT)
 
 
-def frame(channel: int, data: bytes) -> bytes:
+def encode_channel_message(channel: int, data: bytes) -> bytes:
     return bytes((channel,)) + data
 
 
-def parse(message: bytes | str) -> tuple[int, bytes]:
+def decode_channel_message(message: bytes | str) -> tuple[int, bytes]:
     """Splits a WebSocket message into channel number and payload. Raises ValueError if it is empty."""
     data = message.encode() if isinstance(message, str) else message
     if not data:

@@ -17,7 +17,7 @@ from kubeclient.discovery import Resource
 from kubeclient.rest import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, error_from_response
 from kubeclient.rest_mapper import RESTMapper
 from skiff.ctl.failures import CommandError
-from skiff.ctl.manifests import load
+from skiff.ctl.manifest_loader import load
 from skiff.ctl.session import Session
 
 PAGE_SIZE = 500
@@ -101,7 +101,7 @@ async def list_objects(
     if target.name:
         return [await session.client.get(target.path)]
     responses = list_pages(session, target.path, list_params(selector, field_selector), {})
-    return [item async for page in responses for item in items_of(page, target.type)]
+    return [item async for page in responses for item in list_items_with_type_meta(page, target.type)]
 
 
 async def list_pages(
@@ -117,7 +117,7 @@ async def list_pages(
         state = {"continue": token}
 
 
-def items_of(listing: Obj, type_: Resource) -> list[Obj]:
+def list_items_with_type_meta(listing: Obj, type_: Resource) -> list[Obj]:
     return [{"apiVersion": type_.api_version, "kind": type_.kind, **item} for item in listing.get("items") or ()]
 
 
@@ -137,7 +137,7 @@ async def list_if_allowed(
         return [] if error.code == 404 else None
 
 
-async def events_of(session: Session, obj: Obj, fields: str = "") -> list[Obj] | None:
+async def list_events_for_object(session: Session, obj: Obj, fields: str = "") -> list[Obj] | None:
     metadata = obj["metadata"]
     # In events about nodes the uid is the node's name.
     uid = "" if obj["kind"] == "Node" else f",involvedObject.uid={metadata.get('uid', '')}"
@@ -186,7 +186,7 @@ async def patch_object(
     )
 
 
-def for_creation(obj: Obj) -> Obj:
+def without_resource_version(obj: Obj) -> Obj:
     """Returns the object without the resourceVersion of an exported manifest, which servers reject on create."""
     metadata = {key: value for key, value in (obj.get("metadata") or {}).items() if key != "resourceVersion"}
     return {**obj, "metadata": metadata}
@@ -305,7 +305,7 @@ async def watch_object(session: Session, target: ObjectTarget) -> AsyncIterator[
         listing = None
         try:
             listing = await session.client.get(collection, params)
-            yield next(iter(items_of(listing, target.type)), None)
+            yield next(iter(list_items_with_type_meta(listing, target.type)), None)
             async for event_type, obj in watch_after_list(session, collection, params, listing):
                 yield None if event_type == "DELETED" else obj
         except (httpx.TransportError, StatusError) as error:

@@ -10,7 +10,7 @@ from typing import Any
 
 from apimachinery import Obj
 from apimachinery.content_cache import json_equal
-from apimachinery.patch.strategic import field_of
+from apimachinery.patch.strategic import field_patch_metadata
 from apimachinery.schema.nodes import Field, ListNode, SchemaNode
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -40,7 +40,7 @@ def strategic_patch(original: Obj, modified: Obj, current: Obj, node: SchemaNode
     """
     patch: Obj = {}
     for key, value in modified.items():
-        field = field_of(node, key)
+        field = field_patch_metadata(node, key)
         live = current.get(key)
         before = original.get(key)
         if value is None:  # null clears the field; in a merge patch, kubectl sends it only once

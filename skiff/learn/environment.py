@@ -18,7 +18,7 @@ import click
 from apimachinery.errors import StatusError
 from kubeclient import exec_credentials
 from kubeclient.kubeconfig import KubeConfig
-from kubeclient.objects import InvalidRequestError, ObjectClient
+from kubeclient.object_client import InvalidRequestError, ObjectClient
 from skiff.learn.lesson import InvalidLessonError, Lesson
 from skiff.testing.cluster import Cluster, ClusterError, Obj
 from skiff.testing.rbac import Permission

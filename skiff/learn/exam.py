@@ -50,7 +50,7 @@ def pick_tasks(seed: int, is_possible: Callable[[Lesson], bool]) -> dict[str, in
     return picked
 
 
-def steps(log: Iterable[Line], tasks: Iterable[str]) -> Iterator[Step]:
+def learner_actions(log: Iterable[Line], tasks: Iterable[str]) -> Iterator[Step]:
     """Yields the learner's actions from the log as (time, task, description). Actions outside any task's namespace
     count for the task opened last.
     """
@@ -85,7 +85,7 @@ def format_report(tasks: Mapping[str, int], missing: Mapping[str, list[str]], lo
 
     `missing` is keyed by task.
     """
-    actions = sorted(steps(log, tasks))
+    actions = sorted(learner_actions(log, tasks))
     ends = [*(at for at, _, _ in actions[1:]), end]
     points = sum(worth for name, worth in tasks.items() if not missing[name])
     percent = round(100 * points / sum(tasks.values()))

@@ -13,7 +13,7 @@ from websockets.http11 import Request, Response
 from websockets.sync.server import ServerConnection, serve
 from websockets.typing import Subprotocol
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 
 LOGS = "".join(f"2026-01-01T00:00:0{number}.000000000Z \x1b[32mline\x1b[0m {number}\n" for number in range(5))
 
@@ -21,7 +21,7 @@ LOGS = "".join(f"2026-01-01T00:00:0{number}.000000000Z \x1b[32mline\x1b[0m {numb
 @contextmanager
 def run_fake_kubelet(directory: Path, address: str = "127.0.0.1") -> Iterator[int]:
     """Returns its port."""
-    pair = CertificateAuthority.create("played").issue("kubelet", ips=[address], usages=Usage.SERVER)
+    pair = CertificateAuthority.create("played").issue("kubelet", ips=[address], usages=CertificateUsage.SERVER)
     certificate, key = directory / "kubelet.crt", directory / "kubelet.key"
     certificate.write_bytes(pair.certificate)
     key.write_bytes(pair.key)

@@ -6,7 +6,7 @@ from typing import Any
 
 from playwright.sync_api import Page, Route, expect
 
-from apiserver.discovery.serve import from_legacy
+from apiserver.discovery.serve import resource_list_to_aggregated
 from tests.browser.conftest import RBAC, TIMEOUT_MS, Shop, log_in
 from tests.integration.apiserver.crd_helpers import (
     DEFINITIONS,
@@ -71,7 +71,9 @@ def test_a_group_that_has_only_subresources(page: Page, shop: Shop) -> None:
         body = route.fetch().json()
         metrics = {"resources": [{"name": "pods/requests", "kind": "MetricValueList", "verbs": ["get"]}]}
         name = "custom.metrics.k8s.io"
-        body["items"].append({"metadata": {"name": name}, "versions": [from_legacy(name, "v1beta1", metrics)]})
+        body["items"].append(
+            {"metadata": {"name": name}, "versions": [resource_list_to_aggregated(name, "v1beta1", metrics)]}
+        )
         route.fulfill(json=body)
 
     page.route("**/apis", add_group)

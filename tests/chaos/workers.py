@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from cri_shim.images.built_in import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.chaos.asking import FEW, client, failing, longest_gap, read_results, successes_since
 from tests.e2e.cluster import kubectls
 from tests.integration.masters.clients import SKIFFCTL, eventually, get

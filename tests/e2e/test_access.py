@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster.config.settings import Ports
+from skiff.cluster.config.settings import ComponentPorts
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually
 
 RECIPE = """
@@ -102,7 +102,7 @@ def test_only_authenticated_ports_are_exposed(cluster: Cluster) -> None:
         for line in cluster.run("ss", "--listening", "--tcp", "--numeric", "--no-header").stdout.splitlines()
     ]
     open_ports = {int(place.rpartition(":")[2]) for place in received if not place.startswith(("127.", "[::1]"))}
-    ports = Ports()
+    ports = ComponentPorts()
     only_health, only_pods_and_nodes = {ports.proxy_health}, {ports.dns, ports.dns_metrics}
     with_credentials = {ports.apiserver, ports.kubelet}
     metrics = {ports.proxy_metrics, ports.controller_manager, ports.scheduler}

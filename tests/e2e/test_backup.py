@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from cri_shim.images.built_in import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
 
 APPLICATION = """

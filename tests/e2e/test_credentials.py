@@ -24,7 +24,7 @@ import pytest
 from component_base.pki import spki_hash
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.pki import certificates, rotation_record
-from skiff.cluster.pki.rotation_record import Phase
+from skiff.cluster.pki.rotation_record import RotationPhase
 from tests.e2e.cluster import TIMEOUT, kubectls
 from tests.expired_pki import expire
 from tests.integration.masters import clients
@@ -215,7 +215,7 @@ def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes
         with subprocess.Popen(first.command(SKIFF, *ROTATE)) as command:
             try:
                 state = Layout.of(second.directory)
-                eventually(lambda: rotation_record.local_state(state).written is Phase.SWITCH, "cp2 to switch")
+                eventually(lambda: rotation_record.local_state(state).written is RotationPhase.SWITCH, "cp2 to switch")
             finally:
                 command.kill()
         second.lose_power()

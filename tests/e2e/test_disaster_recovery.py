@@ -21,7 +21,7 @@ from subprocess import DEVNULL, PIPE, STDOUT
 import pytest
 import yaml
 
-from cri_shim.images.built_in import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.cluster.config.settings import Layout
 from tests.e2e.cluster import TIMEOUT, eventually, kubectls
 from tests.e2e.test_backup import APPLICATION

@@ -20,8 +20,8 @@ import yaml
 
 from component_base.hosts import join_host_port
 from component_base.pki import CertificateAuthority
-from cri_shim.images.built_in import GO_ARCHITECTURES, toolbox_entries
-from cri_shim.images.image_build import FileEntry, build_image, oci_archive
+from cri_shim.images.builtin_images import GO_ARCHITECTURES, toolbox_entries
+from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from kubeclient import certificate_files
 from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, eventually, fetch_responses, is_ready, kubectls
 from tests.e2e.worker import Worker
@@ -322,7 +322,7 @@ def test_an_image_that_no_registry_has_comes_from_the_node_that_has_it(
     architecture = GO_ARCHITECTURES[platform.machine()]
 
     def load(node: Cluster, name: str, text: str) -> None:
-        layers = [toolbox_entries(), [FileEntry("/note", text.encode())]]
+        layers = [toolbox_entries(), [LayerFileEntry("/note", text.encode())]]
         image = build_image(name, layers, {"Cmd": ["/bin/busybox", "cat", "/note"]}, architecture)
         (tmp_path / "image.tar").write_bytes(oci_archive(image))
         node.skiff("image", "load", str(tmp_path / "image.tar"))

@@ -342,7 +342,7 @@ def test_grpc_probes_on_the_hosts_network(newest: Kubectl, namespace: str) -> No
 
 PUSH = """
 import asyncio, pathlib
-from cri_shim.images.built_in import toolbox_image
+from cri_shim.images.builtin_images import toolbox_image
 from tests.integration.cri_shim.registry import Registry
 asyncio.run(Registry("127.0.0.1:5001", pathlib.Path("/"), None).push(toolbox_image(), "team/tool", "v1"))
 """

@@ -84,7 +84,7 @@ UNGUARDED = {
     "component_base/http2/server.py": (1, "unix sockets with mode 0600"),
     "component_base/listening/listener.py": (1, "the guarded listener itself"),
     "kube_proxy/http/tls.py": (1, "a private unix socket for HAProxy"),
-    "kube_proxy/policies/announcements.py": (1, "a private unix socket for the kubelet"),
+    "kube_proxy/policies/new_pod_notifications.py": (1, "a private unix socket for the kubelet"),
     "skiff/cluster/sandbox/brokers.py": (1, "unix sockets with mode 0600 in a component's sandbox"),
     "skiff/cluster/supervisor/control_plane_discovery.py": (2, "UDP, with a bounded queue: supervisor-discovery"),
     "skiff/ctl/commands/learn_app.py": (1, "a unix socket in a private directory"),

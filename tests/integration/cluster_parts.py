@@ -26,7 +26,7 @@ from typing import Self
 import httpx
 import yaml
 
-from component_base.pki import CertificateAuthority, Usage, generate_signing_key_pair
+from component_base.pki import CertificateAuthority, CertificateUsage, generate_signing_key_pair
 from tests.integration.ports import free_port
 
 #: A second or two on an idle machine.
@@ -142,7 +142,7 @@ class Certificates:
         directory.mkdir(parents=True, exist_ok=True)
         ca = CertificateAuthority.create("kubernetes")
         ca.key_pair().write(directory / "ca.crt", directory / "ca.key")
-        ca.issue("kube-apiserver", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER).write(
+        ca.issue("kube-apiserver", dns=["localhost"], ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(
             directory / "apiserver.crt", directory / "apiserver.key"
         )
         private, public = generate_signing_key_pair()

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Self
 
 from apimachinery import Obj
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,7 @@ class HttpsServer:
         self.ended: list[int] = []
         ca = CertificateAuthority.create("test-webhooks")
         self.authority = ca.certificate_pem
-        pair = ca.issue("server", dns=list(dns), ips=["127.0.0.1"], usages=Usage.SERVER)
+        pair = ca.issue("server", dns=list(dns), ips=["127.0.0.1"], usages=CertificateUsage.SERVER)
         self.certificate = pair.certificate
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(self.requests, self.ended, answer))
         self._server.daemon_threads = True

@@ -20,7 +20,7 @@ from component_base import compiled
 from component_base.clock import SystemClock
 from component_base.pki import write_private
 from component_base.processes import read_text_or_empty
-from skiff.cluster.config.plan import Probe, Process, module_command
+from skiff.cluster.config.component_processes import ComponentProcess, Probe, module_command
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.sandbox import access, installation, ownership
 from skiff.cluster.sandbox.manager import AUDIT_SOCKET, SandboxManager
@@ -55,7 +55,7 @@ async def started(layout: Layout, name: str, but: int = 0) -> int:
 
 @asynccontextmanager
 async def running(layout: Layout, name: str, *flags: str, but: int = 0) -> AsyncIterator[int]:
-    daemon = supervisor(layout, Process(name, module_command("sleeper", *flags), Probe(), unprivileged=True))
+    daemon = supervisor(layout, ComponentProcess(name, module_command("sleeper", *flags), Probe(), unprivileged=True))
     task = asyncio.ensure_future(daemon.run())
     try:
         yield await started(layout, name, but)
@@ -84,7 +84,7 @@ async def test_a_component_has_no_privileges_and_only_its_own_current_keys(layou
         write_private(file, b"1")
     async with running(layout, "scheduler", f"--tls-sni-cert-key={keys[0]},{keys[1]}:host") as pid:
         process_attributes = attributes(pid)
-        assert process_attributes["Uid"] == process_attributes["Gid"] == [str(access.uid_of("scheduler"))] * 4
+        assert process_attributes["Uid"] == process_attributes["Gid"] == [str(access.component_uid("scheduler"))] * 4
         assert (process_attributes["NoNewPrivs"], process_attributes["Groups"]) == (["1"], [])
         assert {int(process_attributes[name][0], 16) for name in ("CapPrm", "CapBnd", "CapAmb")} == {0}
         assert "Max core file size 0 0" in " ".join(read_text_or_empty(Path(f"/proc/{pid}/limits")).split())
@@ -177,7 +177,7 @@ def test_a_clone_and_a_python_that_only_their_owner_can_read(layout: Layout) -> 
     (packages,) = home.glob("venv/lib/*/site-packages")
     (packages / "clone.pth").write_text(f"{home / 'clone'}\n{site.getsitepackages()[0]}\n")
     subprocess.run(["chmod", "-R", "go=", home], check=True)
-    process = Process("etcd", module_command("etcd_raft", "--help"), Probe(), unprivileged=True)
+    process = ComponentProcess("etcd", module_command("etcd_raft", "--help"), Probe(), unprivileged=True)
     command, _, uid = asyncio.run(SandboxManager(layout, SystemClock()).prepare(process))
     assert json.loads(Path(command[3]).read_text())["uid"] == uid != 0
     words = [home / "venv/bin/python" if word == sys.executable else word for word in command]

@@ -32,7 +32,7 @@ from controller_manager.resource_metrics.scraper import KubeletConnections
 from cri_shim.images.image_documents import BlobDescriptor
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_client import RegistryClient
-from cri_shim.images.registry_hosts import Endpoint
+from cri_shim.images.registry_hosts import RegistryEndpoint
 from cri_shim.images.registry_types import RegistryError
 from kubeclient import exec_credentials
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -81,7 +81,7 @@ async def serving(*responses: bytes) -> AsyncIterator[str]:
 @asynccontextmanager
 async def registry(*responses: bytes) -> AsyncIterator[RegistryClient]:
     async with serving(*responses) as url:
-        client = RegistryClient(parse_reference("app:1"), None, [Endpoint(f"{url}/v2")])
+        client = RegistryClient(parse_reference("app:1"), None, [RegistryEndpoint(f"{url}/v2")])
         try:
             yield client
         finally:

@@ -7,7 +7,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from kubeclient.contracts.pod_network import Status, read_status
+from kubeclient.contracts.pod_network import PodNetworkStatus, read_status
 from skiff.cluster.config.settings import Layout
 from tests.e2e.cluster import Cluster, Kubectl, kubectls
 
@@ -20,7 +20,7 @@ class Host(Cluster):
     def sh(self, script: str) -> str:
         return self.run("sh", "-ec", script).stdout
 
-    def status(self) -> Status:
+    def status(self) -> PodNetworkStatus:
         status = read_status(Layout.of(self.directory).pod_network_status)
         assert status is not None
         return status

@@ -12,7 +12,7 @@ import httpx
 
 from apimachinery import Obj
 from kubeclient.contracts import routes
-from skiff.cluster.addons import manifests
+from skiff.cluster.addons import bootstrap_manifests
 from tests.odd.target_clusters import TargetCluster
 
 NAMESPACE = "canary"
@@ -31,9 +31,12 @@ class Late(Exception):
 
 def settle_in(place: TargetCluster) -> None:
     """The namespace, and what `skiff up` does for Ingresses."""
-    for path, obj in [("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}), *manifests.load_section("ingress")]:
+    for path, obj in [
+        ("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}),
+        *bootstrap_manifests.load_section("ingress"),
+    ]:
         place.admin.need("POST", path, obj)
-    place.admin.need("POST", manifests.INGRESS_CLASSES, manifests.ingress_class([]))
+    place.admin.need("POST", bootstrap_manifests.INGRESS_CLASSES, bootstrap_manifests.ingress_class([]))
     wait("account", lambda: place.admin("GET", f"{_ROOT}/serviceaccounts/default")[0] == 200, TIMEOUT)
 
 
@@ -81,7 +84,7 @@ def _objects() -> list[tuple[str, Obj]]:
         ),
         (
             f"/apis/networking.k8s.io/v1/namespaces/{NAMESPACE}/ingresses",
-            {"metadata": meta, "spec": {"ingressClassName": manifests.INGRESS_CLASS, "rules": [rule]}},
+            {"metadata": meta, "spec": {"ingressClassName": bootstrap_manifests.INGRESS_CLASS, "rules": [rule]}},
         ),
     ]
 

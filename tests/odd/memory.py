@@ -30,12 +30,12 @@ from controller_manager.options import flags
 from kinds import validation, write_strategy
 from kinds.resources import RESOURCES
 from kube_proxy import conntrack
-from kube_proxy.nft import Nft
+from kube_proxy.nft import NftablesClient
 from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
+from kubeclient.controller_runner import Controller, ControllerRunner
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.rest import WatchEvent
-from kubeclient.runner import Controller, ControllerRunner
 from scheduler.service import SchedulerService
 from simcluster.fake_nodes import new_node
 from tests.odd import logs, values
@@ -69,7 +69,7 @@ def stored(odd: Odd, now: float) -> Obj | None:
             if odd.info.kind == "Service":
                 _allocate(obj["spec"], odd.number)
             if not (errors := validation.validate_create(odd.info, obj)):
-                write_strategy.finish(odd.info, obj, is_new=True)
+                write_strategy.finalize_for_storage(odd.info, obj, is_new=True)
                 return {"apiVersion": odd.info.api_version, "kind": odd.info.kind, **obj}
         if not odd.changes:
             return None
@@ -105,7 +105,7 @@ def with_status(info: ResourceInfo, old: Obj, status: Any, now: float) -> Obj | 
     write_strategy.prepare_subresource_update(info, "status", new, old, now)
     if validation.validate_subresource_update(info, "status", new, old):
         return None
-    write_strategy.finish(info, new)
+    write_strategy.finalize_for_storage(info, new)
     return {**new, "apiVersion": info.api_version, "kind": info.kind}
 
 
@@ -119,7 +119,7 @@ class ErrorCollector(logging.Handler):
         self.lines.append(self.format(record))
 
 
-class _Kernel(Nft):
+class _Kernel(NftablesClient):
     async def apply(self, transaction: str) -> None:
         pass
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.integration.cri_shim.node import Node, new_directory, running
 from tests.integration.cri_shim.registry import Registry, started_registry
 from tests.registries.front import Request, serve
@@ -30,7 +30,9 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for name in ("trusted", "private"):
         ca = CertificateAuthority.create(name)
         (directory / f"{name}-ca.crt").write_bytes(ca.certificate_pem)
-        pair = ca.issue(HOST, dns=[HOST, SUBDOMAIN, OTHER_HOST], usages=Usage.SERVER | Usage.CLIENT)
+        pair = ca.issue(
+            HOST, dns=[HOST, SUBDOMAIN, OTHER_HOST], usages=CertificateUsage.SERVER | CertificateUsage.CLIENT
+        )
         pair.write(directory / f"{name}.crt", directory / f"{name}.key")
     (directory / "hosts").write_text(f"127.0.0.1 localhost\n{ADDRESS} {HOST} {SUBDOMAIN} {OTHER_HOST}\n")
     script = f"""

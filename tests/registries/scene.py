@@ -8,8 +8,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from cri_shim.images.built_in import GO_ARCHITECTURES
-from cri_shim.images.image_build import INDEX_TYPE, BuiltImage, FileEntry, build_image, digest_of, encode_json
+from cri_shim.images.builtin_images import GO_ARCHITECTURES
+from cri_shim.images.image_build import INDEX_TYPE, BuiltImage, LayerFileEntry, build_image, encode_json, sha256_digest
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.node import Node
 from tests.integration.cri_shim.registry import Registry, push_manifest
@@ -21,13 +21,13 @@ HOST, SUBDOMAIN, OTHER_HOST = "registry.test", "cdn.registry.test", "other.test"
 ADDRESS = "192.0.2.1"
 
 
-def new_image(layers: Sequence[Sequence[FileEntry]] = (), config: Mapping[str, Any] = {}) -> BuiltImage:
+def new_image(layers: Sequence[Sequence[LayerFileEntry]] = (), config: Mapping[str, Any] = {}) -> BuiltImage:
     """Returns an image with a last layer of 600 kB that no runtime has yet."""
-    return build_image("app:1", [*layers, [FileEntry("/data", os.urandom(600_000))]], config, ARCHITECTURE)
+    return build_image("app:1", [*layers, [LayerFileEntry("/data", os.urandom(600_000))]], config, ARCHITECTURE)
 
 
 def descriptor(document: bytes, architecture: str = "") -> dict[str, Any]:
-    entry = {"mediaType": json.loads(document)["mediaType"], "digest": digest_of(document), "size": len(document)}
+    entry = {"mediaType": json.loads(document)["mediaType"], "digest": sha256_digest(document), "size": len(document)}
     return entry | ({"platform": {"os": "linux", "architecture": architecture}} if architecture else {})
 
 

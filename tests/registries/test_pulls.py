@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from component_base.rpc import RpcError
-from cri_shim.images.image_build import MANIFEST_TYPE, FileEntry, blob_path, digest_of, encode_json, layer_tar
+from cri_shim.images.image_build import MANIFEST_TYPE, LayerFileEntry, blob_path, encode_json, layer_tar, sha256_digest
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
 from cri_shim.images.registry_hosts import RegistryHosts
@@ -113,7 +113,7 @@ async def test_unchanged_image_needs_only_head(scene: Scene) -> None:
     await scene.pull(front.address)
     front.requests.clear()
     await scene.pull(front.address)
-    await scene.pull(front.address, f"@{digest_of(index)}")
+    await scene.pull(front.address, f"@{sha256_digest(index)}")
     assert [request.method for request in front.requests] == ["HEAD", "HEAD"]
     await scene.publish(new_image())
     await scene.pull(front.address)
@@ -279,7 +279,7 @@ async def test_layer_with_urls(scene: Scene) -> None:
 async def test_progress_shows_unpacking_during_download(scene: Scene) -> None:
     if scene.node.own_plugin:
         pytest.xfail("CRI has no progress")
-    await scene.publish(new_image([[FileEntry("/first", bytes(1_000_000))]]))
+    await scene.publish(new_image([[LayerFileEntry("/first", bytes(1_000_000))]]))
     release = threading.Event()
 
     def handle(request: Request) -> Response:
@@ -307,7 +307,7 @@ async def test_empty_entrypoint(scene: Scene) -> None:
 
 @pytest.mark.usefixtures("plugin_may_differ")
 async def test_image_volume_of_70_layers(scene: Scene) -> None:
-    await scene.publish(new_image([busybox_layer(), *([FileEntry(f"/f{number}", b"")] for number in range(68))]))
+    await scene.publish(new_image([busybox_layer(), *([LayerFileEntry(f"/f{number}", b"")] for number in range(68))]))
     await scene.pull(scene.registry.address)
     mount = cri.Mount(container_path="/volume", readonly=True, image=cri.ImageSpec(image=scene.image_id))
     await scene.run("/bin/busybox", "ls", "/volume/f0", "/volume/f67", mounts=[mount])
@@ -316,15 +316,17 @@ async def test_image_volume_of_70_layers(scene: Scene) -> None:
 async def test_zstd_archive_with_an_index_and_an_sbom(scene: Scene, tmp_path: Path) -> None:
     image = scene.image
     index = index_of(descriptor(image.manifest, ARCHITECTURE))
-    empty = {"mediaType": "application/vnd.oci.empty.v1+json", "digest": digest_of(b"{}"), "size": 2}
+    empty = {"mediaType": "application/vnd.oci.empty.v1+json", "digest": sha256_digest(b"{}"), "size": 2}
     sbom = encode_json({"mediaType": MANIFEST_TYPE, "artifactType": "text/spdx", "config": empty, "layers": [empty]})
     name = f"{DOWN}/archived:1"
     top = index_of(descriptor(index) | {"annotations": {"io.containerd.image.name": name}}, descriptor(sbom))
     blobs = (*image.blobs.values(), image.manifest, index, sbom, b"{}")
-    tar = layer_tar([FileEntry("index.json", top), *(FileEntry(blob_path(digest_of(blob)), blob) for blob in blobs)])
+    tar = layer_tar(
+        [LayerFileEntry("index.json", top), *(LayerFileEntry(blob_path(sha256_digest(blob)), blob) for blob in blobs)]
+    )
     await to_thread(lambda: subprocess.run(["zstd", "-o", f"{tmp_path}/a.tar.zst"], input=tar, check=True))
     async with open_images(f"unix://{scene.node.containerd_socket}") as images:
         assert await images.load(str(tmp_path / "a.tar.zst")) == [name]
         assert any(info.is_loaded_as(parse_reference(name)) for info in await images.all())
-    image_info = await until(lambda: image_status(scene.node, f"{name}@{digest_of(index)}"), bool)
+    image_info = await until(lambda: image_status(scene.node, f"{name}@{sha256_digest(index)}"), bool)
     assert image_info.id == scene.image_id

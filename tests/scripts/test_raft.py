@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 
 from etcd_raft.raft.core import RaftConfig
-from etcd_raft.raft.membership import Change, ChangeKind, decode_change
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind, decode_change
 from etcd_raft.raft.messages import EntryKind, Message, MessageType, SnapshotMeta
 from tests.unit.etcd_raft.network import Network, founded
 
@@ -102,8 +102,8 @@ class Story:
         self.net.nodes[int(words[0])].transfer_leader(int(words[1]))
 
     def do_change(self, words: list[str]) -> None:
-        kind = ChangeKind[words[1].upper().replace("-", "_")]
-        if not self.net.nodes[int(words[0])].propose_change(Change(kind, int(words[2]))):
+        kind = ConfChangeKind[words[1].upper().replace("-", "_")]
+        if not self.net.nodes[int(words[0])].propose_change(ConfChange(kind, int(words[2]))):
             self.lines.append("refused")
 
     def do_compact(self, words: list[str]) -> None:

@@ -19,8 +19,8 @@ from etcd_raft.interfaces import AppliedProposal, Member
 from etcd_raft.member.node import NodeOptions, RaftNode
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.snapshotting import SnapshotPolicy
-from etcd_raft.member.storage import RecoveredState, Storage
-from etcd_raft.member.wal_writer import DiskLatencyTracker, StoppedError
+from etcd_raft.member.storage import RaftStorage, RecoveredState
+from etcd_raft.member.wal_writer import DiskLatencyTracker, MemberStoppedError
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.log import LostEntriesError
 from etcd_raft.raft.messages import Message, Ready
@@ -28,7 +28,7 @@ from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
 from etcd_raft.transport.receiving import PeerHandler
-from etcd_raft.wal.records import CorruptionError, Identity
+from etcd_raft.wal.records import CorruptionError, MemberIdentity
 from tests.history.operations import Violation
 from tests.sim.disk import SimulatedDisk, SimulatedFile
 from tests.sim.loop import PROCESS
@@ -207,7 +207,7 @@ class Host:
 class Life:
     """A loop.Process."""
 
-    def __init__(self, host: Host, stack: Stack, restart: RecoveredState, storage: Storage, disk: LifeDisk) -> None:
+    def __init__(self, host: Host, stack: Stack, restart: RecoveredState, storage: RaftStorage, disk: LifeDisk) -> None:
         self.host = host
         self._disk = disk
         self.stack = stack
@@ -276,7 +276,7 @@ class Life:
         self.handlers = {service.descriptor.name: service.handler for service in hosted}
         try:
             await self.node.run()
-        except StoppedError as reason:
+        except MemberStoppedError as reason:
             if isinstance(reason.__cause__, LostEntriesError):  # these disks lose nothing that was synced
                 self.stack.problem = self.stack.problem or Violation(f"m{self.host.member:x}: {reason}")
             if self.is_alive:
@@ -353,13 +353,13 @@ class Life:
 def boot(host: Host, stack: Stack) -> Life | None:
     """None if the power failed again during the start."""
     disk = LifeDisk(host.disk)
-    storage = Storage(disk, "/data", 8 * 1024)
+    storage = RaftStorage(disk, "/data", 8 * 1024)
     founders = stack.founders if host.joins is None else ()
     try:
         if storage.exists():
             restart = storage.open(founders)
         else:
-            restart = storage.create(Identity(CLUSTER, host.member), founders)
+            restart = storage.create(MemberIdentity(CLUSTER, host.member), founders)
     except PowerCut:
         host.disk.crash(stack.rng)
         return None

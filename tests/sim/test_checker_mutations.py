@@ -13,14 +13,14 @@ import pytest
 from etcd_raft.front.server import watch
 from etcd_raft.front.server.lease import Lessor
 from etcd_raft.member.node import RaftNode
-from etcd_raft.member.storage import Storage
+from etcd_raft.member.storage import RaftStorage
 from etcd_raft.raft import leading
 from etcd_raft.raft.core import Raft
 from etcd_raft.raft.log import LostEntriesError, RaftLog
 from etcd_raft.raft.messages import HardState, ReadState, Role
-from etcd_raft.raft.progress import Progress
+from etcd_raft.raft.progress import FollowerProgress
 from etcd_raft.store.auth.accounts import AuthStore
-from etcd_raft.store.lease.expiry import LeaseClock
+from etcd_raft.store.lease.expiry import LeaseExpiryTracker
 from etcd_raft.store.lease.table import Lease, LeaseTable
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.watching import WatchTable
@@ -76,9 +76,9 @@ def forgets_to_sync_directories(patch: pytest.MonkeyPatch) -> None:
 
 def forgets_term_and_vote_on_restart(patch: pytest.MonkeyPatch) -> None:
     """As in issue 202 of PySyncObj."""
-    plain = Storage.open
+    plain = RaftStorage.open
 
-    def opened(self: Storage, bootstrap: Any = ()) -> Any:
+    def opened(self: RaftStorage, bootstrap: Any = ()) -> Any:
         restart = plain(self, bootstrap)
         return type(restart)(
             restart.identity,
@@ -88,7 +88,7 @@ def forgets_term_and_vote_on_restart(patch: pytest.MonkeyPatch) -> None:
             restart.last_stub_index,
         )
 
-    patch.setattr(Storage, "open", opened)
+    patch.setattr(RaftStorage, "open", opened)
 
 
 def appends_without_matching(patch: pytest.MonkeyPatch) -> None:
@@ -112,11 +112,11 @@ def reads_without_a_majority(patch: pytest.MonkeyPatch) -> None:
 
 
 def counts_acknowledgements_that_were_rejected(patch: pytest.MonkeyPatch) -> None:
-    def rejected(self: Progress, index: int, hint: int) -> bool:
+    def rejected(self: FollowerProgress, index: int, hint: int) -> bool:
         self.on_acknowledged(index)
         return False
 
-    patch.setattr(Progress, "on_rejected", rejected)
+    patch.setattr(FollowerProgress, "on_rejected", rejected)
 
 
 # Mistakes above them
@@ -170,13 +170,13 @@ def tells_full_streams_nothing_of_what_they_missed(patch: pytest.MonkeyPatch) ->
 
 def ends_leases_on_a_follower(patch: pytest.MonkeyPatch) -> None:
     """Each member uses its own clock, from the moment at which it saw the lease granted."""
-    plain = LeaseClock.on_started
+    plain = LeaseExpiryTracker.on_started
 
-    def begun(self: LeaseClock, lease: Lease) -> None:
+    def begun(self: LeaseExpiryTracker, lease: Lease) -> None:
         if self.remaining_by_id(lease.id) < 0:
             plain(self, lease)
 
-    patch.setattr(LeaseClock, "on_started", begun)
+    patch.setattr(LeaseExpiryTracker, "on_started", begun)
 
 
 def forgets_leases_in_snapshots(patch: pytest.MonkeyPatch) -> None:

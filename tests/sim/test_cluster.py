@@ -10,7 +10,7 @@ import os
 import pytest
 
 from component_base.rng import Rng
-from etcd_raft.raft.membership import ChangeKind
+from etcd_raft.raft.membership import ConfChangeKind
 from etcd_raft.raft.messages import Role
 from tests.sim.world import FaultRates, World
 
@@ -91,15 +91,15 @@ def reconfigure(world: World, rng: Rng) -> None:
         case 0 if len(world.machines) < len(world.founders) + 3:
             member = max(world.machines) + 1
             world.add_machine(member)
-            kind = ChangeKind.ADD_LEARNER if rng.random() < 0.7 else ChangeKind.ADD_VOTER
+            kind = ConfChangeKind.ADD_LEARNER if rng.random() < 0.7 else ConfChangeKind.ADD_VOTER
             world.change(leader.member_id, kind, member)
         case 1:
             learners = [m.id for m in roster.members() if m.is_learner]
             if learners:
-                world.change(leader.member_id, ChangeKind.ADD_VOTER, rng.choice(learners))
+                world.change(leader.member_id, ConfChangeKind.ADD_VOTER, rng.choice(learners))
         case _:
             if len(leader.raft.configuration.voters) > 3 and newcomers:
-                world.change(leader.member_id, ChangeKind.REMOVE, rng.choice(newcomers))
+                world.change(leader.member_id, ConfChangeKind.REMOVE, rng.choice(newcomers))
 
 
 def storm(seed: int, changes_members: bool) -> World:

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from component_base.rpc import Code, RpcError, find_method, handler_name, response_class
-from etcd_raft.interfaces import EtcdError, Member, unavailable
+from etcd_raft.interfaces import EtcdError, Member, unavailable_error
 from etcd_raft.raft.messages import Message, MessageType
 from etcd_raft.transport import wire
 from skiff_pb.etcd import rpc_pb2
@@ -133,10 +133,10 @@ class SimTransport:
     async def promote(self, leader: int, member_id: int) -> None:
         other = self._stack.reached(self._life.host.member, leader)
         if other is None:
-            raise unavailable("request timed out")
+            raise unavailable_error("request timed out")
         problem = await _ends_well(other, other.node.promote_member(member_id))
         if problem is not None:
-            raise problem if isinstance(problem, EtcdError) else unavailable("request timed out")
+            raise problem if isinstance(problem, EtcdError) else unavailable_error("request timed out")
 
 
 async def _ends_well(other: Life, work: Coroutine[Any, Any, object]) -> Exception | None:

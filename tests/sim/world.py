@@ -17,11 +17,11 @@ from component_base.rng import Rng, seeded
 from etcd_raft.interfaces import AppliedEntry, AppliedProposal, Member
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.roster import ConfChangeContext, encode_context
-from etcd_raft.member.storage import Storage
+from etcd_raft.member.storage import RaftStorage
 from etcd_raft.raft.core import RaftConfig
-from etcd_raft.raft.membership import Change, ChangeKind
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind
 from etcd_raft.raft.messages import EntryKind, Message, MessageType, Ready, Role, SnapshotMeta
-from etcd_raft.wal.records import Identity
+from etcd_raft.wal.records import MemberIdentity
 from etcd_raft.wal.snapshots import SnapshotWriter
 from tests.sim.disk import SimulatedDisk
 from tests.sim.invariants import Invariants
@@ -148,12 +148,12 @@ class World:
     def boot(self, member: int, joins: bool = False) -> None:
         machine = self.machines[member]
         assert machine.replica is None
-        storage = Storage(machine.disk, "/data", 8 * 1024)
+        storage = RaftStorage(machine.disk, "/data", 8 * 1024)
         try:
             if storage.exists():
                 restart = storage.open(() if joins else self.founders)
             else:
-                restart = storage.create(Identity(CLUSTER, member), () if joins else self.founders)
+                restart = storage.create(MemberIdentity(CLUSTER, member), () if joins else self.founders)
         except PowerCut:
             machine.disk.crash(self.rng)
             return
@@ -403,7 +403,7 @@ class World:
         self._flush(machine)
         self._work(machine)
 
-    def change(self, member: int, kind: ChangeKind, target: int) -> None:
+    def change(self, member: int, kind: ConfChangeKind, target: int) -> None:
         replica = self.machines[member].replica
         if replica is None:
             return
@@ -411,8 +411,8 @@ class World:
         known = replica.roster.get(target)
         urls = () if known is not None else (f"http://m{target}:1",)
         words = encode_context(ConfChangeContext(member, self._request, "", urls))
-        entry_kind = EntryKind.ATTRIBUTES if kind is ChangeKind.UPDATE else EntryKind.MEMBERSHIP
-        if replica.raft.propose_change(Change(kind, target, words), entry_kind):
+        entry_kind = EntryKind.ATTRIBUTES if kind is ConfChangeKind.UPDATE else EntryKind.MEMBERSHIP
+        if replica.raft.propose_change(ConfChange(kind, target, words), entry_kind):
             self.note(f"m{member} proposes {kind.name} m{target}")
         self._work(self.machines[member])
 

@@ -10,20 +10,20 @@ import msgspec
 import pytest
 
 from apimachinery import fields
-from component_base.size_limits import TooLarge
-from controller_manager.horizontalpodautoscaler.views import Behavior
+from component_base.size_limits import SizeLimitExceededError
+from controller_manager.horizontalpodautoscaler.views import ScalingBehavior
 from cri_shim.containers import processes, rootfs
 from cri_shim.containers.users import resolve_user
 from cri_shim.images import image_load
 from cri_shim.images.image_catalog import choose_platform
-from kinds.parts.addresses import validate_endpoint_ip
-from kubelet.containers.config_inputs import ConfigError
+from kinds.parts.ip_validation import validate_endpoint_ip
+from kubelet.containers.config_inputs import ContainerConfigError
 from kubelet.containers.security import MASKED_PATHS
 from kubelet.node.eviction_policy import measure_disk_usage
 from kubelet.node.network import set_sysctls
-from kubelet.sync.launch import check_non_root
+from kubelet.sync.container_launcher import check_non_root
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
-from skiff.ctl.commands.cp import unpack
+from skiff.ctl.commands.cp import extract_tar
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.controller_manager.test_autoscaler import sizes
 from tests.unit.kubelet.pods import make_pod
@@ -46,7 +46,7 @@ def test_cp_creates_no_links(tmp_path: Path, link_type: bytes) -> None:
             archive.addfile(tarfile.TarInfo("data/file"))
             archive.addfile(link)
         packed.seek(0)
-        unpack(packed, "data", tmp_path)
+        extract_tar(packed, "data", tmp_path)
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
 
 
@@ -65,7 +65,7 @@ def test_updating_a_volume_deletes_nothing_through_a_link(tmp_path: Path) -> Non
 @pytest.mark.parametrize("image", [cri.Image(), cri.Image(username="app")])
 def test_run_as_non_root_needs_a_verifiable_user(image: cri.Image) -> None:
     pod = make_pod(securityContext={"runAsNonRoot": True})
-    with pytest.raises(ConfigError, match="runAsNonRoot"):
+    with pytest.raises(ContainerConfigError, match="runAsNonRoot"):
         check_non_root(pod, pod.spec.containers[0], image)
 
 
@@ -92,7 +92,7 @@ async def test_exec_sync_output_is_bounded(monkeypatch: pytest.MonkeyPatch) -> N
 def test_account_files_of_an_image_are_read_up_to_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rootfs, "MAX_FILE_BYTES", 10)
     (tmp_path / "group").write_text("x" * 20)
-    assert rootfs.read_file([str(tmp_path)], "/group") == "x" * 10
+    assert rootfs.read_rootfs_file([str(tmp_path)], "/group") == "x" * 10
 
 
 def test_the_primary_group_is_also_a_supplementary_group() -> None:
@@ -105,7 +105,7 @@ def test_power_readings_are_masked() -> None:
 
 
 def test_an_hpa_with_half_a_behavior_is_handled() -> None:
-    behavior = msgspec.convert({"scaleUp": {"policies": [{"value": 1, "periodSeconds": 1}]}}, Behavior)
+    behavior = msgspec.convert({"scaleUp": {"policies": [{"value": 1, "periodSeconds": 1}]}}, ScalingBehavior)
     assert sizes([5, 1], behavior) == [2, 2]
 
 
@@ -116,5 +116,5 @@ def test_a_document_cannot_be_both_manifest_and_index() -> None:
 
 def test_documents_in_an_image_archive_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_load, "MAX_DOCUMENT_BYTES", 10)
-    with pytest.raises(TooLarge):
+    with pytest.raises(SizeLimitExceededError):
         image_load.read_document(Mock(open=lambda _: io.BytesIO(b" " * 11)), "index.json")

@@ -24,7 +24,7 @@ import httpcore
 import httpx
 import uvloop
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from kubeclient.connection_pool import ConnectionPool
 
 PATH = "/api/v1/namespaces/bench/pods/plain-1234/binding"
@@ -147,7 +147,7 @@ def main() -> None:
         directory, ca = Path(name), CertificateAuthority.create("bench")
         listener = socket.create_server(("127.0.0.1", 0))
         pair = directory / "server.crt", directory / "server.key"
-        ca.issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*pair)
+        ca.issue("server", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(*pair)
         (directory / "ca.crt").write_bytes(ca.certificate_pem)
         accepting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         accepting.load_cert_chain(*pair)

@@ -11,9 +11,9 @@ from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from scheduler.cache import Cache
-from scheduler.devices.state import DeviceState
-from scheduler.framework.cycle import EquivalenceCache, schedule_pod
+from scheduler.devices.state import DraCache
 from scheduler.framework.profile import Profile
+from scheduler.framework.scheduling_cycle import EquivalenceCache, schedule_pod
 from scheduler.plugins.dynamic_resources import DynamicResources
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -28,7 +28,7 @@ def measure(nodes: int, pods: int, kind: str) -> float:
     cache, storage, rng = Cache(), MemoryStorage(), seeded(1)
     for number in range(nodes):
         cache.set_node(msgspec.convert(node(number), Node))
-    devices = DeviceState(InformerFactory(RestClient(KubeConfig("http://none")), SystemClock()))
+    devices = DraCache(InformerFactory(RestClient(KubeConfig("http://none")), SystemClock()))
     profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, DynamicResources(devices))
     equivalence_cache = EquivalenceCache(cache.table, profile)
     waiting = []

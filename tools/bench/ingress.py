@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 
 from component_base.clock import SystemClock
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.processes import child_pids, cpu_seconds
 from kube_proxy.http.haproxy import HaproxySetup
 from kube_proxy.http.process import HaproxyProcess, worker_identity
@@ -37,7 +37,7 @@ from kubeclient.contracts.routes import (
     SiteCertificate,
     VirtualHost,
     WeightedBackend,
-    pack,
+    encode_routes_secret,
 )
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig
@@ -108,7 +108,7 @@ async def start(directory: Path, document: RoutesDocument) -> int:
     proxy, process, informers, secrets = http_proxy(directory, os.cpu_count() or 1)
     for name, port in (("application", APPLICATION), ("echo", ECHO)):
         put_slice(informers, name, ["127.0.0.1"], port)
-    put(secrets, {"metadata": {"name": "x", "namespace": "n"}, "data": pack(document)})
+    put(secrets, {"metadata": {"name": "x", "namespace": "n"}, "data": encode_routes_secret(document)})
     await proxy.sync()
     return process.pid
 
@@ -192,7 +192,7 @@ def compare(cleanup: ExitStack) -> None:
         for device in ("out", "lo"):
             place.run("ip", "link", "set", device, "up")
     directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="bench-outside-")))
-    pair = CertificateAuthority.create("bench").issue(HOST, dns=[HOST], usages=Usage.SERVER)
+    pair = CertificateAuthority.create("bench").issue(HOST, dns=[HOST], usages=CertificateUsage.SERVER)
     pem = (pair.certificate + pair.key).decode()
     threads = min(4, os.cpu_count() or 1)
     nginx = _NGINX.format(directory=directory, threads=threads, application=APPLICATION, echo=ECHO)

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from skiff.cluster.config.plan import cni_directory
+from skiff.cluster.config.component_processes import cni_directory
 from tests.e2e.cluster import NODE_IP
 from tests.integration.cluster_parts import RunningProcess
 from tests.integration.ports import free_port

@@ -23,7 +23,7 @@ from typing import Any
 import msgspec
 import uvloop
 
-from component_base.tasks import for_each
+from component_base.tasks import for_each_concurrently
 from kubeclient.rest import MERGE_PATCH, RestClient
 from simcluster.pod_behavior import Pod
 from tools.bench.applications import MAPS, PODS, config_map
@@ -184,7 +184,7 @@ async def create_background_pods(load: Load, client: RestClient, nodes: int, eac
         if number and number % 10_000 == 0:
             print(f"({number} of {nodes * each} background pods, {load.running} running)", flush=True)
 
-    await for_each(range(nodes * each), create, CONNECTIONS // 4)
+    await for_each_concurrently(range(nodes * each), create, CONNECTIONS // 4)
     for _ in itertools.takewhile(lambda _: load.running < nodes * each, itertools.count()):
         await asyncio.sleep(0.1)
 

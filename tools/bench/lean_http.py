@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import orjson
 
 from apimachinery.decode import JSON, PROTOBUF
-from component_base.tasks import for_each
+from component_base.tasks import for_each_concurrently
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import WatchEvent, decode_event
 
@@ -132,4 +132,4 @@ async def send(connections: Sequence[LeanConnection], count: int, request: Reque
         await item.exchange(request(item, number))
         free.append(item)
 
-    await for_each(range(count), exchange, len(free))
+    await for_each_concurrently(range(count), exchange, len(free))

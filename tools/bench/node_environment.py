@@ -18,13 +18,13 @@ from pyroute2 import netns
 from component_base import mount_table
 from component_base.http2.channel import Http2Channel
 from component_base.mounting import mount, unmount
-from cri_shim.containerd_client import Containerd
+from cri_shim.containerd_client import ContainerdClient
 from cri_shim.containerd_config import containerd_config
 from cri_shim.images.image_store import ImageStore
 from cri_shim.settings import NAMESPACE
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.resources import PodCgroup
-from skiff.cluster.config.plan import cni_directory
+from skiff.cluster.config.component_processes import cni_directory
 from tests.e2e.cluster import Cluster
 from tests.integration.cluster_parts import RunningProcess, launch
 
@@ -109,7 +109,7 @@ async def load_images(environment: NodeEnvironment) -> None:
     for namespace in (NAMESPACE, OURS):
         channel = Http2Channel(environment.containerd)
         try:
-            await ImageStore(Containerd(channel, namespace), None).load_pause()
+            await ImageStore(ContainerdClient(channel, namespace), None).load_pause()
         finally:
             await channel.close()
 

@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from component_base.clock import SystemClock
-from kube_proxy.nft import Nft, TableWriter
+from kube_proxy.nft import NftablesClient, NftablesTableWriter
 from kube_proxy.policies import table
 from kube_proxy.policies.pods import PodIPTracker
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
@@ -100,7 +100,7 @@ class Policies(ProxyHarness):
     def __init__(self, place: Place, count: int) -> None:
         super().__init__(place)
         draft = table.base_table(NETWORK)
-        writer = TableWriter(Nft(), NETWORK, table.TABLE)
+        writer = NftablesTableWriter(NftablesClient(), NETWORK, table.TABLE)
         self.write = lambda: writer.write(writer.take_pending(draft))
         self.known = PodIPTracker(draft, NETWORK)
         self._pods = max(count, 100)
@@ -135,7 +135,7 @@ class Services(ProxyHarness):
         super().__init__(place)
         self._count = count
         self._informers = InformerFactory(RestClient(KubeConfig("http://none")), SystemClock())
-        self.write = Proxier(self._informers, Nft(), NETWORK, SystemClock()).sync
+        self.write = Proxier(self._informers, NftablesClient(), NETWORK, SystemClock()).sync
         for number in range(count):
             port: dict[str, Any] = {"name": "http", "port": 80, "protocol": "TCP"}
             spec = {"clusterIP": f"10.96.{number // 250}.{number % 250 + 1}", "ports": [port]}
@@ -177,7 +177,7 @@ class Ingresses(ProxyHarness):
             listener = routes.ProxyListener(
                 routes.HTTP_PORT, sites=(routes.VirtualHost(f"{number}.example.com", (rule,)),)
             )
-            data = routes.pack(routes.RoutesDocument((listener,)))
+            data = routes.encode_routes_secret(routes.RoutesDocument((listener,)))
             ingress.put(secrets, {"metadata": {"name": f"bench.{number}", "namespace": "skiff-ingress"}, "data": data})
 
     def _move(self, number: int, round_: int) -> None:

@@ -5,7 +5,7 @@ import re
 from collections.abc import AsyncIterator
 from typing import Any
 
-from kubeclient.failures import SuppressFailures
+from kubeclient.request_errors import SuppressRequestErrors
 from kubeclient.rest import RestClient, WatchEvent
 from tools.bench.lean_http import LeanConnection, send
 
@@ -36,7 +36,7 @@ async def make_namespace(client: RestClient, name: str) -> None:
 async def until_served(client: RestClient, path: str) -> Any:
     async with asyncio.timeout(120):
         while True:
-            with SuppressFailures():
+            with SuppressRequestErrors():
                 return await client.get(path)
             await asyncio.sleep(0.1)
 

@@ -5,7 +5,7 @@ import itertools
 from collections.abc import Awaitable, Callable
 
 from apimachinery.errors import StatusError
-from component_base.tasks import for_each
+from component_base.tasks import for_each_concurrently
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE_PATCH, RestClient
 from tools.bench import applications
@@ -65,7 +65,7 @@ async def each(names: list[str], work: Callable[[str], Awaitable[object]]) -> No
                 if error.code < 500:
                     raise
 
-    await for_each(names, with_retries, SENDERS)
+    await for_each_concurrently(names, with_retries, SENDERS)
 
 
 async def custom(client: RestClient, kind: str) -> None:

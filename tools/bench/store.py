@@ -19,7 +19,7 @@ import uvloop
 
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import RpcError
-from component_base.tasks import for_each
+from component_base.tasks import for_each_concurrently
 from skiff_pb.etcd import rpc_pb2
 from tests.integration.etcd_raft.processes import KV, MAINTENANCE, MemberProcess
 
@@ -206,7 +206,7 @@ async def measure_overhead(stores: Sequence[Store], keys: int) -> None:
     idle = []
     for store in stores:
         before = store.resident_megabytes()
-        await for_each(range(keys), store.put, 25 * len(store.channels))
+        await for_each_concurrently(range(keys), store.put, 25 * len(store.channels))
         memory.append((store.resident_megabytes() - before) / keys * 1_000_000)
         syncs = store.syncs()
         await asyncio.sleep(IDLE_SECONDS)

@@ -20,7 +20,7 @@ from pathlib import Path
 from component_base.processes import child_pids, start_ticks
 from kube_proxy.entry import http_proxy_pid
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.phases.containers import shims_of
+from skiff.cluster.phases.containers import containerd_shim_pids
 from skiff.cluster.supervisor import launch, status
 
 SKIFF = Path(sys.executable).with_name("skiff")
@@ -154,7 +154,7 @@ def cut_power(directory: Path) -> None:
 
 def _container_pids(layout: Layout) -> list[int]:
     """Every process that one of its containerd shims has started."""
-    return [pid for shim in shims_of(layout) for pid in (shim, *child_pids(shim))]
+    return [pid for shim in containerd_shim_pids(layout) for pid in (shim, *child_pids(shim))]
 
 
 def connect(hosts: Sequence[Host], to_this_machine: bool = False) -> None:

@@ -12,7 +12,7 @@ from apimachinery.cel.libraries.strings import STRINGS
 from apimachinery.cel.library import Library
 
 
-def available() -> tuple[Library, ...]:
+def available_libraries() -> tuple[Library, ...]:
     """Returns the CEL function libraries that the emulated Kubernetes release offers to all expressions."""
     lists = (LISTS,) if features.is_before("1.35") else (LISTS, LIST_EXTENSIONS)
     return STANDARD, OPTIONALS, AUTHORIZER, STRINGS, *lists, SETS, QUANTITIES, NETWORK, FORMATS

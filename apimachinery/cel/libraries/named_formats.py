@@ -17,7 +17,7 @@ FORMATS = Library({"Format": FORMAT_TYPE})
 
 
 @dataclass(frozen=True, slots=True)
-class Format(Opaque):
+class NamedFormat(Opaque):
     """A named string format, such as `dns1123Label`, as a CEL value.
 
     `cost` is the length that upstream assumes for the format's regular expression when it computes CEL costs.
@@ -54,25 +54,25 @@ def _prefix_check(check: Check) -> Check:
 _BY_NAME = {
     named_format.name: named_format
     for named_format in (
-        Format("dns1123Label", names.dns1123_label, 30),
-        Format("dns1123Subdomain", names.dns1123_subdomain, 60),
-        Format("dns1035Label", names.dns1035_label, 30),
-        Format("qualifiedName", names.qualified_name, 60),
-        Format("dns1123LabelPrefix", _prefix_check(names.dns1123_label), 30),
-        Format("dns1123SubdomainPrefix", _prefix_check(names.dns1123_subdomain), 60),
-        Format("dns1035LabelPrefix", _prefix_check(names.dns1035_label), 30),
-        Format("labelValue", names.label_value, 40),
-        Format("uri", _validate_uri, 1000),
-        Format("uuid", _openapi_format_check("uuid", "does not match the UUID format"), 91),
-        Format("byte", _openapi_format_check("byte", "invalid base64"), 84),
-        Format("date", _openapi_format_check("date", "invalid date"), 125),
-        Format("datetime", _openapi_format_check("datetime", "invalid datetime"), 125),
+        NamedFormat("dns1123Label", names.dns1123_label, 30),
+        NamedFormat("dns1123Subdomain", names.dns1123_subdomain, 60),
+        NamedFormat("dns1035Label", names.dns1035_label, 30),
+        NamedFormat("qualifiedName", names.qualified_name, 60),
+        NamedFormat("dns1123LabelPrefix", _prefix_check(names.dns1123_label), 30),
+        NamedFormat("dns1123SubdomainPrefix", _prefix_check(names.dns1123_subdomain), 60),
+        NamedFormat("dns1035LabelPrefix", _prefix_check(names.dns1035_label), 30),
+        NamedFormat("labelValue", names.label_value, 40),
+        NamedFormat("uri", _validate_uri, 1000),
+        NamedFormat("uuid", _openapi_format_check("uuid", "does not match the UUID format"), 91),
+        NamedFormat("byte", _openapi_format_check("byte", "invalid base64"), 84),
+        NamedFormat("date", _openapi_format_check("date", "invalid date"), 125),
+        NamedFormat("datetime", _openapi_format_check("datetime", "invalid datetime"), 125),
     )
 }
 
 
 def _cost(args: tuple[Any, ...], _result: Any) -> int:
-    named_format: Format = args[0]
+    named_format: NamedFormat = args[0]
     return string_scan_cost(len(args[1]) + 1) * ((named_format.cost + 3) // 4)
 
 
@@ -83,7 +83,7 @@ def _named(name: str) -> Optional:
 
 
 @FORMATS.method("validate(Format, string) -> optional<list<string>>", "format-validate", _cost)
-def _validate(named_format: Format, text: str) -> Optional:
+def _validate(named_format: NamedFormat, text: str) -> Optional:
     messages = named_format.check(text)
     return Optional(messages) if messages else NONE
 

@@ -181,9 +181,11 @@ def _register_operators() -> None:
     ):
         STANDARD.function(signature, overload_id)(_planner_implemented)
     STANDARD.function("@not_strictly_false(bool) -> bool", "not_strictly_false")(lambda value: value is not False)
-    STANDARD.function("cel.@mapInsert(map<A, B>, A, B) -> map<A, B>", "@mapInsert_map_key_value")(comprehensions.insert)
+    STANDARD.function("cel.@mapInsert(map<A, B>, A, B) -> map<A, B>", "@mapInsert_map_key_value")(
+        comprehensions.map_insert
+    )
     STANDARD.function("cel.@mapInsert(map<A, B>, map<A, B>) -> map<A, B>", "@mapInsert_map_map")(
-        comprehensions.insert_all
+        comprehensions.map_insert_all
     )
 
 

@@ -17,17 +17,17 @@ from apimachinery.cel.libraries.authorizer import (
 from apimachinery.cel.libraries.authorizer import Authorizer as AuthorizerValue
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.namespaces import find_namespace
-from apiserver.admission.policies.store import Invocation, P
+from apiserver.admission.policies.store import P, PolicyInvocation
 from apiserver.admission.versioned_objects import objects_in_version
 from apiserver.authn.chain import AUTHENTICATED
 from apiserver.authn.service_account import group_names, username
 from apiserver.interfaces import (
     AccessDecision,
     AdmissionRequest,
-    Attributes,
+    AuthorizationAttributes,
     Authorizer,
     AuthorizerError,
-    Objects,
+    InternalObjectClient,
     User,
 )
 from apiserver.webhooks import admission_review
@@ -51,7 +51,7 @@ class AuthorizerCache:
         raise DecisionNeededError(check)
 
     async def fetch_decision(self, check: AuthorizationCheck) -> None:
-        attributes = Attributes(**vars(check), version="" if check.path else "*")
+        attributes = AuthorizationAttributes(**vars(check), version="" if check.path else "*")
         try:
             access, reason = await self._authorizer.authorize(attributes)
             decision = AuthorizerDecision(access is AccessDecision.ALLOW, reason)
@@ -103,7 +103,7 @@ def build_variables(
 
     def request_resource() -> ResourceCheck:
         name = request.name
-        request_namespace = admission_review.namespace_of(request)
+        request_namespace = admission_review.admission_namespace(request)
         return authorizer().resource(
             request.info.group, request.info.plural, request.subresource, request_namespace, name
         )
@@ -119,7 +119,10 @@ def build_variables(
 
 
 async def build_policy_variables(
-    invocation: Invocation[P], request: AdmissionRequest, authorizer_cache: AuthorizerCache, objects: Objects
+    invocation: PolicyInvocation[P],
+    request: AdmissionRequest,
+    authorizer_cache: AuthorizerCache,
+    objects: InternalObjectClient,
 ) -> CelVariables:
     """Builds the CEL variables for one evaluation of an admission policy from the request's current object."""
     namespace: Obj | None = None

@@ -20,14 +20,14 @@ from apiserver.admission.policies.cel_variables import (
     build_policy_variables,
     evaluate_with_authorizer,
 )
-from apiserver.admission.policies.store import CompiledPolicy, Invocation, PolicyStore
+from apiserver.admission.policies.store import CompiledPolicy, PolicyInvocation, PolicyStore
 from apiserver.admission.versioned_objects import (
     ReinvocationState,
     canonical_json,
     objects_in_version,
     replace_request_object,
 )
-from apiserver.interfaces import AdmissionRequest, Authorizer, Objects
+from apiserver.interfaces import AdmissionRequest, Authorizer, InternalObjectClient
 from kinds.admissionregistration.expressions.composition import CompositedCompiler
 from kinds.admissionregistration.expressions.conditions import CompilationResult
 from kinds.admissionregistration.expressions.mutation import JSON_PATCH, OBJECT, check_type_names, to_json
@@ -116,7 +116,7 @@ def apply_configuration(obj: Obj, configuration: Any, info: ResourceInfo) -> Obj
         raise MutationError(f"error applying patch: invalid ApplyConfiguration: {detail}: {atomic_paths}")
     try:
         return structured_merge.merge(obj, decoded.obj, root)
-    except structured_merge.MissingKeyError as error:
+    except structured_merge.MissingListKeyError as error:
         raise MutationError(f"error applying patch: {error}") from None
 
 
@@ -126,10 +126,10 @@ def _find_atomic_paths(value: Any, field: Field, path: str) -> Iterator[str]:
         if path and not structured_merge.is_granular_map(value, field):
             yield path
         for name, child in value.items():
-            yield from _find_atomic_paths(child, structured_merge.child_of(field, name), f"{path}.{name}")
+            yield from _find_atomic_paths(child, structured_merge.child_schema(field, name), f"{path}.{name}")
     elif structured_merge.is_associative_list(value, field):
         for index, child in enumerate(value):
-            yield from _find_atomic_paths(child, structured_merge.item_of(field), f"{path}[{index}]")
+            yield from _find_atomic_paths(child, structured_merge.list_item_schema(field), f"{path}[{index}]")
     elif isinstance(value, list):
         yield path
 
@@ -163,11 +163,11 @@ async def mutate(
 
 
 async def _invoke(
-    invocation: Invocation[MutatingPolicy],
+    invocation: PolicyInvocation[MutatingPolicy],
     request: AdmissionRequest,
     reinvocation: ReinvocationState,
     authorizer_cache: AuthorizerCache,
-    objects: Objects,
+    objects: InternalObjectClient,
 ) -> None:
     policy = invocation.policy
     binding = invocation.binding
@@ -203,7 +203,7 @@ async def _apply_mutation(patch_type: str, patch: Any, info: ResourceInfo, reque
         await replace_request_object(request, info, new, strict=True)
 
 
-def _denial_message(invocation: Invocation[MutatingPolicy], reason: str) -> str:
+def _denial_message(invocation: PolicyInvocation[MutatingPolicy], reason: str) -> str:
     name = invocation.policy.name
     if invocation.binding is None:
         return f'policy "{name}" denied request: {reason}'

@@ -9,7 +9,7 @@ from apimachinery.fields import Path, forbidden
 from apimachinery.gvk import split_api_version
 from apiserver.admission.chain import Plugin
 from apiserver.authz.rbac import MASTERS
-from apiserver.interfaces import AdmissionRequest, Attributes, User
+from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, User
 from kinds.parts.fields import semantic_equal
 from kinds.rbac.rules import ALL
 from kinds.resources import require
@@ -49,7 +49,7 @@ class PolicyParamAuthorization(Plugin):
         if not kind or semantic_equal(kind, old_spec.get("paramKind")):
             return ""
         (group, version, plural), _ = self._resolve_param_kind(kind)
-        attributes = Attributes(user, "get", "", group, version, plural, namespace=ALL, name=ALL)
+        attributes = AuthorizationAttributes(user, "get", "", group, version, plural, namespace=ALL, name=ALL)
         if await self._is_authorized(attributes):
             return ""
         description = f"kind={kind.get('kind') or ''}, apiVersion={kind.get('apiVersion') or ''}"
@@ -74,7 +74,9 @@ class PolicyParamAuthorization(Plugin):
         name = reference.get("name") or ""
         namespace = reference.get("namespace") or ""
         verb = "get" if name else "list"
-        attributes = Attributes(request.user, verb, "", group, version, plural, namespace=namespace, name=name)
+        attributes = AuthorizationAttributes(
+            request.user, verb, "", group, version, plural, namespace=namespace, name=name
+        )
         if await self._is_authorized(attributes):
             return ""
         user_text = format_user(request.user)

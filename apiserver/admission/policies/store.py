@@ -13,17 +13,17 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import from_label_selector
 from apiserver.admission.versioned_objects import labels_of, matches_namespace_selector, matches_object_selector
 from apiserver.catalog import Catalog
-from apiserver.interfaces import AdmissionRequest, Objects
+from apiserver.interfaces import AdmissionRequest, InternalObjectClient
 from apiserver.registry.versions import from_stored
 from apiserver.webhooks.matching import (
     POLICY_KINDS,
     REGISTRATION,
     RuleAttributes,
-    equivalents,
-    matches,
-    rank,
+    admission_config_sort_key,
+    admission_rule_matches,
+    find_equivalent_resources,
+    parse_admission_selector,
     rule_attributes,
-    selector_of,
 )
 from kinds.resources import require
 
@@ -40,8 +40,8 @@ class MatchResources:
     def __init__(self, spec: Obj) -> None:
         self.rules: tuple[Obj, ...] = tuple(spec.get("resourceRules") or ())
         self.excluded: tuple[Obj, ...] = tuple(spec.get("excludeResourceRules") or ())
-        self.namespace_selector = selector_of(spec.get("namespaceSelector"))
-        self.object_selector = selector_of(spec.get("objectSelector"))
+        self.namespace_selector = parse_admission_selector(spec.get("namespaceSelector"))
+        self.object_selector = parse_admission_selector(spec.get("objectSelector"))
         self.match_equivalent = spec.get("matchPolicy") != "Exact"
 
     def match_resource(
@@ -71,7 +71,7 @@ class MatchResources:
         for info in (attributes.info, *(equivalent_resources if self.match_equivalent else ())):
             for rule in rules:
                 resource_names = rule.get("resourceNames")
-                if matches(rule, attributes, info) and (not resource_names or name in resource_names):
+                if admission_rule_matches(rule, attributes, info) and (not resource_names or name in resource_names):
                     return info
         return None
 
@@ -80,14 +80,14 @@ class MatchResources:
         if not self.rules:
             return True
         resources = (attributes.info, *(equivalent_resources if self.match_equivalent else ()))
-        return any(matches(rule, attributes, info) for rule in self.rules for info in resources)
+        return any(admission_rule_matches(rule, attributes, info) for rule in self.rules for info in resources)
 
 
 class CompiledPolicy:
     """An admission policy whose CEL expressions are compiled when the first request matches it."""
 
     def __init__(self, obj: Obj) -> None:
-        self.rank = rank(obj)
+        self.rank = admission_config_sort_key(obj)
         self.name = self.rank[1]
         self.spec: Obj = obj["spec"]
         self.constraints = MatchResources(self.spec.get("matchConstraints") or {})
@@ -115,7 +115,7 @@ P = TypeVar("P", bound=CompiledPolicy)
 
 
 @dataclass(frozen=True, slots=True)
-class Invocation(Generic[P]):
+class PolicyInvocation(Generic[P]):
     """One evaluation of a policy with a binding and an optional parameter object."""
 
     policy: P
@@ -132,7 +132,9 @@ class _BindingError(Exception):
 class PolicyStore(Generic[P]):
     """An index of the admission policies of the resource `plural` and their bindings."""
 
-    def __init__(self, objects: Objects, catalog: Catalog, plural: str, compile_policy: Callable[[Obj], P]) -> None:
+    def __init__(
+        self, objects: InternalObjectClient, catalog: Catalog, plural: str, compile_policy: Callable[[Obj], P]
+    ) -> None:
         self.objects = objects
         self._catalog = catalog
         self._compile_policy = compile_policy
@@ -149,7 +151,7 @@ class PolicyStore(Generic[P]):
             objects.on_change(require(f"{REGISTRATION}/v1", kind), listener)
 
     def _on_policy_change(self, old: Obj | None, new: Obj | None) -> None:
-        key = rank(new or old or {})
+        key = admission_config_sort_key(new or old or {})
         if new is None:
             self._policies.pop(key, None)
         elif old is None or key not in self._policies or old["spec"] != new["spec"]:
@@ -161,10 +163,10 @@ class PolicyStore(Generic[P]):
     def _on_binding_change(self, old: Obj | None, new: Obj | None) -> None:
         self._candidate_cache.clear()
         if old is not None:
-            from_api, name = rank(old)
+            from_api, name = admission_config_sort_key(old)
             self._bindings.get((from_api, old["spec"]["policyName"]), {}).pop(name, None)
         if new is not None:
-            from_api, name = rank(new)
+            from_api, name = admission_config_sort_key(new)
             self._bindings.setdefault((from_api, new["spec"]["policyName"]), {})[name] = PolicyBinding(
                 name, new["spec"]
             )
@@ -190,7 +192,7 @@ class PolicyStore(Generic[P]):
         )
         cached = self._candidate_cache.get(key)
         if cached is None:
-            equivalent_resources = tuple(equivalents(attributes, self._catalog))
+            equivalent_resources = tuple(find_equivalent_resources(attributes, self._catalog))
             is_exempt = info.group == REGISTRATION and info.kind in POLICY_KINDS
             ranks = (
                 policy_rank
@@ -204,7 +206,7 @@ class PolicyStore(Generic[P]):
             )
         return cached
 
-    async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Invocation[P]]:
+    async def invocations(self, request: AdmissionRequest) -> AsyncIterator[PolicyInvocation[P]]:
         """Yields each combination of policy, binding and parameter object that matches the request."""
         policies, equivalent_resources = self.candidates(request)
         for policy in policies:
@@ -219,7 +221,7 @@ class PolicyStore(Generic[P]):
             if kind is not None and param_resource is None:
                 group_kind = f"{kind['apiVersion']}, Kind={kind['kind']}"
                 message = f"failed to configure policy: failed to find resource referenced by paramKind: '{group_kind}'"
-                yield Invocation(policy, None, matched_resource, config_error=message)
+                yield PolicyInvocation(policy, None, matched_resource, config_error=message)
                 continue
             for _, binding in sorted(self._bindings.get(policy.rank, {}).items()):
                 if await self._match(binding.constraints, request, equivalent_resources) is None:
@@ -227,12 +229,12 @@ class PolicyStore(Generic[P]):
                 try:
                     param_objects = await self._collect_params(param_resource, binding.param_ref, request)
                 except _BindingError as error:
-                    yield Invocation(
+                    yield PolicyInvocation(
                         policy, binding, matched_resource, config_error=f"failed to configure binding: {error}"
                     )
                     continue
                 for params in param_objects:
-                    yield Invocation(policy, binding, matched_resource, params)
+                    yield PolicyInvocation(policy, binding, matched_resource, params)
 
     async def _match(
         self, constraints: MatchResources, request: AdmissionRequest, equivalent_resources: Sequence[ResourceInfo]

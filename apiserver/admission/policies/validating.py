@@ -20,7 +20,7 @@ from apiserver.admission.policies.cel_variables import (
     build_policy_variables,
     evaluate_with_authorizer,
 )
-from apiserver.admission.policies.store import CompiledPolicy, Invocation, PolicyStore
+from apiserver.admission.policies.store import CompiledPolicy, PolicyInvocation, PolicyStore
 from apiserver.interfaces import AdmissionRequest, Authorizer
 from kinds.admissionregistration.expressions.composition import CompositedCompiler
 from kinds.admissionregistration.expressions.conditions import CompilationResult
@@ -156,7 +156,7 @@ class _Programs:
 
 async def validate(store: PolicyStore[ValidatingPolicy], authorizer: Authorizer, request: AdmissionRequest) -> None:
     """Evaluates all matching ValidatingAdmissionPolicies. Raises StatusError for the first denial."""
-    denials: list[tuple[Invocation[ValidatingPolicy], PolicyDecision]] = []
+    denials: list[tuple[PolicyInvocation[ValidatingPolicy], PolicyDecision]] = []
     annotations: dict[str, list[str]] = {}
     audited: list[Obj] = []
     authorizer_cache = AuthorizerCache(authorizer)
@@ -180,8 +180,11 @@ async def validate(store: PolicyStore[ValidatingPolicy], authorizer: Authorizer,
 
 
 def _apply_validation_actions(
-    invocation: Invocation[ValidatingPolicy], policy_result: PolicyResult, request: AdmissionRequest, audited: list[Obj]
-) -> list[tuple[Invocation[ValidatingPolicy], PolicyDecision]]:
+    invocation: PolicyInvocation[ValidatingPolicy],
+    policy_result: PolicyResult,
+    request: AdmissionRequest,
+    audited: list[Obj],
+) -> list[tuple[PolicyInvocation[ValidatingPolicy], PolicyDecision]]:
     """Applies the binding's actions: adds warnings, appends to `audited`, and returns the denials."""
     binding = invocation.binding
     assert binding is not None
@@ -208,7 +211,7 @@ def _apply_validation_actions(
 
 
 def _denial(
-    request: AdmissionRequest, invocation: Invocation[ValidatingPolicy], decision: PolicyDecision
+    request: AdmissionRequest, invocation: PolicyInvocation[ValidatingPolicy], decision: PolicyDecision
 ) -> StatusError:
     subject = f"ValidatingAdmissionPolicy '{invocation.policy.name}'"
     if invocation.binding is not None:

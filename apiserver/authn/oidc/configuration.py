@@ -16,7 +16,7 @@ from apimachinery.cel.environment import Environment, Program
 from apimachinery.cel.errors import CelCompileError
 from apimachinery.cel.types import ObjectTypes
 from apimachinery.fields import Path, aggregate
-from kinds.custom.rules.decl_types import unescape
+from kinds.custom.rules.decl_types import unescape_cel_field_name
 from kinds.parts import metadata
 from serving import config_file
 from serving.config_file import StrictConfig
@@ -54,7 +54,7 @@ def compile_expression(text: str, about_user: bool = False, is_condition: bool =
     if is_condition and tree.type != types.BOOL:
         raise ValueError(f"{text!r} must evaluate to bool")
     for node in _selects(tree):
-        node.key = unescape(node.key)
+        node.key = unescape_cel_field_name(node.key)
     return Program(text, tree)
 
 
@@ -103,7 +103,7 @@ class Issuer(StrictConfig, frozen=True, kw_only=True):
             x509.load_pem_x509_certificates(self.certificateAuthority.encode())
 
 
-class Mapping(StrictConfig, frozen=True):
+class PrefixedClaimOrExpression(StrictConfig, frozen=True):
     """Maps a JWT to a user attribute, either from a `claim` with a `prefix` prepended or by a CEL `expression`."""
 
     claim: str = ""
@@ -116,7 +116,7 @@ class Mapping(StrictConfig, frozen=True):
             raise ValueError("a claim needs a prefix, which may be empty, and an expression has none")
 
 
-class Uid(StrictConfig, frozen=True):
+class UidClaimMapping(StrictConfig, frozen=True):
     claim: str = ""
     expression: str = ""
 
@@ -124,7 +124,7 @@ class Uid(StrictConfig, frozen=True):
         _check_claim_or_expression(self.claim, self.expression)
 
 
-class Extra(StrictConfig, frozen=True):
+class ExtraClaimMapping(StrictConfig, frozen=True):
     key: str
     valueExpression: NonEmptyStr
 
@@ -137,10 +137,10 @@ class Extra(StrictConfig, frozen=True):
 
 
 class ClaimMappings(StrictConfig, frozen=True):
-    username: Mapping
-    groups: Mapping = Mapping()
-    uid: Uid = Uid()
-    extra: tuple[Extra, ...] = ()
+    username: PrefixedClaimOrExpression
+    groups: PrefixedClaimOrExpression = PrefixedClaimOrExpression()
+    uid: UidClaimMapping = UidClaimMapping()
+    extra: tuple[ExtraClaimMapping, ...] = ()
 
     def __post_init__(self) -> None:
         _reject_duplicates("extra", [entry.key for entry in self.extra])
@@ -148,7 +148,7 @@ class ClaimMappings(StrictConfig, frozen=True):
             raise ValueError("username needs a claim or an expression")
 
 
-class ClaimRule(StrictConfig, frozen=True):
+class ClaimValidationRule(StrictConfig, frozen=True):
     claim: str = ""
     requiredValue: str = ""
     expression: str = ""
@@ -161,7 +161,7 @@ class ClaimRule(StrictConfig, frozen=True):
             raise ValueError("a rule has a claim with requiredValue, or an expression with message")
 
 
-class UserRule(StrictConfig, frozen=True):
+class UserValidationRule(StrictConfig, frozen=True):
     expression: NonEmptyStr
     message: str = ""
 
@@ -172,8 +172,8 @@ class UserRule(StrictConfig, frozen=True):
 class JwtAuthenticator(StrictConfig, frozen=True):
     issuer: Issuer
     claimMappings: ClaimMappings
-    claimValidationRules: tuple[ClaimRule, ...] = ()
-    userValidationRules: tuple[UserRule, ...] = ()
+    claimValidationRules: tuple[ClaimValidationRule, ...] = ()
+    userValidationRules: tuple[UserValidationRule, ...] = ()
 
     def __post_init__(self) -> None:
         rules = self.claimValidationRules
@@ -190,7 +190,7 @@ class AnonymousPath(StrictConfig, frozen=True):
     path: str = ""
 
 
-class Anonymous(StrictConfig, frozen=True):
+class AnonymousAuthConfig(StrictConfig, frozen=True):
     enabled: bool = False
     #: Paths that allow anonymous requests; empty means all.
     conditions: tuple[AnonymousPath, ...] = ()
@@ -204,7 +204,7 @@ class AuthenticationConfiguration(StrictConfig, frozen=True):
     apiVersion: str
     kind: str
     jwt: tuple[JwtAuthenticator, ...] = ()
-    anonymous: Anonymous | None = None
+    anonymous: AnonymousAuthConfig | None = None
 
     def __post_init__(self) -> None:
         _reject_duplicates("jwt", [entry.issuer.url for entry in self.jwt])

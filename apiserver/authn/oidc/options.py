@@ -6,13 +6,13 @@ from typing import Any
 
 import orjson
 
-from apiserver.authn.chain import TokenChain, TokenIdentity
+from apiserver.authn.chain import TokenIdentity, UnionTokenAuthenticator
 from apiserver.authn.oidc import configuration
 from apiserver.authn.oidc.configuration import AuthenticationConfiguration
 from apiserver.authn.oidc.tokens import ALGORITHMS, IssuerAuthenticator
 from apiserver.config_reload import ReloadableFile
 from component_base.clock import Clock
-from component_base.flags import Values
+from component_base.flags import FlagValues
 from serving.config_file import GROUP
 
 _FLAG = "authentication-config"
@@ -21,7 +21,7 @@ _FLAG = "authentication-config"
 class OidcAuthenticator:
     """Authenticates OpenID Connect ID tokens from any of the configured issuers."""
 
-    def __init__(self, values: Values, clock: Clock) -> None:
+    def __init__(self, values: FlagValues, clock: Clock) -> None:
         """Loads the OIDC issuers that the flags configure. Raises OSError, or ValueError naming the invalid flag."""
         self._clock = clock
         self._service_account_issuers = tuple(values["service-account-issuer"])
@@ -52,7 +52,7 @@ class OidcAuthenticator:
         return [IssuerAuthenticator(authenticator, self._algorithms, self._clock) for authenticator in config.jwt]
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        return await TokenChain(self._authenticators).authenticate_token(token, audiences)
+        return await UnionTokenAuthenticator(self._authenticators).authenticate_token(token, audiences)
 
     async def run(self) -> None:
         """Reloads `--authentication-config` whenever it changes, if the flag is set."""
@@ -80,7 +80,7 @@ class OidcAuthenticator:
             await authenticator.close()
 
 
-def _config_from_flags(values: Values) -> bytes:
+def _config_from_flags(values: FlagValues) -> bytes:
     """Converts the `--oidc-*` flags to a serialized AuthenticationConfiguration."""
     url = values["oidc-issuer-url"]
     client = values["oidc-client-id"]

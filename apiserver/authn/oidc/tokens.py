@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from apiserver.authn.chain import InvalidTokenError, TokenIdentity
 from apiserver.authn.oidc.claims import ClaimMapper
 from apiserver.authn.oidc.configuration import JwtAuthenticator
-from apiserver.authn.service_account import check_times, claim_strings
+from apiserver.authn.service_account import check_token_validity_period, claim_strings
 from apiserver.webhooks.client import json_object
 from component_base import server_trust
 from component_base.clock import Clock
@@ -79,7 +79,7 @@ class IssuerAuthenticator:
             raise InvalidTokenError(
                 f"expected one of the audiences {', '.join(self._audiences)}, got {', '.join(token_audiences)}"
             )
-        check_times(token.claims, self._clock.now(), expiry_leeway=0.0)
+        check_token_validity_period(token.claims, self._clock.now(), expiry_leeway=0.0)
 
     async def _fetch_groups(self, claims: dict[str, Any]) -> None:
         """Distributed claims: another server has the groups (OpenID Connect Core 1.0, section 5.6.2).

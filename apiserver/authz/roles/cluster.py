@@ -1,9 +1,9 @@
-"""The ClusterRoles of every cluster, in the notation of `table.py`."""
+"""The ClusterRoles of every cluster, in the notation of `role_notation.py`."""
 
-from apiserver.authz.roles.table import parse
+from apiserver.authz.roles.role_notation import parse_roles
 from kinds.rbac.rules import AccessRule
 
-CLUSTER_ROLES = parse("cluster.txt")
+CLUSTER_ROLES = parse_roles("cluster.txt")
 
 
 def bootstrap_role_rules(name: str) -> tuple[AccessRule, ...]:

@@ -13,21 +13,21 @@ const CONTROLLERS = {
   "generic-garbage-collector": ["deletes what belonged to deleted objects", "controller_manager/garbage_collector/controller.py"],
   "namespace-controller": ["empties namespaces that are being deleted", "controller_manager/namespace/controller.py"],
   "horizontal-pod-autoscaler": ["changes the number of pods with their load", "controller_manager/horizontalpodautoscaler/controller.py"],
-  "persistent-volume-binder": ["finds a volume for each PVC", "controller_manager/volumes/claims.py"],
+  "persistent-volume-binder": ["finds a volume for each PVC", "controller_manager/volumes/pvc_controllers.py"],
 };
 const MANAGER = {
   id: "controllers", place: "control", title: "controller manager", file: "controller_manager/catalog.py",
   description: "Runs the controllers. Each watches objects and reconciles actual with desired state.",
 };
 const SCHEDULER = {
-  id: "scheduler", place: "control", title: "scheduler", file: "scheduler/framework/cycle.py",
+  id: "scheduler", place: "control", title: "scheduler", file: "scheduler/framework/scheduling_cycle.py",
   description: "Takes each new pod, chooses a node for it, and writes the node's name into the pod.",
 };
 const AGENTS = {
   "kube-proxy": ["proxy", "kube_proxy/rules/ruleset.py", "Programs the nftables rules that route Service traffic to pods."],
   "skiff-cluster-dns": ["DNS", "cluster_dns/zone.py", "Resolves Service names for pods."],
 };
-const KUBELET = ["kubelet", "kubelet/sync/plan.py", "Watches the pods of its node, starts and stops their containers, and reports their status."];
+const KUBELET = ["kubelet", "kubelet/sync/pod_actions.py", "Watches the pods of its node, starts and stops their containers, and reports their status."];
 
 const onNode = (node, [title, file, description]) =>
   ({ id: `${title} ${node}`, place: "nodes", node, title, file, description, label: `${title} on ${node}` });

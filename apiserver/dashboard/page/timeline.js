@@ -11,19 +11,19 @@ import { link } from "./route.js";
 
 /** What the events of a pod mean; others are shown with their own message. */
 const EVENTS = {
-  Scheduled: ["scheduler", "scheduler/framework/cycle.py"],
+  Scheduled: ["scheduler", "scheduler/framework/scheduling_cycle.py"],
   FailedScheduling: ["scheduler", "scheduler/binding.py"],
   Pulling: ["kubelet", "kubelet/images/pull.py"],
   Pulled: ["kubelet", "kubelet/images/pull.py"],
   BackOff: ["kubelet", "kubelet/sync/executor.py"],
-  Created: ["kubelet", "kubelet/sync/launch.py"],
+  Created: ["kubelet", "kubelet/sync/container_launcher.py"],
   Started: ["kubelet", "cri_shim/containers/containers.py"],
   Unhealthy: ["kubelet", "kubelet/prober/workers.py"],
   Killing: ["kubelet", "kubelet/sync/stop.py"],
 };
 /** Conditions that are steps, in their order. Events of the same second come between them. */
 const CONDITIONS = {
-  PodScheduled: [2, "scheduler", (pod) => `chooses the node ${pod.spec.nodeName}`, "scheduler/framework/cycle.py"],
+  PodScheduled: [2, "scheduler", (pod) => `chooses the node ${pod.spec.nodeName}`, "scheduler/framework/scheduling_cycle.py"],
   PodReadyToStartContainers: [3, "kubelet", (pod) => `has made the pod's network${pod.status.podIP ? `: its address is ${pod.status.podIP}` : ""}`, "cri_shim/sandboxes/sandboxes.py"],
   Ready: [6, "kubelet", () => "reports that the pod is Ready", "kubelet/sync/status_publisher.py"],
 };

@@ -20,7 +20,7 @@ from etcd_raft.interfaces import ReplicatedLog
 from etcd_raft.store.auth.credentials import SimpleTokens
 from etcd_raft.store.auth.jwt_tokens import SignedTokens
 from etcd_raft.store.corruption import compute_hash
-from etcd_raft.store.lease.expiry import LeaseClock
+from etcd_raft.store.lease.expiry import LeaseExpiryTracker
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
@@ -45,7 +45,7 @@ def create_services(
     it also starts background tasks (ending leases, dropping compacted history).
     """
     backend = ServiceBackend(node, store, limits or StoreLimits(), tokens or SimpleTokens(store.accounts, clock, rng))
-    leases = LeaseClock(store.leases, clock)
+    leases = LeaseExpiryTracker(store.leases, clock)
     Lessor(backend, leases, clock)
     if peers is not None:
         peers.hash_handler = functools.partial(compute_hash, store)

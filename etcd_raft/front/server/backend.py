@@ -8,13 +8,13 @@ from typing import Any, Final, TypeVar
 
 from component_base.rpc import CallContext, DirectCall
 from component_base.varints import varint, varint_field
-from etcd_raft.interfaces import EtcdError, ReplicatedLog, failed_precondition, unavailable
+from etcd_raft.interfaces import EtcdError, ReplicatedLog, failed_precondition, unavailable_error
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import Caller
 from etcd_raft.store.auth.credentials import SimpleTokens
 from etcd_raft.store.auth.jwt_tokens import SignedTokens
 from etcd_raft.store.machine import NOSPACE, StoreMachine
-from etcd_raft.store.mvcc.record import Reply
+from etcd_raft.store.mvcc.record import ApplyResult
 from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
@@ -103,7 +103,7 @@ class ServiceBackend:
     def check_admin(self, context: CallContext) -> None:
         self.store.accounts.check_admin(self.caller(context))
 
-    async def propose(self, request: requests.Request, context: CallContext | None = None) -> Reply:
+    async def propose(self, request: requests.Request, context: CallContext | None = None) -> ApplyResult:
         """Proposes a request through Raft and returns its result. With `context`, the caller's permissions
         are checked.
         """
@@ -115,7 +115,7 @@ class ServiceBackend:
         result = await self.node.propose(data)
         if isinstance(result, EtcdError):
             raise result
-        assert isinstance(result, Reply), "the state machine returns a result for each request"
+        assert isinstance(result, ApplyResult), "the state machine returns a result for each request"
         return result
 
     async def propose_and_encode(self, request: requests.Request, context: CallContext) -> bytes:
@@ -169,7 +169,7 @@ class _CallResponder:
         self.cancelled = call.cancelled
 
     def on_applied(self, result: object) -> None:
-        if isinstance(result, Reply):
+        if isinstance(result, ApplyResult):
             self._call.respond(self._backend.header(result.revision) + result.body)
         else:
             assert isinstance(result, EtcdError), "the state machine returns a result for each request"
@@ -208,7 +208,7 @@ async def check_member(backend: ServiceBackend, request: Any, context: CallConte
         if node.is_learner:
             raise failed_precondition("rpc not supported for learner")
     if not node.leader_id and context.metadata.get("hasleader") == "true":
-        raise unavailable("no leader")
+        raise unavailable_error("no leader")
     if backend.tokens.is_replicated:
         is_token_known = True
         try:

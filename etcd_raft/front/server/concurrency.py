@@ -27,7 +27,7 @@ SESSION_SECONDS: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Contender:
+class LockContender:
     """A client that holds or waits for an etcd lock or election: its key, and the revision at which that key was
     created.
     """
@@ -85,7 +85,7 @@ class ContenderQueue:
         self.backend = backend
         self._rng = rng
 
-    async def enter(self, name: bytes, lease: int, value: bytes, context: CallContext) -> Contender:
+    async def enter(self, name: bytes, lease: int, value: bytes, context: CallContext) -> LockContender:
         """Joins the queue of the etcd lock or election `name` by creating a key for `lease`, or reusing its existing
         key.
 
@@ -98,9 +98,9 @@ class ContenderQueue:
         put = rpc_pb2.PutRequest(key=key, value=value, lease=lease)
         response = await self._put_if_created_at(key, 0, put, context)
         if response.succeeded:
-            return Contender(name, key, response.header.revision, lease, value)
+            return LockContender(name, key, response.header.revision, lease, value)
         own_key = response.responses[0].response_range.kvs[0]
-        return Contender(name, key, own_key.create_revision, lease, own_key.value)
+        return LockContender(name, key, own_key.create_revision, lease, own_key.value)
 
     async def _put_if_created_at(
         self, key: bytes, revision: int, put: rpc_pb2.PutRequest, context: CallContext
@@ -111,12 +111,12 @@ class ContenderQueue:
         request = rpc_pb2.TxnRequest(compare=[compare], success=[rpc_pb2.RequestOp(request_put=put)], failure=[read])
         return rpc_pb2.TxnResponse.FromString(await self.backend.propose_and_encode(request, context))
 
-    async def proclaim(self, contender: Contender, value: bytes, context: CallContext) -> bool:
+    async def proclaim(self, contender: LockContender, value: bytes, context: CallContext) -> bool:
         """Updates the contender's value; returns False if its key no longer exists."""
         put = rpc_pb2.PutRequest(key=contender.key, value=value, lease=contender.lease)
         return (await self._put_if_created_at(contender.key, contender.create_revision, put, context)).succeeded
 
-    async def leave(self, contender: Contender, context: CallContext) -> None:
+    async def leave(self, contender: LockContender, context: CallContext) -> None:
         """Deletes the contender's key if it still exists."""
         compare = rpc_pb2.Compare(
             key=contender.key, target=rpc_pb2.Compare.CREATE, create_revision=contender.create_revision
@@ -125,7 +125,7 @@ class ContenderQueue:
         request = rpc_pb2.TxnRequest(compare=[compare], success=[delete])
         await self.backend.propose(request, context)
 
-    async def wait_until_first(self, contender: Contender, context: CallContext) -> None:
+    async def wait_until_first(self, contender: LockContender, context: CallContext) -> None:
         """Waits until no earlier contender is left; deletes the key if cancelled. Raises EtcdError or RpcError."""
         waiter = PrefixWaiter(self.backend, contender.prefix)
         try:
@@ -141,7 +141,7 @@ class ContenderQueue:
         if own_key is None or own_key.create != contender.create_revision:
             raise RpcError(Code.UNKNOWN, "mutex: session is expired")
 
-    async def _abandon(self, contender: Contender, context: CallContext) -> None:
+    async def _abandon(self, contender: LockContender, context: CallContext) -> None:
         with suppress(EtcdError):  # the key disappears with its lease
             await self.leave(contender, context)
 
@@ -238,8 +238,8 @@ class LockAndElectionService:
         return election_pb2.LeaderResponse(header=self.backend.header_message(), kv=decode_kv(record.field))
 
 
-def _contender_from(request: election_pb2.ProclaimRequest | election_pb2.ResignRequest) -> Contender:
+def _contender_from(request: election_pb2.ProclaimRequest | election_pb2.ResignRequest) -> LockContender:
     leader = request.leader
     if not leader.key:
         raise RpcError(Code.UNKNOWN, '"leader" field must be provided')
-    return Contender(leader.name, leader.key, leader.rev, leader.lease, b"")
+    return LockContender(leader.name, leader.key, leader.rev, leader.lease, b"")

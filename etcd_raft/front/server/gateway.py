@@ -15,7 +15,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from component_base.http2.calls import HostedMethod
-from component_base.http2.plain import PlainHandler, PlainRequest, PlainResponse
+from component_base.http2.plain import NonGrpcRequest, NonGrpcResponse, PlainHandler
 from component_base.http2.server import GrpcServer
 from component_base.rpc import Code, RpcError, RpcService, method_path, request_class, response_class
 from etcd_raft.front.server.backend import common_name
@@ -48,7 +48,7 @@ class _Context:
 
     peer_certificate = None
 
-    def __init__(self, request: PlainRequest) -> None:
+    def __init__(self, request: NonGrpcRequest) -> None:
         headers = request.headers
         self.metadata: Mapping[str, str] = {
             "authorization": headers.get("authorization", ""),
@@ -68,7 +68,7 @@ class _Route:
         self._request = request
         self._response = response
 
-    async def handle(self, request: PlainRequest) -> PlainResponse:
+    async def handle(self, request: NonGrpcRequest) -> NonGrpcResponse:
         method = self._method
         call = self._method.call
         context = _Context(request)
@@ -89,13 +89,13 @@ class _Route:
             raise
         method.sent += 1
         method.count_handled(Code.OK)
-        return PlainResponse(200, _JSON, _encode_json(self._to_dict(response)))
+        return NonGrpcResponse(200, _JSON, _encode_json(self._to_dict(response)))
 
     def _to_dict(self, response: bytes | Message) -> dict[str, Any]:
         message = self._response.FromString(response) if isinstance(response, bytes) else response
         return json_format.MessageToDict(message, preserving_proto_field_name=True)
 
-    async def _stream(self, responses: AsyncIterator[bytes | Message]) -> PlainResponse:
+    async def _stream(self, responses: AsyncIterator[bytes | Message]) -> NonGrpcResponse:
         """The status is that of the first response; later errors are sent as a line."""
         lines = self._lines(responses)
         try:
@@ -110,7 +110,7 @@ class _Route:
                 async for _, line in lines:
                     yield line
 
-        return PlainResponse(status, _JSON, body())
+        return NonGrpcResponse(status, _JSON, body())
 
     async def _lines(self, responses: Any) -> AsyncGenerator[tuple[int, bytes]]:
         method = self._method
@@ -128,7 +128,7 @@ class _Route:
             await responses.aclose()
 
 
-class Gateway:
+class GrpcJsonGateway:
     """Serves the gRPC `services` of `server` as JSON under /v3. `fallback` handles all other paths."""
 
     def __init__(
@@ -144,7 +144,7 @@ class Gateway:
             for path in cast(Any, method.GetOptions()).Extensions[rpc_pb2.post]
         }
 
-    async def handle(self, request: PlainRequest) -> PlainResponse:
+    async def handle(self, request: NonGrpcRequest) -> NonGrpcResponse:
         path = request.path.replace("/v3beta/", "/v3/", 1)
         if not path.startswith("/v3/"):
             return await self._fallback(request)
@@ -160,7 +160,7 @@ class Gateway:
         except RpcError as error:
             # A 401 response must name the authentication scheme (RFC 9110, 15.5.2).
             challenge = (("WWW-Authenticate", error.message),) if error.code is Code.UNAUTHENTICATED else ()
-            return PlainResponse(_HTTP_STATUS.get(error.code, 500), _JSON, _encode_json(_status(error)), challenge)
+            return NonGrpcResponse(_HTTP_STATUS.get(error.code, 500), _JSON, _encode_json(_status(error)), challenge)
 
 
 def _status(error: RpcError) -> dict[str, object]:

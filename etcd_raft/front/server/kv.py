@@ -8,11 +8,11 @@ from component_base.rpc import CallContext, Code, DirectCall, RpcError
 from component_base.time_slicing import next_time_slice
 from etcd_raft.front.server.backend import ServiceBackend, check_member, prune_compacted_history, unary
 from etcd_raft.store import requests
-from etcd_raft.store.auth.access import check_txn as check_txn_access
 from etcd_raft.store.auth.accounts import READ
+from etcd_raft.store.auth.permission_checks import check_txn as check_txn_access
 from etcd_raft.store.mvcc import swap
 from etcd_raft.store.mvcc.keyspace import in_range, range_bounds
-from etcd_raft.store.mvcc.reading import RangeResult, check_range, check_revision, range_body, select
+from etcd_raft.store.mvcc.reading import RangeResult, check_range, check_revision, range_body, select_range
 from etcd_raft.store.mvcc.transaction import has_puts, is_read_only, is_serializable, transact
 from etcd_raft.store.mvcc.wire import plain_key
 from etcd_raft.store.rpc_errors import etcd_error
@@ -38,7 +38,7 @@ class KvService:
         store = self.backend.store
         store.accounts.check(self.backend.caller(context), request.key, request.range_end, READ)
         check_revision(store.keyspace, request.revision)
-        return await _encode_range(self.backend.header(), select(store.keyspace, request))
+        return await _encode_range(self.backend.header(), select_range(store.keyspace, request))
 
     async def range_stream(
         self, request: rpc_pb2.RangeRequest, context: CallContext
@@ -122,7 +122,7 @@ class KvService:
         if not self.backend.can_use_fast_path(len(message)):
             return False
         limits = self.backend.limits
-        parsed = swap.parse(data)
+        parsed = swap.parse_compare_and_swap(data)
         prefix = limits.deferrable_prefix
         deferrable = bool(
             prefix and parsed and parsed[1] and parsed[0].startswith(prefix)

@@ -10,11 +10,11 @@ from component_base.rng import Rng
 from component_base.rpc import CallContext, Code
 from component_base.tasks import spawn
 from etcd_raft.front.server.backend import ServiceBackend, check_member, unary
-from etcd_raft.interfaces import EtcdError, unavailable
+from etcd_raft.interfaces import EtcdError, unavailable_error
 from etcd_raft.store import requests
-from etcd_raft.store.auth.access import check_lease
 from etcd_raft.store.auth.accounts import READ
-from etcd_raft.store.lease.expiry import CHECKPOINT_SECONDS, LeaseClock
+from etcd_raft.store.auth.permission_checks import check_lease
+from etcd_raft.store.lease.expiry import CHECKPOINT_SECONDS, LeaseExpiryTracker
 from skiff_pb.etcd import rpc_pb2
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ class LeaseService:
     """etcd's Lease service. Followers use `peers` to query the leader, whose clock decides expiry."""
 
     def __init__(
-        self, backend: ServiceBackend, leases: LeaseClock, rng: Rng, peers: "PeerQueries | None" = None
+        self, backend: ServiceBackend, leases: LeaseExpiryTracker, rng: Rng, peers: "PeerQueries | None" = None
     ) -> None:
         self.backend = backend
         self._peers = peers
@@ -73,7 +73,7 @@ class LeaseService:
                 async with asyncio.timeout(_RENEWAL_SECONDS):
                     ttl = await self._renew(request.ID)
             except TimeoutError:
-                raise unavailable("request timed out") from None
+                raise unavailable_error("request timed out") from None
             except EtcdError as error:
                 if error.code != Code.NOT_FOUND:
                     raise
@@ -136,7 +136,7 @@ class LeaseService:
 class Lessor:
     """While this member leads: revokes expired leases, and records the remaining time of long ones."""
 
-    def __init__(self, backend: ServiceBackend, leases: LeaseClock, clock: Clock) -> None:
+    def __init__(self, backend: ServiceBackend, leases: LeaseExpiryTracker, clock: Clock) -> None:
         self._backend = backend
         self._leases = leases
         self._clock = clock

@@ -8,7 +8,7 @@ from contextlib import closing
 from typing import Final
 
 from component_base.rpc import CallContext, Code
-from etcd_raft.backup.contents import DatabaseImage
+from etcd_raft.backup.etcd_buckets import EtcdDatabaseExport
 from etcd_raft.front.server.backend import ServiceBackend, check_member, prune_compacted_history, unary
 from etcd_raft.interfaces import EtcdError, failed_precondition
 from etcd_raft.store import requests
@@ -108,7 +108,7 @@ class MaintenanceService:
         """
         await check_member(self.backend, request, context)
         self.backend.check_admin(context)
-        with closing(DatabaseImage(self.backend.store)) as image:
+        with closing(EtcdDatabaseExport(self.backend.store)) as image:
             for _ in image.prepare():
                 await asyncio.sleep(0)
             digest = hashlib.sha256()

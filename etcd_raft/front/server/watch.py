@@ -15,7 +15,7 @@ from component_base.rpc import CallContext, PushContext
 from component_base.tasks import spawn
 from component_base.varints import read_varint, varint_field
 from etcd_raft.front.server.backend import MESSAGE_OVERHEAD, ServiceBackend, check_member
-from etcd_raft.interfaces import EtcdError, unavailable
+from etcd_raft.interfaces import EtcdError, unavailable_error
 from etcd_raft.store.auth.accounts import READ
 from etcd_raft.store.mvcc.keyspace import range_bounds
 from etcd_raft.store.mvcc.watching import Watcher, all_synced
@@ -68,7 +68,7 @@ class WatchService:
             now = self._clock.monotonic()
             await self._clock.sleep(round(now) + 1 - now)  # all streams look at the same moments, in one wake-up
             leaderless_seconds = 0.0 if self.backend.node.leader_id else leaderless_seconds + 1.0
-        stream.fail(unavailable("no leader"))
+        stream.fail(unavailable_error("no leader"))
 
 
 class _Pending:

@@ -11,12 +11,12 @@ from typing import Final
 
 from component_base.clock import Clock
 from etcd_raft.store.lease.table import Lease, LeaseTable
-from etcd_raft.store.lease.table import Watcher as TableWatcher
+from etcd_raft.store.lease.table import LeaseTableObserver as TableWatcher
 
 CHECKPOINT_SECONDS: Final = 300.0
 
 
-class LeaseClock(TableWatcher):
+class LeaseExpiryTracker(TableWatcher):
     """Tracks lease deadlines by this member's monotonic clock."""
 
     def __init__(self, table: LeaseTable, clock: Clock) -> None:

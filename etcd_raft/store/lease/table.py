@@ -36,7 +36,7 @@ class LeaseRow(msgspec.Struct, frozen=True, array_like=True):
     renewals: int = 0
 
 
-class Watcher:
+class LeaseTableObserver:
     """Called on this member after leases appear or disappear; does nothing by default."""
 
     def on_started(self, lease: Lease) -> None:
@@ -53,7 +53,7 @@ class LeaseTable:
 
     def __init__(self) -> None:
         self.leases: dict[int, Lease] = {}
-        self.watcher = Watcher()
+        self.watcher = LeaseTableObserver()
         #: For metrics: numbers since this member started.
         self.granted = self.revoked = 0
 

@@ -25,7 +25,7 @@ _MAPPED_CHUNKS = 32
 _FILLER = LENGTH.pack(1) + b"\0"
 
 
-def dump(keyspace: Keyspace, title: bytes) -> Iterator[bytes]:
+def dump_keyspace(keyspace: Keyspace, title: bytes) -> Iterator[bytes]:
     """Serializes the MVCC key space as of this call into snapshot chunks. `title` is the caller's metadata, written
     first.
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from sortedcontainers import SortedList
 
-from etcd_raft.store.mvcc.record import LENGTH_MASK, Chunk, KeyRecord, RecordCompressor
+from etcd_raft.store.mvcc.record import LENGTH_MASK, KeyRecord, RecordCompressor, SpilledChunk
 from etcd_raft.store.mvcc.sorting import Pause, sorted_in_steps
 from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone, kv_size
@@ -201,7 +201,7 @@ class Keyspace:
         ):
             self.size -= retired[drop].extent & LENGTH_MASK
             payload = retired[drop].payload
-            if isinstance(payload, Chunk):
+            if isinstance(payload, SpilledChunk):
                 payload.used -= 1
             drop += 1
         if drop == len(retired):

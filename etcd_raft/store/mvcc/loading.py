@@ -7,7 +7,7 @@ from typing import Final
 from component_base.varints import read_varint
 from etcd_raft.store.mvcc.dump import HEADER, LENGTH
 from etcd_raft.store.mvcc.keyspace import Keyspace
-from etcd_raft.store.mvcc.record import Chunk, KeyRecord
+from etcd_raft.store.mvcc.record import KeyRecord, SpilledChunk
 from etcd_raft.store.mvcc.sorting import Pause
 from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.mvcc.wire import FIELD_2, key_of_plain, kv_size
@@ -19,7 +19,7 @@ _NUMBERS: Final = struct.Struct("<qqq")
 Item = tuple[bytes, int, int]
 
 
-def items(chunks: Iterable[bytes]) -> Iterator[Item]:
+def iter_snapshot_items(chunks: Iterable[bytes]) -> Iterator[Item]:
     """Splits snapshot data into its length-prefixed items, and yields each as (buffer, start, end).
 
     Items may span chunk boundaries.
@@ -40,7 +40,7 @@ def items(chunks: Iterable[bytes]) -> Iterator[Item]:
         raise ValueError(f"the snapshot ends in the middle of an item: {len(buffer)} bytes are left")
 
 
-def load(stream: Iterator[Item], recent: RecentRecords | None = None, pause: Pause = tuple) -> Keyspace:
+def load_keyspace(stream: Iterator[Item], recent: RecentRecords | None = None, pause: Pause = tuple) -> Keyspace:
     """Rebuilds the MVCC key space from a snapshot.
 
     `stream` comes from `iter_snapshot_items`, with its first item, the metadata, already consumed.
@@ -57,7 +57,7 @@ def load(stream: Iterator[Item], recent: RecentRecords | None = None, pause: Pau
 def _read_records(stream: Iterator[Item], recent: RecentRecords | None) -> Iterator[KeyRecord]:
     """Reads one of the two parts."""
     spilled = b""
-    chunk = Chunk(b"", 0, 0)
+    chunk = SpilledChunk(b"", 0, 0)
     for buffer, start, end in stream:
         if end - start < 2:  # the end of a part, or a pause
             if start == end:
@@ -65,7 +65,7 @@ def _read_records(stream: Iterator[Item], recent: RecentRecords | None) -> Itera
         elif buffer[start] == FIELD_2:
             if buffer is not spilled:
                 spilled = buffer
-                chunk = Chunk(buffer if recent is None else recent.spill_files.add(buffer), 0, 0)
+                chunk = SpilledChunk(buffer if recent is None else recent.spill_files.add(buffer), 0, 0)
             chunk.records += 1
             chunk.used += 1
             yield _decode_record(buffer, start, end, chunk)
@@ -80,7 +80,7 @@ def _read_records(stream: Iterator[Item], recent: RecentRecords | None) -> Itera
             yield record
 
 
-def _decode_record(buffer: bytes, start: int, end: int, chunk: Chunk) -> KeyRecord:
+def _decode_record(buffer: bytes, start: int, end: int, chunk: SpilledChunk) -> KeyRecord:
     """Reads an encoded KeyValue but for its value."""
     key = b""
     create = 0

@@ -63,11 +63,11 @@ def range_body(keyspace: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: l
 
     `uncommitted` holds earlier writes of the same transaction.
     """
-    result = select(keyspace, request, uncommitted)
+    result = select_range(keyspace, request, uncommitted)
     return result.encode() + result.tail
 
 
-def select(
+def select_range(
     keyspace: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None
 ) -> RangeResult:
     keyspace.ranges += 1

@@ -25,7 +25,7 @@ class CompressedValue(msgspec.Struct, frozen=True, gc=False):
         return zlib.decompressobj(_WINDOW, self.dictionary).decompress(self.data)
 
 
-class Chunk(msgspec.Struct, gc=False):
+class SpilledChunk(msgspec.Struct, gc=False):
     """The KeyValues of many records, outside of Python's heap. It is freed with the last record that refers to it."""
 
     data: bytes | mmap.mmap
@@ -43,7 +43,7 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
 
     key: bytes
     #: The encoded KeyValue, or the request that wrote it.
-    payload: bytes | CompressedValue | Chunk
+    payload: bytes | CompressedValue | SpilledChunk
     #: `offset in the chunk << 32 | length` of the KeyValue: one int, since each int is an object.
     extent: int
     create: int
@@ -55,7 +55,7 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
     def field(self) -> bytes:
         """The encoded KeyValue, as field 2 of the surrounding message."""
         payload = self.payload
-        if isinstance(payload, Chunk):
+        if isinstance(payload, SpilledChunk):
             start = self.extent >> 32
             return payload.data[start : start + (self.extent & LENGTH_MASK)]
         if isinstance(payload, CompressedValue):
@@ -93,7 +93,7 @@ class RecordCompressor:
             record.payload = CompressedValue(self._dictionary, data)
 
 
-class Reply(msgspec.Struct, frozen=True, gc=False):
+class ApplyResult(msgspec.Struct, frozen=True, gc=False):
     """The result of applying an etcd request: the encoded response body, and the store revision to put in the response
     header.
     """

@@ -7,7 +7,7 @@ and a crash cannot damage them. Keys, revisions and indexes stay in memory.
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from etcd_raft.store.mvcc.record import LENGTH_MASK, Chunk, KeyRecord
+from etcd_raft.store.mvcc.record import LENGTH_MASK, KeyRecord, SpilledChunk
 
 if TYPE_CHECKING:
     from etcd_raft.store.spill_files import SpillFiles
@@ -49,7 +49,7 @@ class RecentRecords:
             if not moved:
                 continue
             parts = [record.field for record in moved]
-            chunk = Chunk(self.spill_files.add(b"".join(parts)), len(moved), len(moved))
+            chunk = SpilledChunk(self.spill_files.add(b"".join(parts)), len(moved), len(moved))
             start = 0
             for record, part in zip(moved, parts, strict=True):
                 record.payload, record.extent = chunk, start << 32 | len(part)
@@ -65,7 +65,7 @@ class RecentRecords:
     def defragment(self, record: KeyRecord) -> None:
         """Moves a record to a new chunk if most of the others in its chunk are gone."""
         chunk = record.payload
-        if isinstance(chunk, Chunk) and chunk.used * 2 < chunk.records:
+        if isinstance(chunk, SpilledChunk) and chunk.used * 2 < chunk.records:
             record.payload, record.extent = record.field, record.extent & LENGTH_MASK
             chunk.used -= 1
             self.add(record)

@@ -9,7 +9,7 @@ from typing import Final
 from component_base.varints import varint
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc.keyspace import Keyspace
-from etcd_raft.store.mvcc.record import Reply
+from etcd_raft.store.mvcc.record import ApplyResult
 
 #: The comparison begins so: its target is the revision of the last change; `result` is left out, which means "equal".
 _BY_MOD_REVISION: Final = b"\x10\x02\x1a"
@@ -17,7 +17,7 @@ _BY_MOD_REVISION: Final = b"\x10\x02\x1a"
 _MAX_KEY_BYTES: Final = 110
 
 
-def parse(request: bytes) -> tuple[bytes, int, int, int, int] | None:
+def parse_compare_and_swap(request: bytes) -> tuple[bytes, int, int, int, int] | None:
     """Parses the compare-and-swap etcd transaction with which apiservers write objects.
 
     Returns (key, expected revision, value start offset, value end offset, lease), or None for any other transaction.
@@ -78,12 +78,12 @@ def _encode_failure_range(sized_key: bytes) -> bytes:
     return bytes((0x1A, size + 3, 0x0A, size + 1, 0x0A)) + sized_key
 
 
-def swap(keyspace: Keyspace, leases: LeaseTable, request: bytes) -> Reply | None:
+def apply_compare_and_swap(keyspace: Keyspace, leases: LeaseTable, request: bytes) -> ApplyResult | None:
     """Applies a compare-and-swap transaction on the fast path.
 
     Returns None if it has another form or would write nothing; `transaction.transact` must then handle it.
     """
-    parsed = parse(request)
+    parsed = parse_compare_and_swap(request)
     if parsed is None:
         return None
     key, expected, start, end, lease = parsed
@@ -98,4 +98,6 @@ def swap(keyspace: Keyspace, leases: LeaseTable, request: bytes) -> Reply | None
     encoded_revision = varint(record.mod)
     size = len(encoded_revision)
     # Succeeded; a response with a PutResponse whose header has only the revision.
-    return Reply(record.mod, bytes((0x10, 1, 0x1A, size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + encoded_revision)
+    return ApplyResult(
+        record.mod, bytes((0x10, 1, 0x1A, size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + encoded_revision
+    )

@@ -7,8 +7,8 @@ from component_base.varints import bytes_field, varint_field
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc.keyspace import Keyspace, range_bounds
 from etcd_raft.store.mvcc.reading import check_revision, range_body
-from etcd_raft.store.mvcc.record import KeyRecord, Reply
-from etcd_raft.store.mvcc.wire import as_field_3, decode_kv, key_of_plain, revision_header
+from etcd_raft.store.mvcc.record import ApplyResult, KeyRecord
+from etcd_raft.store.mvcc.wire import decode_kv, key_of_plain, retag_as_prev_kv, revision_header
 from etcd_raft.store.rpc_errors import etcd_error
 from skiff_pb.etcd import rpc_pb2
 
@@ -68,7 +68,7 @@ class WriteTxn:
         self.delete(records)
         body = varint_field(b"\x10", len(records))
         if request.prev_kv:
-            body += b"".join([as_field_3(record.field) for record in records])
+            body += b"".join([retag_as_prev_kv(record.field) for record in records])
         return body
 
     def delete(self, records: list[KeyRecord]) -> None:
@@ -102,30 +102,30 @@ class WriteTxn:
         return b""
 
 
-def put(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.PutRequest) -> Reply:
+def put(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.PutRequest) -> ApplyResult:
     _check_lease(leases, request)
     _check_present(keyspace, request)
     write = WriteTxn(keyspace, leases)
     body = write.put(request)
-    return Reply(write.finish(), body)
+    return ApplyResult(write.finish(), body)
 
 
-def put_plain(keyspace: Keyspace, leases: LeaseTable, request: bytes) -> Reply:
+def put_plain(keyspace: Keyspace, leases: LeaseTable, request: bytes) -> ApplyResult:
     """Applies a put with only a key and a value, the most common write. `request` includes its type byte."""
     record, old = keyspace.put(key_of_plain(request), b"", 0, keyspace.revision + 1, request)
     keyspace.commit((record,))
     if old is not None and old.lease:
         leases.reattach(record.key, old.lease, 0)
-    return Reply(record.mod, b"")
+    return ApplyResult(record.mod, b"")
 
 
-def delete_range(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.DeleteRangeRequest) -> Reply:
+def delete_range(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.DeleteRangeRequest) -> ApplyResult:
     write = WriteTxn(keyspace, leases)
     body = write.delete_range(request)
-    return Reply(write.finish(), body)
+    return ApplyResult(write.finish(), body)
 
 
-def transact(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, reads: bool = True) -> Reply:
+def transact(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, reads: bool = True) -> ApplyResult:
     """Evaluates and applies a transaction.
 
     Without `reads`, ranges are only validated: a response too large for memory must not crash all members for good.
@@ -134,7 +134,7 @@ def transact(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest
     _check(keyspace, leases, request, iter(path))
     write = WriteTxn(keyspace, leases)
     body = write.run(request, iter(path), reads)
-    return Reply(write.finish(), body)
+    return ApplyResult(write.finish(), body)
 
 
 def is_read_only(request: rpc_pb2.TxnRequest) -> bool:

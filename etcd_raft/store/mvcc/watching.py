@@ -12,10 +12,10 @@ from typing import Protocol
 from component_base.varints import varint
 from etcd_raft.store.mvcc.keyspace import Keyspace, in_range
 from etcd_raft.store.mvcc.record import LENGTH_MASK, KeyRecord
-from etcd_raft.store.mvcc.wire import as_field_3
+from etcd_raft.store.mvcc.wire import retag_as_prev_kv
 
 
-class Batch:
+class WatchEventBatch:
     """Changes of one range over consecutive revisions, and their wire form for each kind of watcher."""
 
     __slots__ = ("_encoded", "_space", "first", "last", "records")
@@ -46,7 +46,7 @@ class Batch:
         if prev_kv and record.version != 1 and record.mod > self._space.compacted:
             previous = self._space.get_at(record.key, record.mod - 1)
             if previous is not None:
-                inner += as_field_3(previous.field)
+                inner += retag_as_prev_kv(previous.field)
         return b"\x5a" + varint(len(inner)) + inner
 
 
@@ -141,7 +141,7 @@ class WatchTable:
         """Whether the revision that it needs next was compacted, which can only happen to a watcher that is behind."""
         return not watcher.is_synced and watcher.next_revision < self._space.compacted
 
-    def catch_up(self, watcher: Watcher, revisions: int, size: int) -> Batch | None:
+    def catch_up(self, watcher: Watcher, revisions: int, size: int) -> WatchEventBatch | None:
         """Returns the next batch of past changes for a lagging watcher, covering at most `revisions` revisions and
         about `size` bytes.
 
@@ -162,7 +162,7 @@ class WatchTable:
                     last = record.mod
         watcher.next_revision = max(watcher.next_revision, last + 1)
         self.add(watcher)
-        return Batch(self._space, records, first, last) if records else None
+        return WatchEventBatch(self._space, records, first, last) if records else None
 
     # -- Publishing
 
@@ -186,16 +186,16 @@ class WatchTable:
         for group in touched:
             records = group.pending
             group.pending = []
-            self._offer(group, Batch(keyspace, records, first, keyspace.revision))
+            self._offer(group, WatchEventBatch(keyspace, records, first, keyspace.revision))
 
-    def _offer(self, group: _Group, batch: Batch) -> None:
+    def _offer(self, group: _Group, batch: WatchEventBatch) -> None:
         for watcher in list(group.watchers):
             if watcher.next_revision > batch.first:
                 # The watcher may start at a later revision, within this batch or after it.
                 later = [record for record in batch.records if record.mod >= watcher.next_revision]
                 if not later:
                     continue
-                offered = Batch(self._space, later, watcher.next_revision, batch.last)
+                offered = WatchEventBatch(self._space, later, watcher.next_revision, batch.last)
             else:
                 offered = batch
             events = offered.events(watcher.prev_kv, watcher.no_put, watcher.no_delete)

@@ -87,7 +87,7 @@ def decode_kv(field: bytes) -> rpc_pb2.KeyValue:
     return rpc_pb2.KeyValue.FromString(field[start:])
 
 
-def as_field_3(field: bytes) -> bytes:
+def retag_as_prev_kv(field: bytes) -> bytes:
     """Retags an encoded KeyValue as field 3, for `Event.prev_kv` and `DeleteRangeResponse.prev_kvs`."""
     return b"\x1a" + field[1:]
 

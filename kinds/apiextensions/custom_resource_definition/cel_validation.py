@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, FieldError, Path, forbidden, internal, invalid
-from kinds.custom.rules.compiled import CompiledRule, RuleNode
+from kinds.custom.rules.compiled_rules import CompiledRule, SchemaNodeRules
 from kinds.custom.rules.cost_estimator import UNBOUNDED, saturating_add, saturating_mul
 from kinds.custom.rules.decl_types import MAX_REQUEST_BYTES
 from kinds.custom.schema import VALIDATIONS, Schema
@@ -78,7 +78,7 @@ class _Checker:
         if schema.items is not None and schema.items.has_rules:
             self.check_schema(schema.items, path.child("items"), inner)
         if schema.rules and not any(_is_inside(error_path, str(path)) for error_path in self.error_paths):
-            compiled = RuleNode(schema, root=root or schema.embedded)
+            compiled = SchemaNodeRules(schema, root=root or schema.embedded)
             if compiled.declared is None:
                 self.errors.append(internal(path.child(VALIDATIONS), _NO_TYPE))
                 return

@@ -5,7 +5,7 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
 from apimachinery.schema.nodes import DecodeError, DecodeReport
-from kinds.custom import lists
+from kinds.custom import list_type_validation
 from kinds.custom.prune import prune_unknown_fields
 from kinds.custom.rules import evaluate
 from kinds.custom.schema import EMBEDDED, META_FIELDS, Schema
@@ -40,7 +40,7 @@ def _validate_default(value: Any, schema: Schema, path: Path, meta_path: tuple[s
         for step in reversed(meta_path):
             resource = [resource] if isinstance(step, int) else {step: resource}
         resource = {"apiVersion": "v1", "kind": "Any", **resource}
-        if errors := [*lists.validate_embedded_resources(resource, Schema({EMBEDDED: True}), Path())]:
+        if errors := [*list_type_validation.validate_embedded_resources(resource, Schema({EMBEDDED: True}), Path())]:
             yield invalid(path, value, f"must result in valid metadata: {', '.join(map(str, errors))}")
             return
         schema.preserve = True  # metadata has more fields than its schema
@@ -54,5 +54,7 @@ def _validate_default(value: Any, schema: Schema, path: Path, meta_path: tuple[s
         return
     if report.unknown:
         yield invalid(path, value, "must not have unknown fields")
-    errors = [*lists.validate_embedded_resources(value, schema, path)] or validate(value, schema, base_path=str(path))
+    errors = [*list_type_validation.validate_embedded_resources(value, schema, path)] or validate(
+        value, schema, base_path=str(path)
+    )
     yield from errors or evaluate.evaluate_rules_for_default(schema, path)

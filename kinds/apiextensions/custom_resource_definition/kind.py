@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from apimachinery import Obj, features
 from apimachinery.fields import quote
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.schema.build import KEPT_EMPTY_SCHEMA_FIELDS
 from kinds.apiextensions.custom_resource_definition import validation as custom_resource_definition_validation
 from kinds.apiextensions.custom_resource_definition.schemas import version_schemas, walk_schemas
@@ -96,7 +96,7 @@ CUSTOM_RESOURCE_DEFINITION = Kind(
     "apiextensions.k8s.io/v1 customresourcedefinitions CustomResourceDefinition c all short=crd,crds "
     "cat=api-extensions status:status key=apiextensions.k8s.io/customresourcedefinitions",
     defaults=set_defaults,
-    rules=Rules(
+    rules=ValidationRules(
         create=custom_resource_definition_validation.validate_create,
         update=custom_resource_definition_validation.validate_update,
         create_on_update=False,

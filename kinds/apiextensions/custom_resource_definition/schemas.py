@@ -213,7 +213,7 @@ def _validate_rule_field_path(rule: Obj, schema: Obj, path: Path) -> Errors:
     """Checks that the schema has the field that a rule names in `fieldPath`."""
     if not rule.get("fieldPath") or unsupported_field_error(schema):
         return []
-    from kinds.custom.rules.compiled import resolve_field_path  # loads CEL, so import it late
+    from kinds.custom.rules.compiled_rules import resolve_field_path  # loads CEL, so import it late
 
     try:
         resolve_field_path(rule["fieldPath"], Schema(schema))

@@ -24,9 +24,9 @@ from apimachinery.fields import (
     validate_unique,
 )
 from kinds.apiextensions.custom_resource_definition import schemas
-from kinds.parts import webhooks
+from kinds.parts import webhook_validation
 from kinds.parts.fields import semantic_equal
-from kinds.parts.formats import requires_fields
+from kinds.parts.format_validators import requires_fields
 from kinds.parts.metadata import validate_immutable
 
 STORED_VERSIONS_PATH = Path("status", "storedVersions")
@@ -338,11 +338,11 @@ def _validate_conversion(conversion: Obj, path: Path) -> Errors:
     field_path = path.child("strategy")
     yield from validate_one_of(field_path, strategy, ("None", "Webhook")) if strategy else [required(field_path)]
     parts = (
-        ("webhookClientConfig", webhook.get("clientConfig"), webhooks.validate_client_config),
+        ("webhookClientConfig", webhook.get("clientConfig"), webhook_validation.validate_client_config),
         (
             "conversionReviewVersions",
             webhook.get("conversionReviewVersions") or None,
-            webhooks.validate_review_versions,
+            webhook_validation.validate_review_versions,
         ),
     )
     for field, value, rule in parts:

@@ -2,7 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, required
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from kinds.autoscaling.horizontal_pod_autoscaler import conversion
 from kinds.parts.field_rules import NEW, TypeValidator
 from kinds.parts.table_cells import AGE, NAME, NONE, Cells, format_quantity, spec_and_status
@@ -152,7 +152,7 @@ HORIZONTAL_POD_AUTOSCALER = Kind(
     "autoscaling/v1 horizontalpodautoscalers HorizontalPodAutoscaler n all short=hpa cat=all "
     "status:status stored=autoscaling/v2",
     defaults=set_defaults,
-    rules=Rules(parts=_PARTS, create=lambda obj: validate(obj, {}), update=validate, create_on_update=False),
+    rules=ValidationRules(parts=_PARTS, create=lambda obj: validate(obj, {}), update=validate, create_on_update=False),
     columns=(
         NAME,
         "Reference|string||0|HorizontalPodAutoscalerSpec.scaleTargetRef",

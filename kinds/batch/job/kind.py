@@ -2,8 +2,8 @@
 
 from apimachinery import Obj, timestamps
 from apimachinery.fields import Path, Warnings
-from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import Selectable, StatusView, field_value_text
+from apimachinery.kind import Kind, ValidationRules
+from apimachinery.selectable import SelectableFields, StatusView, field_value_text
 from kinds.batch.job import status, strategy
 from kinds.batch.job import validation as job_validation
 from kinds.parts import ages
@@ -64,7 +64,7 @@ def _job_state(obj: Obj) -> str:
 JOB = Kind(
     "batch/v1 jobs Job n all cat=all status:status",
     defaults=set_defaults,
-    rules=Rules(
+    rules=ValidationRules(
         create=job_validation.validate_job,
         update=job_validation.validate_job_update,
         create_on_update=False,
@@ -87,7 +87,7 @@ JOB = Kind(
     orphans_by_default=True,
     prepare_for_create=strategy.prepare_for_create,
     canonicalize=strategy.set_default_labels,
-    selectable=Selectable(
+    selectable=SelectableFields(
         StatusView,
         lambda view: {"status.successful": field_value_text((view.status or {}).get("succeeded", 0))},
         unsupported_message='field label "{name}" not supported for Job',

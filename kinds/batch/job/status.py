@@ -2,7 +2,7 @@
 
 from apimachinery import Obj, timestamps
 from apimachinery.fields import OMITTED, STATUS, Errors, Path, duplicate, invalid, required
-from kinds.batch.indexes import count_indexes, first_overlap
+from kinds.batch.completion_indexes import count_indexes, first_common_index
 from kinds.parts.metadata import IMMUTABLE
 
 CONDITIONS = STATUS.child("conditions")
@@ -122,7 +122,7 @@ def _validate_indexes(new_state: _JobState, old_state: _JobState) -> Errors:
         else:
             yield from _validate_index_format(failed, completions, field_path, "failedIndexes")
     if (completed_changed or failed_changed) and completions is not None:
-        shared = first_overlap(completed, failed or "", completions)
+        shared = first_common_index(completed, failed or "", completions)
         if shared is not None:
             yield invalid(field_path, failed, f"failedIndexes and completedIndexes overlap at index: {shared}")
 

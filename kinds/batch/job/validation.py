@@ -6,7 +6,7 @@ from typing import Any
 from apimachinery import Obj, features, names
 from apimachinery.fields import SPEC, Errors, Path, invalid, not_supported, required
 from apimachinery.selectors import from_label_selector
-from kinds.batch.indexes import count_indexes
+from kinds.batch.completion_indexes import count_indexes
 from kinds.batch.job.strategy import CONTROLLER_UID_LABELS, JOB_NAME_LABELS
 from kinds.parts.fields import copy_field
 from kinds.parts.metadata import validate_immutable, validate_label_selector

@@ -4,8 +4,8 @@ from msgspec import Struct
 
 from apimachinery import Obj
 from apimachinery.content_cache import ContentCache, content_key
-from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import Metadata, Selectable
+from apimachinery.kind import Kind, ValidationRules
+from apimachinery.selectable import Metadata, SelectableFields
 from kinds.core.pod import columns as pod_columns
 from kinds.core.pod import status, strategy
 from kinds.core.pod import validation as pod_validation
@@ -57,7 +57,7 @@ def _selectable_fields(pod: Pod) -> dict[str, str]:
     }
 
 
-SELECTABLE = Selectable(Pod, _selectable_fields, aliases={"spec.host": "spec.nodeName"})
+SELECTABLE = SelectableFields(Pod, _selectable_fields, aliases={"spec.host": "spec.nodeName"})
 
 #: Caches the pod specs that cause no warnings.
 _warning_free_specs: ContentCache[bool] = ContentCache()
@@ -84,7 +84,7 @@ POD = Kind(
     "ephemeralcontainers:status eviction:create:Eviction:policy/v1 exec:connect:PodExecOptions log:get "
     "portforward:connect:PodPortForwardOptions proxy:proxy:PodProxyOptions resize:status status:status",
     defaults=defaults.set_pod_defaults,
-    rules=Rules(
+    rules=ValidationRules(
         parts={"ResourceHealth": status.validate_resource_health},
         create=pod_validation.validate_create,
         update=pod_validation.validate_update,

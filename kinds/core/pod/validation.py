@@ -8,7 +8,7 @@ from apimachinery import Obj, features, names
 from apimachinery.fields import SPEC, Errors, FieldError, Path, forbidden, invalid, quote, required
 from kinds.parts.fields import copy_field, format_diff, semantic_equal
 from kinds.parts.metadata import validate_object_meta
-from kinds.podspec import containers, placement, resources
+from kinds.podspec import containers, resources, scheduling_validation
 from kinds.podspec.security import APP_ARMOR_PREFIX
 from kinds.podspec.validation import (
     MIRROR_ANNOTATION,
@@ -122,7 +122,7 @@ def _validate_tolerations_update(new: Sequence[Obj], old: Sequence[Obj]) -> Erro
 
     if not {without_seconds(toleration) for toleration in old} <= {without_seconds(toleration) for toleration in new}:
         return [forbidden(field_path, "existing toleration can not be modified except its tolerationSeconds")]
-    return placement.validate_tolerations(new, field_path)
+    return scheduling_validation.validate_tolerations(new, field_path)
 
 
 def _revert_mutable_fields(spec: Obj, old_spec: Obj, errors: list[FieldError]) -> Obj:
@@ -163,11 +163,11 @@ def _revert_scheduling_directives(munged: Obj, old_spec: Obj, errors: list[Field
 
 
 def _validate_node_affinity_update(new: Obj, old: Obj, path: Path) -> Errors:
-    field_path = path.child(placement.REQUIRED, "nodeSelectorTerms")
-    old_terms = (old.get(placement.REQUIRED) or {}).get("nodeSelectorTerms") or []
+    field_path = path.child(scheduling_validation.REQUIRED, "nodeSelectorTerms")
+    old_terms = (old.get(scheduling_validation.REQUIRED) or {}).get("nodeSelectorTerms") or []
     if not old_terms:
         return
-    terms = (new.get(placement.REQUIRED) or {}).get("nodeSelectorTerms") or []
+    terms = (new.get(scheduling_validation.REQUIRED) or {}).get("nodeSelectorTerms") or []
     if len(terms) != len(old_terms):
         yield invalid(field_path, terms, "no additions/deletions to non-empty NodeSelectorTerms list are allowed")
         return

@@ -2,11 +2,11 @@
 
 from apimachinery import Obj, features, names
 from apimachinery.fields import SPEC, Warnings
-from apimachinery.kind import Kind, Rules
+from apimachinery.kind import Kind, ValidationRules
 from apimachinery.selectable import selectable_spec_fields
 from kinds.core.service import strategy
 from kinds.core.service import validation as service_validation
-from kinds.parts.addresses import cidr_warnings, format_load_balancer_addresses, ip_warnings
+from kinds.parts.ip_validation import cidr_warnings, format_load_balancer_addresses, ip_warnings
 from kinds.parts.table_cells import AGE, NAME, NONE, Cells, spec_and_status
 
 
@@ -88,7 +88,7 @@ def _validate_name(name: str) -> list[str]:
 SERVICE = Kind(
     "v1 services Service n all short=svc cat=all proxy:proxy:ServiceProxyOptions status:status key=services/specs",
     defaults=set_defaults,
-    rules=Rules(
+    rules=ValidationRules(
         name=_validate_name,
         create=service_validation.validate_service,
         update=service_validation.validate_update,

@@ -17,7 +17,7 @@ from apimachinery.fields import (
     validate_unique,
 )
 from kinds.core.service.strategy import needs_health_port
-from kinds.parts.addresses import validate_endpoint_ip, validate_load_balancer_status
+from kinds.parts.ip_validation import validate_endpoint_ip, validate_load_balancer_status
 from kinds.parts.metadata import IMMUTABLE
 
 ANNOTATIONS = Path("metadata", "annotations")

@@ -204,7 +204,7 @@ class _Coster:
         ) or CALL_ESTIMATORS.get(function)
         if estimator is None:
             return saturating_add(1, *costs), None
-        cost, size = estimator(CallContext(self, node, overload), [*target_sizes, *sizes])
+        cost, size = estimator(CelCallCostContext(self, node, overload), [*target_sizes, *sizes])
         return saturating_add(cost, *costs), size
 
     def _concatenation_cost(self, node: Call, overload: Overload, costs: list[int]) -> tuple[int, int | None]:
@@ -282,7 +282,7 @@ class _Coster:
 
 
 @dataclass(frozen=True, slots=True)
-class CallContext:
+class CelCallCostContext:
     """A CEL function call and its resolved overload, as the input for estimating the call's worst-case cost."""
 
     coster: _Coster

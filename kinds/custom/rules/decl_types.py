@@ -1,7 +1,7 @@
 """The CEL types for schemas of custom resources, and the possible sizes of their values.
 
-Field names are escaped for use in expressions (`escape`): `x-y` becomes `x__dash__y`, and a reserved word may get two
-underscores on both sides. Fields without a schema are not accessible.
+Field names are escaped for use in expressions (`escape_cel_field_name`): `x-y` becomes `x__dash__y`, and a reserved
+word may get two underscores on both sides. Fields without a schema are not accessible.
 """
 
 import base64
@@ -33,7 +33,7 @@ _ESCAPED = re.compile(r"__[a-z]+__")
 _NAMES = {escaped: text for text, escaped in _ESCAPES.items()} | {f"__{word}__": word for word in RESERVED}
 
 
-def escape(name: str) -> str | None:
+def escape_cel_field_name(name: str) -> str | None:
     """Escapes a field name for use in CEL; returns None if that is impossible."""
     if name in RESERVED:
         return f"__{name}__"
@@ -42,7 +42,7 @@ def escape(name: str) -> str | None:
     return _TO_ESCAPE.sub(lambda match: _ESCAPES[match[0]], name)
 
 
-def unescape(name: str) -> str:
+def unescape_cel_field_name(name: str) -> str:
     """Returns the JSON field name for an escaped CEL name."""
     return _ESCAPED.sub(lambda match: _NAMES.get(match[0], match[0]), name)
 
@@ -51,7 +51,7 @@ def cel_field_names(name: str) -> tuple[str, ...]:
     """Returns the names by which CEL expressions can refer to a JSON field: its escaped name and, for a reserved word,
     also its plain name.
     """
-    escaped = escape(name)
+    escaped = escape_cel_field_name(name)
     if escaped is None:
         return ()
     return (escaped, name) if name in RESERVED else (escaped,)
@@ -126,7 +126,7 @@ def _object_type(schema: Schema, *, root: bool) -> DeclType | None:
         field = schema_decl_type(subschema, root=subschema.embedded)
         if field is None:
             continue
-        escaped = escape(name)
+        escaped = escape_cel_field_name(name)
         if escaped is not None:
             decl_type.fields[escaped] = (name, field)
         if name in schema.required and not subschema.has_default:

@@ -40,7 +40,7 @@ def _run(schema: Schema, value: Any, old: Any, path: Path, *, root: bool, ratche
         return
     # Imported late: CEL is only needed once a kind has rules.
     from apimachinery.cel.environment import Budget
-    from kinds.custom.rules.compiled import AbortValidationError
+    from kinds.custom.rules.compiled_rules import AbortValidationError
 
     try:
         yield from _RuleEvaluator(Budget(), ratchets).evaluate(schema, value, old, path, unchanged=False, root=root)
@@ -67,10 +67,10 @@ class _RuleEvaluator:
             old_value = None if old is ABSENT else old
             # Compiled when first needed, and kept as long as the schema.
             if schema.compiled is None:
-                from kinds.custom.rules.compiled import RuleNode
+                from kinds.custom.rules.compiled_rules import SchemaNodeRules
 
-                schema.compiled = RuleNode(schema, root=root or schema.embedded)
-            node: RuleNode = schema.compiled
+                schema.compiled = SchemaNodeRules(schema, root=root or schema.embedded)
+            node: SchemaNodeRules = schema.compiled
             yield from node.run(value, old_value, path, self._budget, unchanged=unchanged)
         if isinstance(value, dict):
             old_fields = old if isinstance(old, dict) else {}

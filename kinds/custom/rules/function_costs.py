@@ -5,14 +5,14 @@ from collections.abc import Callable
 
 from apimachinery.cel.ast import CelNode, Literal
 from apimachinery.cel.types import CelKind
-from kinds.custom.rules.cost_estimator import UNBOUNDED, CallContext, saturating_add, saturating_mul, scale_cost
+from kinds.custom.rules.cost_estimator import UNBOUNDED, CelCallCostContext, saturating_add, saturating_mul, scale_cost
 
 Costs = tuple[int, int | None]
-CostEstimator = Callable[[CallContext, list[int]], Costs]
+CostEstimator = Callable[[CelCallCostContext, list[int]], Costs]
 _TEXTUAL = frozenset({CelKind.STRING, CelKind.BYTES})
 
 
-def _equality_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _equality_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     left, right = (arg.type for arg in call.node.args)
     if left == right and left.name in _CONSTANT_COST_TYPES:
         return 1, None
@@ -27,7 +27,7 @@ _CONSTANT_COST_TYPES = frozenset({"net.IP", "net.CIDR", "kubernetes.Quantity", "
 _LONGEST_FORMAT = 64
 
 
-def _list_traversal_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _list_traversal_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     """Functions over the elements of a list; indexOf also exists for texts."""
     target = call.node.target
     if target is None:
@@ -40,7 +40,7 @@ def _list_traversal_cost(call: CallContext, sizes: list[int]) -> Costs:
     return saturating_mul(sizes[0], element_cost), None
 
 
-def _replace_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _replace_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     text, _, new = sizes[:3]
     old = call.node.args[0]
     min_length = len(old.value) if isinstance(old, Literal) and isinstance(old.value, str) else 0
@@ -53,7 +53,7 @@ def _replace_cost(call: CallContext, sizes: list[int]) -> Costs:
     return scale_cost(text, 0.2), size
 
 
-def _split_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _split_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     args = call.node.args
     max_parts = sizes[0]
     if len(args) > 1 and isinstance(args[1], Literal) and isinstance(args[1].value, int):
@@ -61,7 +61,7 @@ def _split_cost(call: CallContext, sizes: list[int]) -> Costs:
     return scale_cost(sizes[0], 0.2), max_parts
 
 
-def _join_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _join_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     target = call.node.target
     assert target is not None
     size = saturating_mul(sizes[0], call.coster.element_size(target))
@@ -80,12 +80,12 @@ def _literal_int(node: CelNode, default: int) -> int:
     return default
 
 
-def _slice_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _slice_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     start, end = call.node.args
     return _list_allocation_cost(1, (_literal_int(end, sizes[0]) - _literal_int(start, 0)) % (UNBOUNDED + 1))
 
 
-def _flatten_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _flatten_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     args = call.node.args
     return _list_allocation_cost(float(_literal_int(args[0], UNBOUNDED)) if args else 1.0, sizes[0])
 
@@ -99,7 +99,7 @@ def _traversal_cost(sizes: list[int], operand: int = 0) -> int:
     return scale_cost(sizes[operand], 0.1)
 
 
-def _sort_cost(call: CallContext, sizes: list[int]) -> Costs:
+def _sort_cost(call: CelCallCostContext, sizes: list[int]) -> Costs:
     keys = call.overload.params[-1].params[0].kind
     return _list_allocation_cost(2.1 if keys in _TEXTUAL else 2.0, saturating_mul(sizes[-1], sizes[-1]))
 

@@ -9,7 +9,7 @@ from apimachinery import Obj
 from component_base.grpcio.channel import GrpcioChannel
 from component_base.rpc import Code, RpcError
 from kubelet.pod import Pod, Volume
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 
 _NODE = csi.DESCRIPTOR.services_by_name["Node"]
@@ -37,7 +37,7 @@ SecretName = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class CsiSource:
+class CsiVolumeSource:
     driver: str
     handle: str
     #: The name of the PersistentVolume, or of the pod's own volume.
@@ -55,10 +55,10 @@ class CsiSource:
     is_ephemeral: bool = False
 
 
-def source_from_pv(name: str, spec: Obj, read_only: bool) -> CsiSource:
+def source_from_pv(name: str, spec: Obj, read_only: bool) -> CsiVolumeSource:
     """Builds a CsiSource from the spec of a PersistentVolume with a `csi` source."""
     source = spec["csi"]
-    return CsiSource(
+    return CsiVolumeSource(
         driver=source["driver"],
         handle=source["volumeHandle"],
         name=name,
@@ -74,7 +74,7 @@ def source_from_pv(name: str, spec: Obj, read_only: bool) -> CsiSource:
     )
 
 
-def source_from_inline_volume(pod: Pod, volume: Volume) -> CsiSource:
+def source_from_inline_volume(pod: Pod, volume: Volume) -> CsiVolumeSource:
     digest = hashlib.sha256(f"{pod.uid}{volume.name}".encode()).hexdigest()
     source: Obj = {**(volume.csi or {}), "volumeHandle": f"csi-{digest}"}
     if secret := source.get("nodePublishSecretRef"):
@@ -124,7 +124,7 @@ class CsiNodeClient:
             self._capabilities = frozenset(entry.rpc.type for entry in response.capabilities)
         return capability in self._capabilities
 
-    async def volume_capability(self, source: CsiSource, fs_group: int | None) -> csi.VolumeCapability:
+    async def volume_capability(self, source: CsiVolumeSource, fs_group: int | None) -> csi.VolumeCapability:
         """Builds the CSI VolumeCapability for a volume and a pod's fsGroup."""
         supports_multi_writer = await self.has_capability(NODE_CAPABILITY.SINGLE_NODE_MULTI_WRITER)
         mode = _MODES.get(next(iter(source.access_modes), "ReadWriteOnce"), (_Mode.UNKNOWN,) * 2)[supports_multi_writer]

@@ -20,16 +20,22 @@ from component_base.clock import Clock
 from component_base.isolated_io import run_isolated
 from component_base.locks import KeyedLocks
 from component_base.rpc import Code
-from component_base.tasks import all_of, wait_at_most
+from component_base.tasks import wait_at_most, wait_for_all
 from kubeclient.contracts.volumes import CsiVolume
-from kubelet.api import Api
+from kubelet.api import ApiServerClient
 from kubelet.pod import Pod
-from kubelet.volumes.csi import records
-from kubelet.volumes.csi.driver import NODE_CAPABILITY, CsiCallError, CsiNodeClient, CsiSource, SecretName
-from kubelet.volumes.csi.records import PLUGIN_DIR, CsiDriverLookup, CsiVolumeRecord, Unstager, call_teardown
-from kubelet.volumes.mounts import Mounts
-from kubelet.volumes.payload import AttachLimitError, AttachSlotsFullError, NotAttachedError, VolumeError
+from kubelet.volumes.csi import volume_records
+from kubelet.volumes.csi.driver import NODE_CAPABILITY, CsiCallError, CsiNodeClient, CsiVolumeSource, SecretName
+from kubelet.volumes.csi.volume_records import (
+    PLUGIN_DIR,
+    CsiDriverLookup,
+    CsiVolumeRecord,
+    CsiVolumeUnstager,
+    call_unpublish_or_unstage,
+)
+from kubelet.volumes.mounts import MountOperations
 from kubelet.volumes.projected_credentials import request_token
+from kubelet.volumes.projected_files import AttachLimitError, AttachSlotsFullError, VolumeError, VolumeNotAttachedError
 from skiff_pb.csi import csi_pb2 as csi
 
 REPUBLISH_PERIOD = 100.0
@@ -47,9 +53,9 @@ class CsiMounter:
         self,
         root: Path,
         node: str,
-        api: Api,
+        api: ApiServerClient,
         drivers: CsiDriverLookup,
-        mounts: Mounts,
+        mounts: MountOperations,
         clock: Clock,
         notify: Callable[[], None],
     ) -> None:
@@ -63,7 +69,7 @@ class CsiMounter:
         #: Volumes published since this kubelet started, and when each must be republished.
         self._republish_at: dict[Path, float] = {}
         #: By the directory of each pod's volume.
-        self._records = records.load_published(root)
+        self._records = volume_records.load_published_volumes(root)
         #: Volumes with nothing mounted, because the driver rejected the first call with a final error.
         self._rejected: set[Path] = set()
         #: Volumes that are or were mounted, also before a restart. They need teardown even if later calls fail.
@@ -77,13 +83,13 @@ class CsiMounter:
         self._attach_limit_since: dict[Path, float] = {}
         #: By driver and handle: CSI wants one call at a time for each volume.
         self._locks = KeyedLocks()
-        orphaned = records.load_orphaned(root, self._records)
-        self.unstager = Unstager(orphaned, drivers, mounts, clock, self._locks, notify)
+        orphaned = volume_records.load_orphaned_staged_volumes(root, self._records)
+        self.unstager = CsiVolumeUnstager(orphaned, drivers, mounts, clock, self._locks, notify)
         self._notify = notify
         self._reported: frozenset[str] = frozenset()
         self._reported_changed = asyncio.Event()
 
-    async def mount_volume(self, pod: Pod, source: CsiSource) -> tuple[str, bool]:
+    async def mount_volume(self, pod: Pod, source: CsiVolumeSource) -> tuple[str, bool]:
         """Stages and publishes a CSI volume for a pod.
 
         Returns its path and whether the kubelet must apply fsGroup. Raises VolumeError or StatusError.
@@ -132,7 +138,7 @@ class CsiMounter:
         return record.target, apply_fs_group
 
     async def _check_attach_limit_timeout(
-        self, source: CsiSource, volume_dir: Path, error: AttachSlotsFullError
+        self, source: CsiVolumeSource, volume_dir: Path, error: AttachSlotsFullError
     ) -> None:
         """Raises `AttachLimitError` once a volume has waited ATTACH_LIMIT_TIMEOUT for an attachment slot."""
         now = self._clock.monotonic()
@@ -143,7 +149,7 @@ class CsiMounter:
             raise AttachLimitError(f"{message}: {error}") from error
 
     async def _publish(
-        self, pod: Pod, source: CsiSource, driver: CsiNodeClient, driver_spec: Obj, volume_dir: Path
+        self, pod: Pod, source: CsiVolumeSource, driver: CsiNodeClient, driver_spec: Obj, volume_dir: Path
     ) -> CsiVolumeRecord:
         needs_attach = not source.is_ephemeral and driver_spec.get("attachRequired") is not False
         publish_context = await self._get_publish_context(source) if needs_attach else {}
@@ -154,7 +160,7 @@ class CsiMounter:
             source.driver, source.handle, *paths, source.is_ephemeral, needs_attach, source.read_only
         )
         is_first = record.unique_name not in self.in_use()
-        await asyncio.to_thread(records.write, volume_dir, record)
+        await asyncio.to_thread(volume_records.write_volume_record, volume_dir, record)
         self._records[volume_dir] = record
         if await self.unstager.cancel_unstage(record.staging):
             self._mount_started.add(volume_dir)
@@ -231,7 +237,7 @@ class CsiMounter:
             for volume_dir, since in self._attach_limit_since.items()
             if not volume_dir.is_relative_to(pod_dir)
         }
-        await all_of(
+        await wait_for_all(
             *(
                 self._unmount_volume(volume_dir, record)
                 for volume_dir, record in self._records.items()
@@ -251,14 +257,14 @@ class CsiMounter:
             is_last = bool(record.staging) and all(other.staging != record.staging for other in others)
             if volume_dir not in self._rejected:
                 request = csi.NodeUnpublishVolumeRequest(volume_id=record.volumeHandle, target_path=record.target)
-                await call_teardown(driver, "NodeUnpublishVolume", request, record.target, self._mounts)
+                await call_unpublish_or_unstage(driver, "NodeUnpublishVolume", request, record.target, self._mounts)
                 if is_last:
                     await self.unstager.enqueue(record)
             elif is_last:
-                await asyncio.to_thread(records.remove_staged, record)
+                await asyncio.to_thread(volume_records.remove_staged_volume_files, record)
             self._rejected.discard(volume_dir)
             self._mount_started.discard(volume_dir)
-            await run_isolated(volume_dir, records.remove_published, volume_dir, record)
+            await run_isolated(volume_dir, volume_records.remove_published_volume_files, volume_dir, record)
             del self._records[volume_dir]
             self._republish_at.pop(volume_dir, None)
         await self.unstager.unstage(record.staging)
@@ -319,7 +325,7 @@ class CsiMounter:
         """Returns the client for a record's CSI driver. Raises VolumeError if it is not registered."""
         return self._drivers.find(record.driverName)
 
-    def _volume_paths(self, pod: Pod, source: CsiSource, volume_dir: Path) -> tuple[Path, Path]:
+    def _volume_paths(self, pod: Pod, source: CsiVolumeSource, volume_dir: Path) -> tuple[Path, Path]:
         """Returns (staging path, target path)."""
         plugins = self._root / "plugins/kubernetes.io/csi"
         if source.is_block:
@@ -331,7 +337,7 @@ class CsiMounter:
     def _is_published(self, target: str) -> bool:
         return target in self._mounts.mount_points(Path(target)) or Path(target).is_block_device()
 
-    async def _get_driver_spec(self, source: CsiSource) -> Obj:
+    async def _get_driver_spec(self, source: CsiVolumeSource) -> Obj:
         """Returns the CSIDriver's spec, empty if there is none.
 
         Raises VolumeError for an unsupported lifecycle mode.
@@ -356,21 +362,21 @@ class CsiMounter:
             )
         return driver_spec
 
-    async def _get_publish_context(self, source: CsiSource) -> Mapping[str, str]:
-        """Returns the VolumeAttachment's attachmentMetadata. Raises `NotAttachedError` until it is attached."""
+    async def _get_publish_context(self, source: CsiVolumeSource) -> Mapping[str, str]:
+        """Returns the VolumeAttachment's attachmentMetadata. Raises `VolumeNotAttachedError` until it is attached."""
         name = CsiVolume(source.driver, source.handle).attachment_name(self._node)
         try:
             attachment = await self._api.get(f"/apis/storage.k8s.io/v1/volumeattachments/{name}")
         except StatusError as error:
             message = f"volume {source.handle} has GET error for volume attachment {name}: {error.message}"
-            raise (NotAttachedError if error.code == 404 else VolumeError)(message) from error
+            raise (VolumeNotAttachedError if error.code == 404 else VolumeError)(message) from error
         if attachment["metadata"].get("deletionTimestamp"):
             raise VolumeError(f"volume attachment {name} of volume {source.handle} is being deleted")
         status = attachment.get("status") or {}
         if not status.get("attached"):
             is_full = (status.get("attachError") or {}).get("errorCode") == Code.RESOURCE_EXHAUSTED
             message = f"volume {source.handle} is not attached for volume attachment {name}"
-            raise (AttachSlotsFullError if is_full else NotAttachedError)(message)
+            raise (AttachSlotsFullError if is_full else VolumeNotAttachedError)(message)
         return status.get("attachmentMetadata") or {}
 
     async def get_secret(self, name: SecretName | None) -> dict[str, str]:
@@ -384,7 +390,7 @@ class CsiMounter:
             raise VolumeError(f"Secret {'/'.join(name)} has non-UTF-8 values; CSI secrets must be text") from error
 
 
-def _supports_fs_group(source: CsiSource, driver_spec: Obj) -> bool:
+def _supports_fs_group(source: CsiVolumeSource, driver_spec: Obj) -> bool:
     """Evaluates the driver's fsGroupPolicy. By default, fsGroup applies only to single-node volumes with an fsType."""
     policy = driver_spec.get("fsGroupPolicy") or "ReadWriteOnceWithFSType"
     if source.read_only or source.is_block or policy == "None":

@@ -19,13 +19,13 @@ from component_base.linux import watch_directories
 from component_base.rpc import RpcError
 from component_base.tasks import wait_at_most
 from kubeclient.contracts.volumes import CSI_DRIVERS, CSI_NODES, CsiDriver
-from kubeclient.failures import failures
 from kubeclient.informer import Informer, ListerWatcher
-from kubelet.api import Api, node_path
+from kubeclient.request_errors import failures
+from kubelet.api import ApiServerClient, node_path
 from kubelet.devices.dra_manager import DraDriverRegistry
-from kubelet.devices.plugins import DevicePlugins
+from kubelet.devices.plugins import DevicePluginRegistry
 from kubelet.volumes.csi.driver import CsiNodeClient
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 from skiff_pb.csi import registration_pb2 as registration
 
@@ -35,7 +35,7 @@ ATTEMPTS = 5
 
 
 class CsiNodeInfoManager:
-    def __init__(self, api: Api, node: str) -> None:
+    def __init__(self, api: ApiServerClient, node: str) -> None:
         self._api = api
         self._node = node
         self._lock = asyncio.Lock()
@@ -141,7 +141,7 @@ class PluginManager:
         clock: Clock,
         notify: Callable[[], None],
         dra_drivers: DraDriverRegistry | None = None,
-        device_plugins: DevicePlugins | None = None,
+        device_plugins: DevicePluginRegistry | None = None,
     ) -> None:
         """`notify` is called after a plugin registers, since pods may be waiting for it."""
         self._dra_drivers = dra_drivers

@@ -14,9 +14,9 @@ from apimachinery.selectable import PEER_ANNOTATION
 from component_base.clock import Clock
 from controller_manager import entry
 from kubeclient.contracts.pod_network import BACKEND_KEY, VXLAN
-from kubeclient.contracts.volumes import CLASSES, StorageClass, default_class
+from kubeclient.contracts.volumes import CLASSES, StorageClass, default_storage_class
 from kubeclient.rest import MERGE_PATCH, RestClient
-from skiff.cluster.addons import gateway_api, manifests
+from skiff.cluster.addons import bootstrap_manifests, gateway_api
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
 
 POLL_INTERVAL_SECONDS = 0.2
@@ -48,8 +48,8 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
     Returns the number created.
     """
     created = 0
-    objects = manifests.objects(settings, ca_pem, kubelet_ca_pem, server)
-    objects += entry.extra_rbac_objects((await client.get(entry.ROLES))["items"], manifests.LABELS)
+    objects = bootstrap_manifests.objects(settings, ca_pem, kubelet_ca_pem, server)
+    objects += entry.extra_rbac_objects((await client.get(entry.ROLES))["items"], bootstrap_manifests.LABELS)
     existing_names: dict[str, set[str]] = {}
     for collection, body in objects:
         if collection not in existing_names:
@@ -57,16 +57,18 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
         if (name := body["metadata"]["name"]) in existing_names[collection]:
             await patch_if_changed(client, f"{collection}/{name}", body)
         else:
-            if name == manifests.CLUSTER_SETTINGS:
+            if name == bootstrap_manifests.CLUSTER_SETTINGS:
                 body["data"][BACKEND_KEY] = settings.network_backend or await _default_backend(client)
             created += await _create_if_missing(client, collection, body)
-    disabled = [] if settings.classic_tokens else manifests.load_section("classic")
-    for collection, body in disabled + (manifests.scrape_targets(settings) if settings.metrics == "host" else []):
+    disabled = [] if settings.classic_tokens else bootstrap_manifests.load_section("classic")
+    for collection, body in disabled + (
+        bootstrap_manifests.scrape_targets(settings) if settings.metrics == "host" else []
+    ):
         path = f"{collection}/{body['metadata']['name']}"
         with tolerate("NotFound"):
             labels = (await client.get(path))["metadata"].get("labels") or {}
             # Users may create Services with these names too.
-            if labels.get(manifests.MANAGED_BY) == manifests.LABELS[manifests.MANAGED_BY]:
+            if labels.get(bootstrap_manifests.MANAGED_BY) == bootstrap_manifests.LABELS[bootstrap_manifests.MANAGED_BY]:
                 await client.delete(path)
     created += await _add_classes(client)
     return created + await _register_metrics_api(client, settings)
@@ -80,7 +82,8 @@ async def _default_backend(client: RestClient) -> str:
     nodes = (await client.get("/api/v1/nodes"))["items"]
     if any(PEER_ANNOTATION in (node["metadata"].get("annotations") or {}) for node in nodes):
         raise SettingsError(
-            f"ConfigMap kube-system/{manifests.CLUSTER_SETTINGS} was deleted, so the network backend is unknown; "
+            f"ConfigMap kube-system/{bootstrap_manifests.CLUSTER_SETTINGS} was deleted, "
+            f"so the network backend is unknown; "
             "run `skiff up --network-backend=NAME` with vxlan, wireguard or host-gw"
         )
     return VXLAN
@@ -91,31 +94,37 @@ async def _add_classes(client: RestClient) -> int:
 
     Returns the number of objects created.
     """
-    settings_path = f"/api/v1/namespaces/kube-system/configmaps/{manifests.CLUSTER_SETTINGS}"
+    settings_path = f"/api/v1/namespaces/kube-system/configmaps/{bootstrap_manifests.CLUSTER_SETTINGS}"
     markers, created = (await client.get(settings_path)).get("data", {}), 0
     for marker, name, add in (
-        (manifests.CLASS_ADDED, "standard", add_storage_class),
-        (manifests.INGRESS_CLASS_ADDED, manifests.INGRESS_CLASS, add_ingress_class),
+        (bootstrap_manifests.CLASS_ADDED, "standard", add_storage_class),
+        (bootstrap_manifests.INGRESS_CLASS_ADDED, bootstrap_manifests.INGRESS_CLASS, add_ingress_class),
     ):
         if marker not in markers:
             created += await add(client)
             await patch_if_changed(client, settings_path, {"data": {marker: name}})
-    if (previous_release := markers.get(manifests.GATEWAY_API_ADDED, "")) != (release := gateway_api.bundled_release()):
+    if (previous_release := markers.get(bootstrap_manifests.GATEWAY_API_ADDED, "")) != (
+        release := gateway_api.bundled_release()
+    ):
         created += await gateway_api.install(client, previous_release)
-        await patch_if_changed(client, settings_path, {"data": {manifests.GATEWAY_API_ADDED: release}})
+        await patch_if_changed(client, settings_path, {"data": {bootstrap_manifests.GATEWAY_API_ADDED: release}})
     return created
 
 
 async def add_storage_class(client: RestClient) -> int:
     """Creates the `standard` StorageClass. Returns 1, or 0 if it already exists."""
     existing = msgspec.convert((await client.get(CLASSES))["items"], list[StorageClass])
-    return await _create_if_missing(client, CLASSES, manifests.storage_class(default=default_class(existing) is None))
+    return await _create_if_missing(
+        client, CLASSES, bootstrap_manifests.storage_class(default=default_storage_class(existing) is None)
+    )
 
 
 async def add_ingress_class(client: RestClient) -> int:
     """Creates the `skiff` IngressClass. Returns 1, or 0 if it already exists."""
-    existing = (await client.get(manifests.INGRESS_CLASSES))["items"]
-    return await _create_if_missing(client, manifests.INGRESS_CLASSES, manifests.ingress_class(existing))
+    existing = (await client.get(bootstrap_manifests.INGRESS_CLASSES))["items"]
+    return await _create_if_missing(
+        client, bootstrap_manifests.INGRESS_CLASSES, bootstrap_manifests.ingress_class(existing)
+    )
 
 
 async def _create_if_missing(client: RestClient, collection: str, body: dict[str, Any]) -> int:
@@ -134,14 +143,14 @@ async def _register_metrics_api(client: RestClient, settings: ClusterSettings) -
     created = 0
     for version in ("v1beta1", "v1"):
         port = settings.ports.controller_manager
-        ((collection, body),) = manifests.load_section("metrics-api", version=version, port=port)
+        ((collection, body),) = bootstrap_manifests.load_section("metrics-api", version=version, port=port)
         # `kubectl apply` removes fields that this annotation has and the new manifest lacks, such as our port.
         body["metadata"]["annotations"] = {LAST_APPLIED: json.dumps(body)}
         path = f"{collection}/{body['metadata']['name']}"
         if (existing := await client.find(path)) is None:
             await client.create(collection, body)
             created += 1
-        elif (existing["spec"].get("service") or {}).get("name") == manifests.METRICS_SERVICE:
+        elif (existing["spec"].get("service") or {}).get("name") == bootstrap_manifests.METRICS_SERVICE:
             await patch_if_changed(client, path, body)
         else:
             break

@@ -12,7 +12,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from kubeclient.contracts.routes import GATEWAY_CONTROLLER
 from kubeclient.rest import RestClient
-from skiff.cluster.addons.manifests import LABELS
+from skiff.cluster.addons.bootstrap_manifests import LABELS
 
 GROUP = "gateway.networking.k8s.io"
 CLASSES = f"/apis/{GROUP}/v1/gatewayclasses"

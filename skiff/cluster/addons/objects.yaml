@@ -1,4 +1,4 @@
-# A cluster's bootstrap objects, by section. `manifests.py` loads them and substitutes $variables.
+# A cluster's bootstrap objects, by section. `bootstrap_manifests.py` loads them and substitutes $variables.
 # Without a selector: controller_manager adds the nodes' DNS servers. `kubectl cluster-info` shows this Service.
 dns:
 - apiVersion: v1

@@ -28,11 +28,11 @@ MAX_BYTES = 16 << 20
 _CHUNK = 1 << 20
 
 
-class ArchiveError(Exception):
+class BackupArchiveError(Exception):
     """Raised when a backup archive cannot be used. The message gives the reason, but not the file name."""
 
 
-class Summary(msgspec.Struct, frozen=True, kw_only=True):
+class BackupSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Describes the cluster in a backup. Files of earlier versions have the defaults."""
 
     #: The UID of namespace kube-system.
@@ -45,14 +45,14 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     volumes: tuple[str, ...] = ()
 
 
-class Contents(msgspec.Struct, frozen=True):
+class BackupTableOfContents(msgspec.Struct, frozen=True):
     format: int
     #: Name in the archive -> SHA-256 in hexadecimal digits.
     sums: Mapping[str, str]
-    summary: Summary = Summary()
+    summary: BackupSummary = BackupSummary()
 
 
-def write_archive(path: Path, files: Mapping[str, Path], summary: Summary) -> None:
+def write_archive(path: Path, files: Mapping[str, Path], summary: BackupSummary) -> None:
     """Writes an archive that only its owner can read. `files` maps archive member names to source paths."""
     # Read once, since a certificate may be renewed between hashing and archiving.
     small_files = {name: source.read_bytes() for name, source in files.items() if name != STORE}
@@ -64,7 +64,7 @@ def write_archive(path: Path, files: Mapping[str, Path], summary: Summary) -> No
     for name in files:
         with open_source(name) as file:
             sums[name] = hashlib.file_digest(file, "sha256").hexdigest()
-    contents = msgspec.json.encode(Contents(FORMAT, sums, summary))
+    contents = msgspec.json.encode(BackupTableOfContents(FORMAT, sums, summary))
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as output:
         with tarfile.open(fileobj=output, mode="w") as archive:
             _add(archive, CONTENTS, io.BytesIO(contents), len(contents))
@@ -82,16 +82,16 @@ def _add(archive: tarfile.TarFile, name: str, file: IO[bytes], size: int) -> Non
     archive.addfile(entry, file)
 
 
-def read_contents(path: Path) -> Contents:
+def read_contents(path: Path) -> BackupTableOfContents:
     """Returns the table of contents, without verifying the files. Raises ArchiveError, OSError."""
     try:
         with tarfile.open(path, "r:") as archive:
             return _parse_contents(archive)
     except (tarfile.TarError, EOFError, ValueError) as error:
-        raise ArchiveError(str(error)) from error
+        raise BackupArchiveError(str(error)) from error
 
 
-def unpack(path: Path, directory: Path) -> Contents:
+def unpack(path: Path, directory: Path) -> BackupTableOfContents:
     """Extracts and verifies the archive into an empty directory.
 
     Raises ArchiveError or OSError, possibly after extracting some files.
@@ -103,20 +103,20 @@ def unpack(path: Path, directory: Path) -> Contents:
             while (entry := archive.next()) is not None:
                 expected = missing.pop(entry.name, None)
                 if expected is None or not _is_expected(entry):
-                    raise ArchiveError(f"it contains the unexpected file {entry.name!r}; use another copy")
+                    raise BackupArchiveError(f"it contains the unexpected file {entry.name!r}; use another copy")
                 if _extract(archive, entry, directory / entry.name) != expected:
-                    raise ArchiveError(f"it is corrupt: checksum mismatch for {entry.name}; use another copy")
+                    raise BackupArchiveError(f"it is corrupt: checksum mismatch for {entry.name}; use another copy")
     except (tarfile.TarError, EOFError, ValueError) as error:
-        raise ArchiveError(f"it is corrupt or not a skiff backup ({error}); use another copy") from error
+        raise BackupArchiveError(f"it is corrupt or not a skiff backup ({error}); use another copy") from error
     if missing:
-        raise ArchiveError(f"it is corrupt: {min(missing)} is missing; use another copy")
+        raise BackupArchiveError(f"it is corrupt: {min(missing)} is missing; use another copy")
     return contents
 
 
-def _parse_contents(archive: tarfile.TarFile) -> Contents:
+def _parse_contents(archive: tarfile.TarFile) -> BackupTableOfContents:
     entry = archive.next()
     if entry is None or entry.name != CONTENTS or not _is_regular_file(entry) or entry.size > MAX_BYTES:
-        raise ArchiveError("it is not a skiff backup; pass a file written by `skiff backup`")
+        raise BackupArchiveError("it is not a skiff backup; pass a file written by `skiff backup`")
     file = archive.extractfile(entry)
     assert file is not None
     data = file.read()
@@ -124,10 +124,10 @@ def _parse_contents(archive: tarfile.TarFile) -> Contents:
         # Later formats may have other fields, so the number is read alone first.
         format_version = msgspec.json.decode(data, type=dict[str, object]).get("format")
         if format_version == FORMAT:
-            return msgspec.json.decode(data, type=Contents)
+            return msgspec.json.decode(data, type=BackupTableOfContents)
     except msgspec.MsgspecError as error:
-        raise ArchiveError(f"it is corrupt: {CONTENTS} is not readable ({error}); use another copy") from error
-    raise ArchiveError(
+        raise BackupArchiveError(f"it is corrupt: {CONTENTS} is not readable ({error}); use another copy") from error
+    raise BackupArchiveError(
         f"it has format {format_version}, and this skiff reads format {FORMAT}; use the skiff that wrote it"
     )
 

@@ -75,7 +75,7 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
     return sorted(backups, key=lambda backup: backup.time)
 
 
-def by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
+def find_backup_by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
     """Returns the backup that --snapshot names. Raises SettingsError."""
     found = [backup for backup in backups if backup.id.startswith(prefix)]
     if len(found) != 1:
@@ -101,7 +101,7 @@ def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
     return last
 
 
-def current_backup_of(volume: str, backups: Sequence[NodeBackup], now: float) -> NodeBackup | None:
+def find_recent_volume_backup(volume: str, backups: Sequence[NodeBackup], now: float) -> NodeBackup | None:
     """Returns the newest backup that contains `volume`, or None if there is none or it is too old.
 
     A scheduled backup is too old after 1.5 schedule intervals, and any other after `CURRENT_SECONDS`.

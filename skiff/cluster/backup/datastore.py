@@ -14,12 +14,12 @@ from component_base.clock import SystemClock
 from component_base.durability import sync_directory
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient
-from skiff.cluster.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, Summary, write_archive
-from skiff.cluster.backup.journal import DIES_WITH_PARENT
-from skiff.cluster.config import node_state, plan
+from skiff.cluster.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, BackupSummary, write_archive
+from skiff.cluster.backup.file_move_journal import DIES_WITH_PARENT
+from skiff.cluster.config import component_processes, node_state
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import encryption, transaction
+from skiff.cluster.pki import encryption, file_transaction
 
 SNAPSHOT_TIMEOUT_SECONDS = 600.0
 #: Clients may have seen revisions after the backup's. The new ones are higher, so that clients list everything again.
@@ -33,7 +33,7 @@ _BUILT_IN = re.compile(r"kube-(system|public|node-lease)/.*|.*/kube-root-ca\.crt
 _UID = re.compile(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[str], None]) -> Summary:
+def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[str], None]) -> BackupSummary:
     """Writes a backup file atomically and durably. Raises SettingsError, OSError."""
     # Listed first, since `rglob` skips directories that it may not read.
     os.listdir(layout.pki)
@@ -44,13 +44,13 @@ def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[
     with tempfile.TemporaryDirectory(prefix=f".{file.name}.", dir=file.absolute().parent) as name:
         if config.etcd_servers:
             report(f"the datastore is external: back it up separately ({', '.join(config.etcd_servers)})")
-            summary = Summary(cluster_id=node_state.load(layout).cluster_id, time=SystemClock().now())
+            summary = BackupSummary(cluster_id=node_state.load(layout).cluster_id, time=SystemClock().now())
         else:
             files[STORE] = Path(name) / STORE
             summary = asyncio.run(_fetch_snapshot(config, layout, files[STORE]))
             report(f"datastore: {files[STORE].stat().st_size / 1e6:.1f} MB")
         staged = Path(name) / "archive"
-        with transaction.locked(layout):  # a rotation must not replace keys while they are read
+        with file_transaction.locked(layout):  # a rotation must not replace keys while they are read
             keys = sorted(path for path in layout.pki.rglob("*") if path.is_file() and path.suffix != ".part")
             write_archive(staged, {f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys} | files, summary)
         staged.replace(file)
@@ -59,7 +59,7 @@ def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[
     return summary
 
 
-async def _fetch_snapshot(config: ClusterSettings, layout: Layout, target: Path) -> Summary:
+async def _fetch_snapshot(config: ClusterSettings, layout: Layout, target: Path) -> BackupSummary:
     try:
         async with etcd_members.client(layout, (etcd_members.client_url(config),)) as etcd:
             # Its linearizable read comes first, so that a follower's snapshot has all acknowledged writes.
@@ -76,7 +76,7 @@ async def _fetch_snapshot(config: ClusterSettings, layout: Layout, target: Path)
         ) from error
 
 
-async def _summarize(etcd: EtcdClient, layout: Layout) -> Summary:
+async def _summarize(etcd: EtcdClient, layout: Layout) -> BackupSummary:
     async def list_names(resource: str) -> list[str]:
         prefix = f"/registry/{resource}".encode()
         response = await etcd.range(prefix + b"/", prefix + b"0", keys_only=True, serializable=True)
@@ -93,7 +93,7 @@ async def _summarize(etcd: EtcdClient, layout: Layout) -> Summary:
         if not all(map(_BUILT_IN.fullmatch, await list_names(resource))):
             defects.remove("empty")
             break
-    return Summary(
+    return BackupSummary(
         cluster_id=uid[0].decode() if uid else node_state.load(layout).cluster_id,
         time=SystemClock().now(),
         defects=frozenset(defects),
@@ -104,7 +104,7 @@ async def _summarize(etcd: EtcdClient, layout: Layout) -> Summary:
 def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) -> None:
     """Creates the data directory of a new datastore whose only member is this node. Raises SettingsError."""
     peer = etcd_members.peer_url(config)
-    command = plan.module_command(
+    command = component_processes.module_command(
         "etcd_raft",
         "restore",
         str(snapshot),

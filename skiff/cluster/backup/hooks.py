@@ -28,7 +28,7 @@ def annotation(pod: Obj, name: str) -> str:
     return (pod["metadata"].get("annotations") or {}).get(PREFIX + name, "")
 
 
-def run_all(
+def run_backup_hooks(
     hook: str, pods: Sequence[Obj], config: ClusterSettings, layout: Layout, report: Callable[[str], None]
 ) -> list[str]:
     """Runs the PRE or POST hooks of running pods concurrently. Returns a message for each failure."""

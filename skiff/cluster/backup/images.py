@@ -9,11 +9,11 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base.pki import write_private
 from cri_shim.entry import DEFAULT_PAUSE_IMAGE
-from cri_shim.images.built_in import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
-from skiff.cluster.backup import journal
+from skiff.cluster.backup import file_move_journal
 from skiff.cluster.config.settings import Layout, SettingsError
 
 _NAME = "io.containerd.image.name"
@@ -83,7 +83,7 @@ async def import_restored(layout: Layout, report: Callable[[str], None]) -> None
                     f"cannot load the restored images: {error}; to skip them, remove {directory}"
                 ) from error
         index.unlink(missing_ok=True)
-    journal.remove(directory)
+    file_move_journal.remove(directory)
 
 
 def _write_index(directory: Path, entries: list[Obj]) -> None:

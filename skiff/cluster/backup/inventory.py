@@ -33,13 +33,13 @@ def call_api(config: ClusterSettings, layout: Layout, request: Callable[[RestCli
         raise SettingsError(f"the apiserver does not respond ({error}); `skiff up` starts the cluster") from error
 
 
-async def pods_on(node: str, client: RestClient) -> list[Obj]:
+async def list_active_node_pods(node: str, client: RestClient) -> list[Obj]:
     """Returns the node's pods that have not terminated."""
     pods = (await client.get("/api/v1/pods", {"fieldSelector": f"spec.nodeName={node}"}))["items"]
     return [pod for pod in pods if pod["status"].get("phase") not in ("Succeeded", "Failed")]
 
 
-def claims_of(pod: Obj) -> list[str]:
+def pod_pvc_keys(pod: Obj) -> list[str]:
     """Returns the pod's PVCs as NAMESPACE/NAME."""
     namespace = pod["metadata"]["namespace"]
     names = []
@@ -61,20 +61,20 @@ async def bound_volumes(config: ClusterSettings, pods: list[Obj], client: RestCl
     if config.role != "worker":
         return [volume for volume in (await client.get(VOLUMES))["items"] if volume["status"].get("phase") == "Bound"]
     volumes = []
-    for name in sorted({name for pod in pods for name in claims_of(pod)}):
+    for name in sorted({name for pod in pods for name in pod_pvc_keys(pod)}):
         with tolerate(403, 404):  # the pod has been deleted meanwhile
             if volume := (await client.get(claim_path(name)))["spec"].get("volumeName"):
                 volumes.append(await client.get(f"{VOLUMES}/{volume}"))
     return volumes
 
 
-def node_of(volume: Obj) -> str:
+def volume_node_name(volume: Obj) -> str:
     """Returns the node of a `standard` PersistentVolume."""
     terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
     requirements = [requirement for term in terms for requirement in term.get("matchExpressions") or ()]
     return next((requirement["values"][0] for requirement in requirements if requirement["key"] == HOSTNAME), "")
 
 
-def affinity_to(node: str) -> Obj:
+def node_affinity_for(node: str) -> Obj:
     requirement = {"key": HOSTNAME, "operator": "In", "values": [node]}
     return {"required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}}

@@ -12,13 +12,22 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from component_base.safe_paths import walk_bottom_up
 from kinds.parts import ages
-from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
-from skiff.cluster.backup import catalog, datastore, hooks, images, inventory, journal, retention, worker_passwords
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from skiff.cluster.backup import (
+    catalog,
+    datastore,
+    file_move_journal,
+    hooks,
+    images,
+    inventory,
+    retention,
+    worker_passwords,
+)
 from skiff.cluster.backup.catalog import CLUSTER_FILE, IMAGES, VOLUMES_TAG, NodeBackup
 from skiff.cluster.backup.restic import Restic
 from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import storage
+from skiff.cluster.host import storage_checks
 
 #: A volume that changed is read again. That pass is incremental, so it is short and more likely to see no change.
 PASSES = 2
@@ -36,7 +45,7 @@ class BackupRun:
         self._layout = layout
         self._restic = restic
         self._progress = report
-        self._volumes = StandardVolumes(storage.volumes_directory(layout))
+        self._volumes = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
         self._cluster_id = (
             node_state.load(layout).cluster_id or hashlib.sha256((layout.pki / "ca.crt").read_bytes()).hexdigest()
         )
@@ -46,13 +55,13 @@ class BackupRun:
     def run(self, interval: float = 0.0) -> str:
         """Writes the backup and returns its ID. `interval` is that of its schedule. Raises SettingsError, OSError."""
         staging = self._layout.backup_cache / "staging"
-        journal.remove(staging)
+        file_move_journal.remove(staging)
         self._layout.backup_cache.mkdir(mode=0o700, exist_ok=True)
         staging.mkdir()
         try:
             return self._run(staging, interval)
         finally:
-            journal.remove(staging)
+            file_move_journal.remove(staging)
 
     def _run(self, staging: Path, interval: float) -> str:
         config = self._config
@@ -65,16 +74,18 @@ class BackupRun:
             summary = datastore.save(config, layout, staging / CLUSTER_FILE, self._progress)
             self._cluster_id = summary.cluster_id
             self._defects |= summary.defects
-        pods = inventory.call_api(config, layout, partial(inventory.pods_on, config.node_name))
+        pods = inventory.call_api(config, layout, partial(inventory.list_active_node_pods, config.node_name))
         bound = inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods))
         claims = self._local_volumes(bound)
         self._check_coverage([pv for pv in bound if pv["metadata"]["name"] not in claims], catalog.parse(snapshots))
         parent = next(reversed(self._volume_snapshots(snapshots)), "")
         try:
-            self._record_problems("hook-failed", hooks.run_all(hooks.PRE, pods, config, layout, self._progress))
+            self._record_problems(
+                "hook-failed", hooks.run_backup_hooks(hooks.PRE, pods, config, layout, self._progress)
+            )
             volumes_snapshot = self._store_volumes(claims, pods, parent)
         finally:
-            self.problems += hooks.run_all(hooks.POST, pods, config, layout, self._progress)
+            self.problems += hooks.run_backup_hooks(hooks.POST, pods, config, layout, self._progress)
         self._export_images(staging / IMAGES)
         backup = NodeBackup(
             node=config.node_name,
@@ -136,13 +147,13 @@ class BackupRun:
         for volume in others:
             name = volume["metadata"]["name"]
             title = f"PVC {ClaimRecord.from_pv(volume)}"
-            if not is_standard(volume):
+            if not is_local_path_volume(volume):
                 self._progress(f"warning: {title} is not backed up: it is not a `standard` volume")
-            elif (node := inventory.node_of(volume)) == self._config.node_name:
+            elif (node := inventory.volume_node_name(volume)) == self._config.node_name:
                 self._record_problems(f"lacks-{name}", [f"{title} has no directory {self._volumes.directory / name}"])
             elif (
-                backup := catalog.current_backup_of(name, backups, now)
-                or catalog.current_backup_of(name, worker_backups(node), now)
+                backup := catalog.find_recent_volume_backup(name, backups, now)
+                or catalog.find_recent_volume_backup(name, worker_backups(node), now)
             ) is None:
                 self.problems.append(
                     f"{title} on node {node} has no current backup in this repository; run `skiff backup` there, "
@@ -171,15 +182,15 @@ class BackupRun:
         directory = self._volumes.directory
         names = list(claims)
         self._progress(f"volumes: {', '.join(claims.values())}")
-        after = {name: fingerprint(directory / name) for name in names}
+        after = {name: directory_fingerprint(directory / name) for name in names}
         for _ in range(PASSES):
             parent, error = self._restic.backup(directory, names, self._config.node_name, self._volume_tags(), parent)
             before = after
-            after = {name: fingerprint(directory / name) for name in names}
+            after = {name: directory_fingerprint(directory / name) for name in names}
             if before == after:
                 break
         self._record_problems("unreadable-files", [f"some files could not be read: {error}"] if error else [])
-        with_hook = {claim for pod in pods if hooks.annotation(pod, hooks.PRE) for claim in inventory.claims_of(pod)}
+        with_hook = {claim for pod in pods if hooks.annotation(pod, hooks.PRE) for claim in inventory.pod_pvc_keys(pod)}
         for name in names:
             if not (directory / name).exists():
                 self._progress(f"PVC {claims.pop(name)} was deleted during the backup")
@@ -203,7 +214,7 @@ class BackupRun:
         self._record_problems("lacks-images", images.export(entries, self._layout, target))
 
 
-def fingerprint(directory: Path) -> bytes:
+def directory_fingerprint(directory: Path) -> bytes:
     """Returns a value that changes whenever a file in the tree is written, created, renamed or removed."""
     digest = hashlib.sha256()
     try:

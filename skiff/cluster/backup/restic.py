@@ -13,7 +13,7 @@ import msgspec
 import orjson
 
 from skiff.cluster.backup import worker_passwords
-from skiff.cluster.backup.journal import DIES_WITH_PARENT
+from skiff.cluster.backup.file_move_journal import DIES_WITH_PARENT
 from skiff.cluster.config.settings import SettingsError
 
 #: Environment variables that configure restic's storage backends. A schedule stores them.

@@ -1,7 +1,7 @@
 """Plans the restore of a backup file into a state directory, which may hold a cluster.
 
 Nothing is deleted: what the backup replaces moves to STATE/before-restore/TIME. The contents of directories are moved
-rather than the directories, since each may be a mount point. `journal.py` applies the moves.
+rather than the directories, since each may be a mount point. `file_move_journal.py` applies the moves.
 """
 
 import asyncio
@@ -20,16 +20,23 @@ from component_base.clock import SystemClock
 from component_base.durability import make_directories
 from component_base.pki import CertificateAuthority, spki_hash, write_private
 from kubeclient.kubeconfig import APISERVERS_FILE
-from skiff.cluster.backup import archive, datastore, journal, volume_data
-from skiff.cluster.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, ArchiveError, Summary
-from skiff.cluster.backup.journal import Move
+from skiff.cluster.backup import archive, datastore, file_move_journal, volume_data
+from skiff.cluster.backup.archive import (
+    CUSTOM_ENCRYPTION_CONFIG,
+    KEYS,
+    SETTINGS,
+    STORE,
+    BackupArchiveError,
+    BackupSummary,
+)
+from skiff.cluster.backup.file_move_journal import Move
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import storage
+from skiff.cluster.host import storage_checks
 from skiff.cluster.host.node_ip import for_restore
 from skiff.cluster.host.probe import accepts_connections
 from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import ca_rotation, certificates, encryption, revocation, transaction
+from skiff.cluster.pki import ca_rotation, certificates, encryption, file_transaction, revocation
 
 _DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
 
@@ -40,7 +47,7 @@ class UnpackedBackup:
 
     directory: Path
     config: ClusterSettings
-    summary: Summary
+    summary: BackupSummary
 
     @property
     def encryption_config(self) -> Path:
@@ -68,15 +75,15 @@ def staging_directory(layout: Layout) -> Iterator[Path]:
 
     It is removed afterwards, unless unfinished file moves still need it.
     """
-    journal.remove(layout.restore_staging)
+    file_move_journal.remove(layout.restore_staging)
     existed = layout.state.exists()
     make_directories(layout.state)
     layout.restore_staging.mkdir(mode=0o700)
     try:
         yield layout.restore_staging
     finally:
-        if journal.pending(layout) is None:
-            journal.remove(layout.restore_staging)
+        if file_move_journal.pending(layout) is None:
+            file_move_journal.remove(layout.restore_staging)
         if not existed and not any(layout.state.iterdir()):
             layout.state.rmdir()
 
@@ -86,7 +93,7 @@ def unpack(file: Path, directory: Path) -> UnpackedBackup:
     try:
         contents = archive.unpack(file, directory)
         config = settings.load(directory / SETTINGS)
-    except (ArchiveError, SettingsError) as error:
+    except (BackupArchiveError, SettingsError) as error:
         raise SettingsError(f"{file} cannot be restored: {error}") from error
     if config is None or config.role != "control-plane":
         raise SettingsError(f"{file} cannot be restored: it has no control-plane settings")
@@ -118,7 +125,7 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
     volume_data.reject_mount_points([path for path in _datastore_entries(layout) if not path.is_symlink()])
     if layout.pki.exists():
         # Completed later, an interrupted key rotation would overwrite the encryption keys that the backup needs.
-        with suppress(msgspec.DecodeError), transaction.locked(layout):
+        with suppress(msgspec.DecodeError), file_transaction.locked(layout):
             pass
     is_same_cluster = _is_same_cluster(backup, layout)
     # Another control-plane node may have written the backup, while volumes are bound to this node's name.
@@ -136,7 +143,7 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
     )
     keeps_keys = is_same_cluster and not restore_keys and _has_intact_keys(layout)
     if is_same_cluster and not keeps_keys:
-        revocation.read_local(layout)  # `moves` needs it, and must not fail after the node has stopped
+        revocation.read_local(layout)  # `plan_file_moves` needs it, and must not fail after the node has stopped
     config = _stage_encryption(backup, config, layout, keeps_keys)
     if not config.etcd_servers:
         datastore.build_data_directory(config, backup.directory / STORE, backup.directory / "etcd")
@@ -144,7 +151,7 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
     return RestorePlan(backup, config, is_same_cluster, keeps_keys, replaced_directory)
 
 
-def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
+def plan_file_moves(plan: RestorePlan, layout: Layout) -> list[Move]:
     """Returns the (source, target) file moves that replace the node's data with the restored backup.
 
     The node must be stopped.
@@ -181,7 +188,7 @@ def _datastore_entries(layout: Layout) -> list[Path]:
 
     Excludes the user's files on that disk, since `skiff delete` removes whatever was moved aside.
     """
-    return [path for path in _entries(layout.etcd) if any(map(path.match, storage.DATASTORE_ENTRIES))]
+    return [path for path in _entries(layout.etcd) if any(map(path.match, storage_checks.DATASTORE_ENTRIES))]
 
 
 async def _check_peers_are_down(config: ClusterSettings, layout: Layout) -> None:
@@ -207,7 +214,7 @@ def _is_same_cluster(backup: UnpackedBackup, layout: Layout) -> bool:
             if (layout.pki / name).read_bytes() == (backup.directory / KEYS / name).read_bytes():
                 return True
     with suppress(FileNotFoundError, ValueError, SettingsError):
-        return spki_hash((backup.directory / KEYS / "ca.crt").read_bytes()) in ca_rotation.retired(layout)
+        return spki_hash((backup.directory / KEYS / "ca.crt").read_bytes()) in ca_rotation.load_retired_key_ids(layout)
     return False
 
 

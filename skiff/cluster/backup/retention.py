@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Protocol, TypeVar
 
 from skiff.cluster.backup import archive
-from skiff.cluster.config import schedule
+from skiff.cluster.config import backup_schedule
 
 
 class Backup(Protocol):
@@ -40,11 +40,11 @@ def expired(backups: Sequence[T], keep: int) -> list[T]:
     ]
 
 
-def rotate_files(backups: schedule.BackupSchedule, now: float) -> None:
+def rotate_files(backups: backup_schedule.BackupSchedule, now: float) -> None:
     """Deletes this node's expired backup files. Unreadable files neither count nor are deleted. Raises OSError."""
     readable = {}
-    for _, path in schedule.list_backups(backups, now):
-        with suppress(archive.ArchiveError, OSError):
+    for _, path in backup_schedule.list_backups(backups, now):
+        with suppress(archive.BackupArchiveError, OSError):
             readable[path] = archive.read_contents(path).summary
     old = expired(list(readable.values()), backups.keep)
     for path, summary in readable.items():

@@ -9,9 +9,9 @@ import msgspec
 from component_base.pki import write_private
 from kinds.parts import ages
 from skiff.cluster.backup.restic import RepositoryAccess
-from skiff.cluster.config import schedule
+from skiff.cluster.config import backup_schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import storage
+from skiff.cluster.host import storage_checks
 from skiff.cluster.host.preflight import Finding
 from skiff.cluster.supervisor import launch, status
 
@@ -20,7 +20,7 @@ OVERDUE_FACTOR = 1.5
 GRACE_SECONDS = 1800.0
 
 
-class RepositorySchedule(schedule.Timing, frozen=True, kw_only=True):
+class RepositorySchedule(backup_schedule.BackupTiming, frozen=True, kw_only=True):
     """The schedule of backups to a restic repository.
 
     Stored separately from the settings, since it has credentials, and since a restored copy of a cluster must not
@@ -67,7 +67,7 @@ def backup_lock(layout: Layout, report: Callable[[str], None]) -> Iterator[None]
         yield
 
 
-def inspect(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Finding]:
+def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Finding]:
     """Checks whether each of the node's backup schedules has produced a recent backup, and yields the results for
     `skiff status` and `skiff doctor`.
     """
@@ -85,7 +85,7 @@ def inspect(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Fin
         return Finding(subject, not is_overdue, detail, "a backup is overdue; `skiff logs supervisor` shows why")
 
     if files := config.backup_schedule(layout):
-        last = max((time for time, _ in schedule.list_backups(files, now)), default=0.0)
+        last = max((time for time, _ in backup_schedule.list_backups(files, now)), default=0.0)
         yield check_age("datastore backups", files.folder, last, files.every_seconds)
     elif config.role == "control-plane" and not config.etcd_servers:
         yield Finding("datastore backups", False, "turned off", "`skiff backup --every 12h` turns them on", fatal=False)
@@ -95,6 +95,6 @@ def inspect(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Fin
         )
         for problem in repository_schedule.problems:
             yield Finding("volume backups", False, problem, "after fixing this, run `skiff backup --now`")
-    elif any(storage.volumes_directory(layout).glob("pvc-*")):
+    elif any(storage_checks.volumes_directory(layout).glob("pvc-*")):
         hint = "schedule them: `skiff backup --repository DIRECTORY --password-file FILE --every 24h`"
         yield Finding("volume backups", False, "not scheduled for this node's volumes", hint, fatal=False)

@@ -8,18 +8,18 @@ from pathlib import Path
 from component_base import mount_table
 from component_base.clock import SystemClock
 from component_base.durability import make_directories, sync_filesystem
-from kubelet.volumes.standard import REPLACED, ClaimRecord, StandardVolumes
-from skiff.cluster.backup import journal
+from kubelet.volumes.local_path_store import REPLACED, ClaimRecord, LocalPathVolumeStore
+from skiff.cluster.backup import file_move_journal
 from skiff.cluster.backup.catalog import NodeBackup
-from skiff.cluster.backup.journal import Move
+from skiff.cluster.backup.file_move_journal import Move
 from skiff.cluster.backup.restic import Restic
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import record, storage
+from skiff.cluster.host import created_resources, storage_checks
 
 #: Inside the volumes directory, so that a complete volume appears by a rename.
 STAGING = ".incoming"
-_IGNORED = "lost+found", STAGING, storage.VOLUMES_MARKER
+_IGNORED = "lost+found", STAGING, storage_checks.VOLUMES_MARKER
 
 
 def make_private(directory: Path) -> None:
@@ -28,9 +28,9 @@ def make_private(directory: Path) -> None:
     directory.chmod(0o700)
 
 
-def check_dedicated(directory: Path) -> None:
+def check_dedicated_volumes_dir(directory: Path) -> None:
     """Raises SettingsError if a directory holds more than skiff's volumes: it is made private, and later emptied."""
-    is_ours = any((directory / name).exists() for name in (storage.VOLUMES_MARKER, ".claims"))
+    is_ours = any((directory / name).exists() for name in (storage_checks.VOLUMES_MARKER, ".claims"))
     for path in directory.glob("*"):
         if path.name not in (*_IGNORED, ".claims", ".trash") and not (is_ours and path.name.startswith("pvc-")):
             raise SettingsError(f"--volumes-dir: {directory} has other files ({path.name}); use a new subdirectory")
@@ -41,13 +41,13 @@ def staging_directory(directory: Path, layout: Layout) -> Iterator[Path]:
     """Yields an empty directory in the volumes directory, and removes it unless a journal still needs it."""
     staging = directory / STAGING
     make_private(directory)
-    journal.remove(staging)
+    file_move_journal.remove(staging)
     staging.mkdir()
     try:
         yield staging
     finally:
-        if journal.pending(layout) is None:
-            journal.remove(staging)
+        if file_move_journal.pending(layout) is None:
+            file_move_journal.remove(staging)
 
 
 def download(restic: Restic, backup: NodeBackup, names: Sequence[str], staging: Path) -> list[Move]:
@@ -56,7 +56,7 @@ def download(restic: Restic, backup: NodeBackup, names: Sequence[str], staging: 
     Returns the (source, target) file moves that put the volumes' current data in the trash directory and the downloaded
     data in its place.
     """
-    volumes = StandardVolumes(staging.parent)
+    volumes = LocalPathVolumeStore(staging.parent)
     moves = list[Move]()
     if not names:
         return moves
@@ -86,15 +86,18 @@ def check_new_directory(old: Path, new: Path, layout: Layout) -> None:
     for path in new.glob("*"):
         if path.name not in _IGNORED and not _is_forwarding_link(path):
             raise SettingsError(f"{new} is not empty ({path.name}); choose an empty or new directory")
-    storage.check_not_shared(new)
+    storage_checks.check_not_shared(new)
     reject_mount_points(_contents(old))
 
 
 def check_resumable(new: Path, layout: Layout) -> None:
     """Raises SettingsError if the target of an interrupted move is gone, since resuming deletes the sources."""
     # The staging directory is removed only after the settings name the new directory and its disk is recorded.
-    is_recorded = str(new.resolve()) in record.names(layout, record.VOLUMES) or not settings.require(layout).pods
-    if not ((new / STAGING).is_dir() or (is_recorded and storage.volumes_directory(layout) == new)):
+    is_recorded = (
+        str(new.resolve()) in created_resources.names(layout, created_resources.VOLUMES)
+        or not settings.require(layout).pods
+    )
+    if not ((new / STAGING).is_dir() or (is_recorded and storage_checks.volumes_directory(layout) == new)):
         raise SettingsError(f"the data already moved to {new} are missing; mount its disk and run this again")
 
 
@@ -112,7 +115,7 @@ def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Mo
         target = new / source.name
         if source.lstat().st_dev != new.stat().st_dev:
             report(f"copying {source.name}")
-            journal.copy(source, staging / source.name)
+            file_move_journal.copy(source, staging / source.name)
             moves.append((staging / source.name, target))
         moves.append((source, target))  # only removes the source if the copy is in place
         if not source.name.startswith("."):
@@ -123,7 +126,7 @@ def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Mo
 
 
 def _contents(directory: Path) -> list[Path]:
-    volumes = StandardVolumes(directory)
+    volumes = LocalPathVolumeStore(directory)
     paths = [*(directory / name for name in volumes.names()), volumes.claims, volumes.trash]
     return [path for path in paths if path.exists()]
 

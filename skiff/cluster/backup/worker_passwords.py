@@ -20,7 +20,7 @@ def derive(main_password: str, node: str) -> str:
 
     Changing the derivation would make existing backups unreadable. Raises SettingsError for invalid input.
     """
-    if worker_of(main_password):
+    if worker_name_from_password(main_password):
         raise SettingsError("this is a worker's password; pass the main password of the repository")
     if not re.fullmatch(_NODE, node):
         raise SettingsError(f"{node!r} is not a node name; `kubectl get nodes` shows them")
@@ -30,7 +30,7 @@ def derive(main_password: str, node: str) -> str:
     return f"{label}:{key.hex()}"
 
 
-def worker_of(password: str) -> str:
+def worker_name_from_password(password: str) -> str:
     """Returns the worker that a password belongs to, or "" for a main password. Raises SettingsError."""
     if found := re.fullmatch(rf"{_PREFIX}({_NODE}):[0-9a-f]{{64}}", password):
         return found[1]
@@ -41,7 +41,7 @@ def worker_of(password: str) -> str:
 
 def location_for(main_location: str, password: str) -> str:
     """Returns the location of the repository that a password opens. Raises SettingsError."""
-    if not (node := worker_of(password)):
+    if not (node := worker_name_from_password(password)):
         return main_location
     if re.fullmatch(r"(b2|rclone|sftp):[^:/]+:?", main_location):  # no path yet, and a slash would make it absolute
         return f"{main_location.removesuffix(':')}:worker-{node}"
@@ -53,7 +53,7 @@ def check_owner(password: str, role: str, node: str) -> None:
 
     Raises SettingsError otherwise.
     """
-    owner = worker_of(password)
+    owner = worker_name_from_password(password)
     if role == "worker" and owner != node:
         raise SettingsError(
             "a worker needs its own password, since the main one opens the cluster's keys. Delete this one from this "
@@ -66,7 +66,7 @@ def check_owner(password: str, role: str, node: str) -> None:
 
 def check_contents(password: str, backups: Sequence[NodeBackup]) -> None:
     """Raises SettingsError if a worker's repository has a datastore, which is then either exposed or forged."""
-    if (owner := worker_of(password)) and any(backup.has_datastore for backup in backups):
+    if (owner := worker_name_from_password(password)) and any(backup.has_datastore for backup in backups):
         raise SettingsError(
             f"the repository of worker {owner} contains control-plane backups; remove them with `restic forget "
             "--prune`, and rotate the cluster's keys if they are genuine"

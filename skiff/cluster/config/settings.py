@@ -21,7 +21,7 @@ from component_base.hosts import join_host_port
 from kinds.networking.service_ranges import Network
 from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 from kubeclient.contracts.pod_network import MIN_IPV6_MTU, WIREGUARD_DEVICE
-from skiff.cluster.config.schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule
+from skiff.cluster.config.backup_schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule
 
 DEFAULT_STATE = Path("/var/lib/skiff")
 #: The kernel limits unix socket paths to 107 bytes, and the longest name below `run` takes 60.
@@ -180,7 +180,7 @@ class SettingsError(Exception):
     """A user-facing error. The message is one sentence that names the flag or file."""
 
 
-class Ports(msgspec.Struct, frozen=True, kw_only=True):
+class ComponentPorts(msgspec.Struct, frozen=True, kw_only=True):
     etcd_client: int = 2379
     etcd_peer: int = 2380
     apiserver: int = 6443
@@ -207,7 +207,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     pod_cidr: str = "10.244.0.0/16"  # two CIDRs for dual-stack
     node_cidr_mask: int = 24  # prefix length of each node's IPv4 pod CIDR
     cluster_domain: str = "cluster.local"  # DNS domain of Services
-    ports: Ports = Ports()  # listening ports of the components
+    ports: ComponentPorts = ComponentPorts()  # listening ports of the components
     extra_names: tuple[str, ...] = ()  # additional names and addresses in the apiserver's certificate
     etcd_servers: tuple[str, ...] = ()  # an external etcd; empty: our own on this host
     etcd_certificates: bool = False  # whether that datastore has certificates of its own; see `pki/external_etcd.py`

@@ -9,17 +9,17 @@ from typing import TypeVar
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.hosts import join_host_port
-from cri_shim.entry import ProbeNetwork, attach_probe_network
+from cri_shim.entry import TemporaryPodNetns, attach_temporary_pod_netns
 from kubeclient.contracts import pod_network
 from kubeclient.contracts.pod_network import HOST_GW, VXLAN, PeerStatus
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
-from skiff.cluster.config.plan import cni_directory
+from skiff.cluster.config.component_processes import cni_directory
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.connectivity import probes, targets
-from skiff.cluster.connectivity.targets import NodeInfo, Targets
+from skiff.cluster.connectivity.targets import ConnectivityTargets, NodeInfo
 from skiff.cluster.host.preflight import Finding
 
 T = TypeVar("T")
@@ -70,9 +70,9 @@ class ConnectivityTest:
         self._node = node
         self._layout = layout
         self._clock = clock
-        self._pod: ProbeNetwork | None = None
+        self._pod: TemporaryPodNetns | None = None
         #: Empty if the API could not be read.
-        self.targets = Targets()
+        self.targets = ConnectivityTargets()
 
     async def run(self, timeout: float, on_retry: Callable[[Finding], None]) -> list[Finding]:
         """Repeats all checks until none fails or `timeout` seconds have passed, and returns the last results."""
@@ -116,7 +116,7 @@ class ConnectivityTest:
             return [Finding(subject, False, "another connectivity test is running", "try again when it has finished")]
         try:
             self._pod = await stack.enter_async_context(
-                attach_probe_network(self._layout.cni_configuration, cni_directory())
+                attach_temporary_pod_netns(self._layout.cni_configuration, cni_directory())
             )
         except OSError as error:
             return [Finding(subject, False, f"cannot attach a pod: {error}", "see `skiff logs kubelet`")]
@@ -132,7 +132,7 @@ class ConnectivityTest:
         if len(nodes) > MAX_NODES:
             yield _not_tested("other nodes", f"all but the first {MAX_NODES}", "run `skiff doctor` there")
 
-    def _inspect_routes(self, status: pod_network.Status | None) -> Iterator[Finding]:
+    def _inspect_routes(self, status: pod_network.PodNetworkStatus | None) -> Iterator[Finding]:
         subject, hint = "pod routes", "see `skiff logs kube_proxy`"
         if self._node.extra_config.get("kube_proxy.configure-pod-routes", "").lower() in ("false", "0"):
             return

@@ -10,8 +10,8 @@ from kubeclient.contracts.routes import HTTP_PORT, HTTPS_PORT
 from skiff.cluster.config.settings import ClusterSettings, Layout, parse_cidrs
 from skiff.cluster.connectivity import firewalls
 from skiff.cluster.connectivity.checks import ConnectivityTest
-from skiff.cluster.connectivity.firewalls import Allow, Requirements
-from skiff.cluster.host import cidrs, interfaces
+from skiff.cluster.connectivity.firewalls import FirewallAllowRule, FirewallRequirements
+from skiff.cluster.host import cidr_conflicts, interfaces
 from skiff.cluster.host.preflight import Finding
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch
@@ -49,36 +49,40 @@ def inspect_network(
 
 
 def _inspect_cidrs(node: ClusterSettings) -> Iterator[Finding]:
-    used = sorted(cidrs.host_networks(), key=lambda entry: entry.network.num_addresses)
-    for field, flag in cidrs.FLAGS.items():
-        for cidr, entry in cidrs.overlaps(getattr(node, field), used)[:1]:
+    used = sorted(cidr_conflicts.host_networks(), key=lambda entry: entry.network.num_addresses)
+    for field, flag in cidr_conflicts.FLAGS.items():
+        for cidr, entry in cidr_conflicts.overlaps(getattr(node, field), used)[:1]:
             # A wider route, such as a VPN's, may have no host in that CIDR.
             is_certain = entry.network.prefixlen > cidr.prefixlen
             yield Finding(
-                flag, False, f"{cidr} overlaps {entry.description}", cidrs.overlap_hint(flag), fatal=is_certain
+                flag, False, f"{cidr} overlaps {entry.description}", cidr_conflicts.overlap_hint(flag), fatal=is_certain
             )
 
 
-def requirements(node: ClusterSettings, backend: str, host_ips: Iterable[str]) -> Requirements:
+def requirements(node: ClusterSettings, backend: str, host_ips: Iterable[str]) -> FirewallRequirements:
     """Returns what this node's firewall must accept. `host_ips` are the addresses of the cluster's hosts."""
     pod_cidrs = [str(cidr) for cidr in parse_cidrs(node.pod_cidr)]
     # Behind NAT, those addresses may belong to unrelated hosts of this LAN.
     others = [] if node.behind_nat else sorted(set(host_ips) - set(node.node_ips))
-    rules = [Allow("pods", cidr) for cidr in pod_cidrs]
-    rules += [Allow("another node", address) for address in others]
+    rules = [FirewallAllowRule("pods", cidr) for cidr in pod_cidrs]
+    rules += [FirewallAllowRule("another node", address) for address in others]
     if node.role == "control-plane":
         port = node.ports.apiserver
         rules += [
-            Allow("nodes that join, and kubectl on other hosts", port=port, is_optional=True),
-            Allow("control-plane discovery after address changes", port=port, protocol="udp", is_optional=True),
+            FirewallAllowRule("nodes that join, and kubectl on other hosts", port=port, is_optional=True),
+            FirewallAllowRule(
+                "control-plane discovery after address changes", port=port, protocol="udp", is_optional=True
+            ),
         ]
     if backend == pod_network.VXLAN and not node.behind_nat:
         rules.append(
-            Allow("VXLAN from nodes that join later", port=pod_network.VXLAN_PORT, protocol="udp", is_optional=True)
+            FirewallAllowRule(
+                "VXLAN from nodes that join later", port=pod_network.VXLAN_PORT, protocol="udp", is_optional=True
+            )
         )
     if backend == pod_network.WIREGUARD or node.role == "control-plane":
         rules.append(
-            Allow(
+            FirewallAllowRule(
                 "WireGuard from nodes behind NAT, or that join later",
                 port=pod_network.WIREGUARD_PORT,
                 protocol="udp",
@@ -87,13 +91,17 @@ def requirements(node: ClusterSettings, backend: str, host_ips: Iterable[str]) -
         )
     if node.pods:
         rules += [
-            Allow("Ingress, to which port 80 is redirected", port=HTTP_PORT, is_optional=True, is_redirected=True),
-            Allow("Ingress, to which port 443 is redirected", port=HTTPS_PORT, is_optional=True, is_redirected=True),
+            FirewallAllowRule(
+                "Ingress, to which port 80 is redirected", port=HTTP_PORT, is_optional=True, is_redirected=True
+            ),
+            FirewallAllowRule(
+                "Ingress, to which port 443 is redirected", port=HTTPS_PORT, is_optional=True, is_redirected=True
+            ),
         ]
-    return Requirements(rules, pod_cidrs, interfaces.interface_of(node.node_ip), node.pods)
+    return FirewallRequirements(rules, pod_cidrs, interfaces.interface_with_address(node.node_ip), node.pods)
 
 
-def inspect_firewalls(needs: Requirements) -> Iterator[Finding]:
+def inspect_firewalls(needs: FirewallRequirements) -> Iterator[Finding]:
     """Yields a finding for each active firewall. Its hint has one shell command per line, after the first line.
 
     Missing rules are only a warning, since the owner may have equivalent ones: the connectivity test decides.

@@ -16,7 +16,7 @@ COMMAND_SECONDS = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Allow:
+class FirewallAllowRule:
     """Incoming traffic to accept: everything from `source` (an address or CIDR), or else `port` from anywhere."""
 
     reason: str
@@ -30,10 +30,10 @@ class Allow:
 
 
 @dataclass(frozen=True, slots=True)
-class Requirements:
+class FirewallRequirements:
     """What a node needs from its firewall."""
 
-    incoming: Sequence[Allow]
+    incoming: Sequence[FirewallAllowRule]
     pod_cidrs: Sequence[str]
     #: The interface of the node IP.
     interface: str
@@ -42,12 +42,12 @@ class Requirements:
 
 
 #: A shell command, and the requirement that it meets.
-Command = tuple[str, Allow]
-FORWARDING = Allow("forwarding for pods")
+Command = tuple[str, FirewallAllowRule]
+FORWARDING = FirewallAllowRule("forwarding for pods")
 
 
 @dataclass(frozen=True, slots=True)
-class Firewall:
+class DetectedFirewall:
     """An active firewall on the host.
 
     `missing` holds the commands that would add the rules that the cluster still needs. `last_line` is a shell command
@@ -59,11 +59,11 @@ class Firewall:
     last_line: str = ""
 
 
-def detect(needs: Requirements) -> list[Firewall]:
+def detect(needs: FirewallRequirements) -> list[DetectedFirewall]:
     """Returns the active firewalls. Needs root. Rules are compared by their text, not by their effect."""
     chains = _nft_objects("chain", "chains")
     iptables = {tool: _output(tool, "-w", "-S") or "" for tool in ("iptables", "ip6tables")}
-    found: list[Firewall | None] = []
+    found: list[DetectedFirewall | None] = []
     if "-N ufw-user-input" in iptables["iptables"]:  # `ufw disable` deletes this chain
         found.append(_ufw(needs))
     elif "-N INPUT_ZONES" not in iptables["iptables"]:
@@ -73,7 +73,7 @@ def detect(needs: Requirements) -> list[Firewall]:
     return list(filter(None, [*found, _nftables(needs, chains)]))
 
 
-def _ufw(needs: Requirements) -> Firewall:
+def _ufw(needs: FirewallRequirements) -> DetectedFirewall:
     commands = [
         (f"ufw allow from {rule.source}" if rule.source else f"ufw allow {rule.port}/{rule.protocol}", rule)
         for rule in needs.incoming
@@ -81,10 +81,10 @@ def _ufw(needs: Requirements) -> Firewall:
     if not needs.has_kubelet:
         commands += [(f"ufw route allow from {cidr}", FORWARDING) for cidr in needs.pod_cidrs]
     added = {line.partition(" comment ")[0] for line in (_output("ufw", "show", "added") or "").splitlines()}
-    return Firewall("ufw", [(command, rule) for command, rule in commands if command not in added])
+    return DetectedFirewall("ufw", [(command, rule) for command, rule in commands if command not in added])
 
 
-def _firewalld(needs: Requirements) -> Firewall:
+def _firewalld(needs: FirewallRequirements) -> DetectedFirewall:
     def query(*flags: str) -> list[str]:
         return (_output("firewall-cmd", *flags) or "").split()
 
@@ -96,11 +96,11 @@ def _firewalld(needs: Requirements) -> Firewall:
         flags = "--zone=trusted --add-source" if rule.source else f"--zone={zone} --add-port"
         if value not in present and not rule.is_redirected:
             missing.append((f"firewall-cmd --permanent {flags}={value}", rule))
-    return Firewall("firewalld", missing, "firewall-cmd --reload")
+    return DetectedFirewall("firewalld", missing, "firewall-cmd --reload")
 
 
-def _iptables(needs: Requirements, listings: dict[str, str]) -> Firewall | None:
-    rules: list[tuple[str, tuple[str, ...], Allow]] = []
+def _iptables(needs: FirewallRequirements, listings: dict[str, str]) -> DetectedFirewall | None:
+    rules: list[tuple[str, tuple[str, ...], FirewallAllowRule]] = []
     for tool, listing in listings.items():
         family = "ip6" if tool == "ip6tables" else "ip"
         cidrs = [cidr for cidr in needs.pod_cidrs if _family(cidr) == family]
@@ -122,13 +122,13 @@ def _iptables(needs: Requirements, listings: dict[str, str]) -> Firewall | None:
         if _output(tool, "-w", "-C", *match, "-j", "ACCEPT") is None
     ]
     return (
-        Firewall("iptables", missing, "# To keep these rules, add them to /etc/iptables/rules.v4 or .v6.")
+        DetectedFirewall("iptables", missing, "# To keep these rules, add them to /etc/iptables/rules.v4 or .v6.")
         if rules
         else None
     )
 
 
-def _nftables(needs: Requirements, chains: Sequence[dict[str, Any]]) -> Firewall | None:
+def _nftables(needs: FirewallRequirements, chains: Sequence[dict[str, Any]]) -> DetectedFirewall | None:
     """Every base chain that drops needs the rules: an accept in one chain does not overrule a drop in another."""
     missing, is_active = [], False
     families = {"inet", *map(_family, needs.pod_cidrs)}
@@ -149,10 +149,10 @@ def _nftables(needs: Requirements, chains: Sequence[dict[str, Any]]) -> Firewall
                 statement = f'insert rule {family} {table} {name} {match} accept comment "skiff: {label}"'
                 missing.append((shlex.join(["nft", statement]), rule))
     last_line = "# To keep these rules, append the text between the single quotes to /etc/nftables.conf."
-    return Firewall("nftables", missing, last_line) if is_active else None
+    return DetectedFirewall("nftables", missing, last_line) if is_active else None
 
 
-def _nft_matches(needs: Requirements, hook: str, family: str) -> Iterator[tuple[str, str, Allow]]:
+def _nft_matches(needs: FirewallRequirements, hook: str, family: str) -> Iterator[tuple[str, str, FirewallAllowRule]]:
     """Yields each match that a chain must accept, a label by which its rule is recognized, and the requirement."""
     for rule in needs.incoming if hook == "input" else ():
         if not rule.source:

@@ -24,7 +24,7 @@ class NodeInfo:
 
 
 @dataclass(slots=True)
-class Targets:
+class ConnectivityTargets:
     """The nodes, API servers and DNS service that the connectivity test probes.
 
     All addresses are validated, since they appear in firewall commands that are suggested to root.
@@ -47,7 +47,7 @@ class Targets:
         return self.apiserver_ips.union(*(node.ips for node in direct))
 
 
-async def read(client: RestClient) -> Targets:
+async def read(client: RestClient) -> ConnectivityTargets:
     """Fetches from the API the nodes and addresses that the connectivity test should probe.
 
     API errors are passed on.
@@ -57,7 +57,7 @@ async def read(client: RestClient) -> Targets:
         response = await client.get(path, {"fieldSelector": f"metadata.name={name}"} if name else None)
         return list(response.get("items") or ())
 
-    targets = Targets({node.name: node for node in map(_node_info, await items("/api/v1/nodes"))})
+    targets = ConnectivityTargets({node.name: node for node in map(_node_info, await items("/api/v1/nodes"))})
     targets.has_dns = bool(await items("/api/v1/namespaces/kube-system/services", "kube-dns"))
     for endpoint_slice in await items("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", "kubernetes"):
         for endpoint in endpoint_slice.get("endpoints") or ():

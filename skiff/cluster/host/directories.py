@@ -6,7 +6,7 @@ import shutil
 from component_base.pki import write_file
 from cri_shim.entry import containerd_config
 from cri_shim.images.registry_hosts import RegistryHosts
-from skiff.cluster.config import plan
+from skiff.cluster.config import component_processes
 from skiff.cluster.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout, SettingsError
 
 #: The free disk space that the datastore and the logs need at startup.
@@ -52,7 +52,7 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
         state=str(layout.containerd_state),
         socket=str(layout.containerd_socket),
         cri_plugin=settings.container_runtime == "containerd",
-        cni_bin_dir=str(plan.cni_directory()),
+        cni_bin_dir=str(component_processes.cni_directory()),
         cni_conf_dir=str(layout.cni_configuration),
         registry_hosts_dir=str(hosts_directory),
     )

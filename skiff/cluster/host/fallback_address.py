@@ -59,7 +59,7 @@ async def maintain(
 
 
 def _replacement(interface: str) -> str:
-    return interfaces.address_of(interface) if interface else default_route_ip()
+    return interfaces.interface_address(interface) if interface else default_route_ip()
 
 
 def reconcile(address: str = "") -> bool:

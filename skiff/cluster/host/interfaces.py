@@ -29,17 +29,17 @@ def addresses() -> list[tuple[str, IPv4Interface | IPv6Interface]]:
     ]
 
 
-def interface_of(address: str) -> str:
+def interface_with_address(address: str) -> str:
     """Returns the name of the interface that has an address, or ""."""
     return next((name for name, found in addresses() if str(found.ip) == address), "")
 
 
-def address_of(interface: str, version: int = 4) -> str:
+def interface_address(interface: str, version: int = 4) -> str:
     """Returns an interface's first address of an IP version, or ""."""
     return next((str(found.ip) for name, found in addresses() if name == interface and found.version == version), "")
 
 
-def sources_towards(url: str) -> list[str]:
+def source_addresses_for_url(url: str) -> list[str]:
     """Returns this host's source addresses for connections to a URL, without loopback. Blocks on DNS."""
     try:
         resolved = socket.getaddrinfo(urlsplit(url).hostname, None, type=socket.SOCK_STREAM)

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from component_base import mount_table
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import record
+from skiff.cluster.host import created_resources
 
 TIMEOUT_SECONDS = 30.0
 
@@ -42,22 +42,22 @@ def unmount(layout: Layout) -> None:
         _detach(point)
     if remaining := component_mounts(layout):
         raise SettingsError(f"{remaining[0]} is still mounted; unmount it and run the command again")
-    for point in record.names(layout, record.MOUNT):
+    for point in created_resources.names(layout, created_resources.MOUNT):
         table = mount_table.read()
-        if point in mount_table.self_binds(table):
+        if point in mount_table.self_bind_mount_points(table):
             if mount_table.mount_points_under(point, table):
                 continue  # the user's disks would be detached with it
             _detach(point)
         with suppress(OSError):  # a node with a full disk must stop, too
-            record.discard(layout, record.MOUNT, point)
+            created_resources.discard(layout, created_resources.MOUNT, point)
 
 
 def adopt(layout: Layout) -> None:
     """Records the bind mount of the kubelet directory as created by skiff, if an earlier skiff version made it, so that
     it is undone with the node.
     """
-    if (point := str(layout.kubelet.resolve())) in mount_table.self_binds(mount_table.read()):
-        record.add(layout, record.MOUNT, point)
+    if (point := str(layout.kubelet.resolve())) in mount_table.self_bind_mount_points(mount_table.read()):
+        created_resources.add(layout, created_resources.MOUNT, point)
 
 
 def _detach(point: str) -> None:

@@ -11,33 +11,37 @@ from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kubeclient.contracts.pod_network import NFT_TABLE, VXLAN_DEVICE
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
-from skiff.cluster.config.settings import Layout, Ports
-from skiff.cluster.host import fallback_address, preflight, record, service_routes
+from skiff.cluster.config.settings import ComponentPorts, Layout
+from skiff.cluster.host import created_resources, fallback_address, preflight, service_routes
 
 TABLES = ("ip kube-proxy", "ip6 kube-proxy", "ip network-policies", "ip6 network-policies", "bridge pod-senders")
 
 
-def claim(layout: Layout, *, existing_bridge: bool = False) -> None:
+def record_network_resources(layout: Layout, *, existing_bridge: bool = False) -> None:
     """Records the bridge, nftables tables and other network resources as owned by this node, so that they are removed
     with it.
 
     A bridge that already exists and belongs to no known node is only recorded if `existing_bridge` is set.
     """
-    is_managed = existing_bridge or BRIDGE in record.of_other_nodes(layout, record.LINK)
+    is_managed = existing_bridge or BRIDGE in created_resources.names_owned_by_other_nodes(
+        layout, created_resources.LINK
+    )
     if is_managed or BRIDGE not in (name for _, name in socket.if_nameindex()):
-        record.add(layout, record.LINK, BRIDGE)
-    record.add(layout, record.NFT_TABLE, *TABLES, NFT_TABLE)
-    record.add(layout, record.LABELLED, "addresses", "iptables-rules", "routes")
+        created_resources.add(layout, created_resources.LINK, BRIDGE)
+    created_resources.add(layout, created_resources.NFT_TABLE, *TABLES, NFT_TABLE)
+    created_resources.add(layout, created_resources.LABELLED, "addresses", "iptables-rules", "routes")
 
 
 def is_used_by_another_node() -> bool:
     """Returns whether a kubelet or kube-proxy is listening. Call it while this node's components are stopped."""
-    return any(preflight.port_conflict("0.0.0.0", port) for port in (Ports().kubelet, Ports().proxy_health))
+    return any(
+        preflight.port_conflict("0.0.0.0", port) for port in (ComponentPorts().kubelet, ComponentPorts().proxy_health)
+    )
 
 
 def release(layout: Layout) -> None:
     """Removes what would attract traffic to a stopped node: tunnels, host ports and load balancer addresses."""
-    if is_used_by_another_node() or not record.names(layout, record.LABELLED):
+    if is_used_by_another_node() or not created_resources.names(layout, created_resources.LABELLED):
         return
     for device in (VXLAN_DEVICE, layout.wireguard_device):  # wireguard-go exits with its device
         _run("ip", "link", "delete", device)
@@ -59,11 +63,11 @@ def remove(layout: Layout) -> None:
     """Removes the recorded resources, unless another node has taken them over since this one stopped."""
     if is_used_by_another_node():
         return
-    for link in record.names(layout, record.LINK):
+    for link in created_resources.names(layout, created_resources.LINK):
         _run("ip", "link", "delete", link)
-    for table in record.names(layout, record.NFT_TABLE):
+    for table in created_resources.names(layout, created_resources.NFT_TABLE):
         _run("nft", "delete", "table", *table.split())
-    if record.names(layout, record.LABELLED):
+    if created_resources.names(layout, created_resources.LABELLED):
         for family, binary in (("-4", "iptables"), ("-6", "ip6tables")):
             _run("ip", family, "route", "flush", "proto", str(ROUTE_PROTOCOL))
             for rule in _rules(binary, "filter", "FORWARD"):

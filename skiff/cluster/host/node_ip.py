@@ -36,9 +36,9 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
     if flag == AUTO:
         node = replace(node, node_ip="", second_ip="", explicit_node_ips=(), node_interface="")
         server = server or (node.server if node.role == "worker" else "")
-    sources = interfaces.sources_towards(server) if server and not node.node_ip else []
+    sources = interfaces.source_addresses_for_url(server) if server and not node.node_ip else []
     if sources and sources[0] != default_route_ip(ip_address(sources[0]).version):
-        node = replace(node, node_interface=interfaces.interface_of(sources[0]))
+        node = replace(node, node_interface=interfaces.interface_with_address(sources[0]))
     chosen = []
     explicit = []
     for version in node.ip_versions:
@@ -61,19 +61,23 @@ def _of_version(addresses: Iterable[str], version: int) -> str:
     return next((address for address in addresses if address and (":" in address) == (version == 6)), "")
 
 
-def replacement(node: ClusterSettings, version: int) -> str:
+def replacement_node_ip(node: ClusterSettings, version: int) -> str:
     """Returns the address of IP version `version` to use if the host has lost its auto-detected node IP, or "" if there
     is none.
     """
     if node.node_interface:
-        return interfaces.address_of(node.node_interface, version)
+        return interfaces.interface_address(node.node_interface, version)
     return preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES) or ""
 
 
 def _detect(node: ClusterSettings, previous: str, version: int) -> str:
     if is_local_ip(previous) and not fallback_address.is_fallback(previous):
         return previous
-    if address := replacement(node, version) or previous or preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES):
+    if (
+        address := replacement_node_ip(node, version)
+        or previous
+        or preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES)
+    ):
         return address
     if version == node.ip_versions[0] == 4:
         return fallback_address.OFFLINE_IP

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from component_base.hosts import default_route_ip
 from kubelet.entry import BRIDGE
-from skiff.cluster.config.plan import CNI_DIRECTORIES
+from skiff.cluster.config.component_processes import CNI_DIRECTORIES
 from skiff.cluster.config.settings import SettingsError
 from skiff.cluster.host import fallback_address, runc_advisories
 

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import httpx
 
-from skiff.cluster.config.plan import Probe
+from skiff.cluster.config.component_processes import Probe
 
 CONNECT_SECONDS = 2.0
 TIMEOUT_SECONDS = 10.0  # a busy small host needs seconds for a handshake
 
 
-class Prober:
+class ReadinessProber:
     """Checks whether a component is ready, by an HTTP request or a socket connection.
 
     Certificates are read again for each probe, since they are renewed and rotated while the supervisor runs.

@@ -36,7 +36,7 @@ def ensure(node: ClusterSettings) -> set[str]:
         if source_ip_for(str(cidr[1])) or not is_local_ip(address):
             continue
         # The table `default` is consulted last. IPv6 has no such table, and rejects what is routed to loopback.
-        where = ("lo", "table", "default") if cidr.version == 4 else (interfaces.interface_of(address),)
+        where = ("lo", "table", "default") if cidr.version == 4 else (interfaces.interface_with_address(address),)
         command = ["ip", "route", "add", str(cidr), "dev", *where, "src", address, "proto", str(PROTOCOL)]
         result = subprocess.run(command, capture_output=True, text=True, check=False)
         if result.returncode:

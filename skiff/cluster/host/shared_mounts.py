@@ -11,7 +11,7 @@ from pathlib import Path
 
 from component_base import mount_table
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import record
+from skiff.cluster.host import created_resources
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +33,7 @@ def make_shared(layout: Layout) -> None:
     directory = layout.kubelet.resolve()
     for command in mount_commands(directory, mount_table.read()):
         with suppress(OSError):  # the node must also start with a full disk
-            record.add(layout, record.MOUNT, str(directory))
+            created_resources.add(layout, created_resources.MOUNT, str(directory))
         result = subprocess.run(command, check=False, capture_output=True, text=True)
         if result.returncode != 0:
             log.warning("pods with storage drivers will not start: %s: %s", " ".join(command), result.stderr.strip())

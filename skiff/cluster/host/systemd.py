@@ -14,7 +14,7 @@ from pathlib import Path
 
 from component_base.pki import write_file
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import record, storage
+from skiff.cluster.host import created_resources, storage_checks
 
 UNIT = "skiff.service"
 UNIT_DIRECTORY = Path("/etc/systemd/system")
@@ -24,8 +24,8 @@ NOTIFY_SOCKET = "NOTIFY_SOCKET"
 def render_unit(layout: Layout, python: str = sys.executable) -> str:
     """Returns the unit file. Raises SettingsError for a path that systemd does not support."""
     paths = {
-        *(path.resolve() for path in storage.data_directories(layout)),
-        *record.names(layout, record.REQUIRED_MOUNT),
+        *(path.resolve() for path in storage_checks.data_directories(layout)),
+        *created_resources.names(layout, created_resources.REQUIRED_MOUNT),
     }
     mounts = " ".join(sorted({f'"{_escape(str(path), in_command=False)}"' for path in (*paths, Path(python).parent)}))
     template = Path(__file__).with_name("unit.txt").read_text()

@@ -7,8 +7,8 @@ from apimachinery.errors import StatusError
 from component_base.rpc import RpcError
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, Ports, SettingsError
-from skiff.cluster.membership import etcd_members, versions
+from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.cluster.membership import etcd_members, node_versions
 from skiff.cluster.membership.token_discovery import JoinTarget
 from skiff.cluster.pki import shared_keys
 from skiff.cluster.pki.bootstrap_tokens import SECRETS
@@ -43,7 +43,7 @@ def control_plane_settings(discovered: ClusterSettings, keys: SharedKeys) -> Clu
         discovered,
         role="control-plane",
         server=discovered.url(keys.apiserver_port),
-        ports=Ports(apiserver=keys.apiserver_port),
+        ports=ComponentPorts(apiserver=keys.apiserver_port),
         etcd_servers=keys.etcd_servers,
         etcd_certificates=EXTERNAL_ETCD_FILES[0] in keys.files,
     )
@@ -78,7 +78,7 @@ async def delete_node_object(node: ClusterSettings, layout: Layout) -> None:
     """Deletes this node's Node object and version record through another apiserver, since the local one has stopped."""
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
-            await versions.remove(client, node.node_name)
+            await node_versions.remove(client, node.node_name)
             await client.delete(f"/api/v1/nodes/{node.node_name}")
     except (StatusError, httpx.TransportError, OSError, KubeConfigError):
         return  # `kubectl delete node` can do it later; until then the node is only listed as NotReady.

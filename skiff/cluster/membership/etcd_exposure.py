@@ -6,9 +6,9 @@ import msgspec
 
 from component_base.clock import Clock
 from component_base.rpc import RpcError
-from skiff.cluster.config import plan, settings
+from skiff.cluster.config import component_processes, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host.probe import Prober, accepts_connections
+from skiff.cluster.host.probe import ReadinessProber, accepts_connections
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch
 from skiff.cluster.workflow import Reporter
@@ -58,7 +58,9 @@ async def _restart(layout: Layout, clock: Clock) -> None:
                 if process.name == "etcd" and process.state == "ready":
                     break
             # The status of the apiserver does not say whether it has reconnected.
-            while not await Prober().is_ready(plan.apiserver(settings.require(layout), layout).probe):
+            while not await ReadinessProber().is_ready(
+                component_processes.apiserver(settings.require(layout), layout).probe
+            ):
                 await clock.sleep(launch.POLL_SECONDS)
     except TimeoutError:
         raise SettingsError(f"the datastore has not restarted; {launch.log_tail(layout, 'etcd')}") from None

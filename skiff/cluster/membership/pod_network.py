@@ -22,8 +22,8 @@ from kubeclient.contracts.pod_network import (
     WIREGUARD,
     PeerRecord,
 )
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig
+from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError

@@ -30,7 +30,7 @@ from kubeclient.contracts.bootstrap_tokens import TOKEN_PATTERN
 from kubeclient.contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster.addons.manifests import CLUSTER_INFO, CLUSTER_SETTINGS
+from skiff.cluster.addons.bootstrap_manifests import CLUSTER_INFO, CLUSTER_SETTINGS
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError, validate
 from skiff.cluster.pki.certificates import AGENT_FILES
@@ -99,7 +99,7 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
         while True:
             cluster_info = await client.get(f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}")
             ca_pem = verified_ca(cluster_info, target)
-            if is_signed(cluster_info, target.token):
+            if is_signed_by_token(cluster_info, target.token):
                 return ca_pem
             if clock.monotonic() >= deadline:
                 raise SettingsError(
@@ -158,7 +158,7 @@ def verified_ca(config_map: dict[str, Any], target: JoinTarget) -> bytes:
     return b"".join(pinned)
 
 
-def is_signed(config_map: dict[str, Any], token: str) -> bool:
+def is_signed_by_token(config_map: dict[str, Any], token: str) -> bool:
     identifier, _, secret = token.partition(".")
     data = config_map["data"]
     expected = signature(data[KUBECONFIG_KEY], identifier, secret)

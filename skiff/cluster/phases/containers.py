@@ -9,7 +9,7 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.processes import child_pids, start_ticks, terminate_pid, unix_listener_pid, wait_for_pid
 from kubelet import entry as kubelet
-from skiff.cluster.config import plan
+from skiff.cluster.config import component_processes
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.supervisor import launch, status
 from skiff.cluster.workflow import Reporter
@@ -23,7 +23,9 @@ async def stop_pods(
     node: ClusterSettings, layout: Layout, max_grace: int | None, clock: Clock, report: Reporter
 ) -> bool:
     """Stops all pods by the kubelet's rules; returns whether that worked. The kubelet must have exited."""
-    runtimes = [process for process in plan.processes(node, layout) if process.name in ("containerd", "cri_shim")]
+    runtimes = [
+        process for process in component_processes.processes(node, layout) if process.name in ("containerd", "cri_shim")
+    ]
     try:
         for runtime in runtimes:
             if not await _ensure_running(runtime, layout, clock):
@@ -37,7 +39,7 @@ async def stop_pods(
         return False
 
 
-async def _ensure_running(runtime: plan.Process, layout: Layout, clock: Clock) -> bool:
+async def _ensure_running(runtime: component_processes.ComponentProcess, layout: Layout, clock: Clock) -> bool:
     """Starts a runtime that has exited, unless the supervisor will. Returns whether it is listening."""
     current = status.read(layout.status) or status.ClusterStatus(supervisor_pid=0, started=clock.now(), processes=[])
     others = [process for process in current.processes if process.name != runtime.name]
@@ -59,15 +61,15 @@ async def _ensure_running(runtime: plan.Process, layout: Layout, clock: Clock) -
     return True
 
 
-def shims_of(layout: Layout) -> list[int]:
+def containerd_shim_pids(layout: Layout) -> list[int]:
     """Returns the PIDs of the shims that this node's containerd has started."""
     markers = {str(layout.containerd_state), str(layout.containerd_socket)}
     return status.find(lambda argv: bool(markers.intersection(argv)) and "containerd-shim" in argv[0])
 
 
-async def kill_remaining(layout: Layout) -> None:
+async def kill_remaining_containers(layout: Layout) -> None:
     """Sends SIGKILL to this node's remaining containerd-shim processes and all their descendants."""
-    pids = [pid for shim in shims_of(layout) for pid in (*_descendants(shim), shim)]
+    pids = [pid for shim in containerd_shim_pids(layout) for pid in (*_descendants(shim), shim)]
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)

@@ -10,19 +10,34 @@ import msgspec
 from component_base.clock import Clock
 from component_base.durability import sync_directory
 from component_base.pki import spki_hash, write_private
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
-from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
-from skiff.cluster.backup.journal import check_finished
+from skiff.cluster.addons.bootstrap_manifests import CLUSTER_SETTINGS
+from skiff.cluster.backup.file_move_journal import check_finished
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import cidrs, directories, node_ip, preflight, record, removal, storage
-from skiff.cluster.membership import control_plane_join, etcd_members, identity, pod_network, token_discovery
+from skiff.cluster.host import (
+    cidr_conflicts,
+    created_resources,
+    directories,
+    node_file_removal,
+    node_ip,
+    preflight,
+    storage_checks,
+)
+from skiff.cluster.membership import cluster_identity, control_plane_join, etcd_members, pod_network, token_discovery
 from skiff.cluster.membership.token_discovery import JoinTarget, discover, parse_join_target, server_url
-from skiff.cluster.phases import adoption, startup, teardown
-from skiff.cluster.pki import certificates, config_maps, published, rotation_record, shared_keys, worker_certificates
+from skiff.cluster.phases import legacy_node_adoption, startup, teardown
+from skiff.cluster.pki import (
+    certificates,
+    config_maps,
+    rotation_record,
+    shared_keys,
+    trust_publishing,
+    worker_certificates,
+)
 from skiff.cluster.supervisor import launch
 from skiff.cluster.workflow import Phase, Reporter
 
@@ -113,14 +128,14 @@ def _join_control_plane(context: JoinContext) -> ClusterSettings:
         )
         if is_member:
             return intact
-    storage.check_no_custom_datastore(context.layout)
+    storage_checks.check_no_custom_datastore(context.layout)
     workflow.run(CONTROL_PLANE_PHASES, context)
     return context.node
 
 
 def _can_start(layout: Layout) -> bool:
     try:
-        storage.check_state(layout)
+        storage_checks.check_state(layout)
     except SettingsError:
         return False
     return True
@@ -138,11 +153,11 @@ def _preflight(context: JoinContext) -> None:
     existing = context.existing
     preflight.require_tools(existing.pods if existing else options.pods)
     check_finished(layout)
-    storage.check_not_deleting(layout)
-    storage.check_mounts(layout)
+    storage_checks.check_not_deleting(layout)
+    storage_checks.check_mounts(layout)
     if existing is None:
         return
-    storage.check_volumes(layout)
+    storage_checks.check_volumes(layout)
     if existing.role != "worker" and not options.certificate_key:
         raise SettingsError(f"this host has a control plane of its own in {layout.state}; {DELETE_HINT} removes it")
     if existing.role == "worker" and options.certificate_key:
@@ -153,19 +168,23 @@ def _preflight(context: JoinContext) -> None:
         raise SettingsError(
             f"--node-name: this node has {existing.node_name}; run {DELETE_HINT} before joining as {name}"
         )
-    adoption.adopt(layout)
+    legacy_node_adoption.adopt(layout)
 
 
 async def _discover(context: JoinContext) -> None:
     """Verifies the cluster, and fetches its settings and keys. Changes nothing."""
     options, target = context.options, context.options.target
-    own_names = [context.existing.node_name] if context.existing else record.names(context.layout, record.NODE)
+    own_names = (
+        [context.existing.node_name]
+        if context.existing
+        else created_resources.names(context.layout, created_resources.NODE)
+    )
     name = options.node_name or next(iter(own_names), os.uname().nodename.lower())
     context.ca = await discover(target, context.clock)
     context.report("the cluster's CA matches --ca-hash, and the token's signature is valid")
     async with context.client() as client:
         discovered = await token_discovery.fetch_settings(client, target, name, rejoining=name in own_names)
-        context.cluster_id = await identity.fetch_cluster_id(client)
+        context.cluster_id = await cluster_identity.fetch_cluster_id(client)
         if options.certificate_key:
             context.keys = await control_plane_join.fetch_shared_keys(client, target, options.certificate_key)
     recorded_id = node_state.load(context.layout).cluster_id
@@ -176,7 +195,7 @@ async def _discover(context: JoinContext) -> None:
         node_ip.select, context.existing or discovered, options.node_ip or "", target.server
     )
     if context.existing is None:
-        await asyncio.to_thread(cidrs.check_joinable, context.node)
+        await asyncio.to_thread(cidr_conflicts.check_joinable, context.node)
     if options.certificate_key:
         if context.keys.files["ca.crt"].encode().strip() != context.ca.strip():
             raise SettingsError("the uploaded keys have another CA; run `skiff token create --control-plane` again")
@@ -190,7 +209,7 @@ async def _discover(context: JoinContext) -> None:
 
 
 def _stop(context: JoinContext) -> None:
-    if context.existing or record.exists(context.layout):
+    if context.existing or created_resources.exists(context.layout):
         teardown.stop_node(context.layout, context.report)
     startup.check_ports(context.node, context.layout)
 
@@ -198,7 +217,7 @@ def _stop(context: JoinContext) -> None:
 def _mark_joining(context: JoinContext) -> None:
     """Keeps `skiff up` from creating a second cluster with the keys of this one."""
     directories.check_path(context.layout)
-    removal.record_preexisting(context.layout)
+    node_file_removal.record_preexisting(context.layout)
     node_state.update(context.layout, stage="joining", cluster_id=context.cluster_id, etcd_cluster_id="")
 
 
@@ -285,7 +304,7 @@ async def _rejoin_worker(existing: ClusterSettings, context: JoinContext) -> Clu
             write_private(layout.kubeconfigs / worker_certificates.BOOTSTRAP, bootstrap)
     if options.server and (server := server_url(options.server)) != existing.server:
         existing = await token_discovery.switch_server(existing, layout, server, context.clock)
-        launch.restart_readers(layout, token_discovery.WORKER_KUBECONFIGS)
+        launch.restart_kubeconfig_users(layout, token_discovery.WORKER_KUBECONFIGS)
         context.report(f"the control plane is at {server} now")
     return existing
 
@@ -299,8 +318,8 @@ async def _is_same_cluster(context: JoinContext) -> bool:
     except failures() as error:
         raise SettingsError(f"cannot read the cluster's identity: {error}; run the command again") from error
     if recorded_id := node_state.load(context.layout).cluster_id:
-        return recorded_id == data.get(identity.KEY)
-    return spki_hash((context.layout.pki / "ca.crt").read_bytes()) in data.get(published.RETIRED_CAS, "").split()
+        return recorded_id == data.get(cluster_identity.KEY)
+    return spki_hash((context.layout.pki / "ca.crt").read_bytes()) in data.get(trust_publishing.RETIRED_CAS, "").split()
 
 
 async def _renew_credentials(existing: ClusterSettings, context: JoinContext) -> ClusterSettings:
@@ -311,7 +330,7 @@ async def _renew_credentials(existing: ClusterSettings, context: JoinContext) ->
     context.node = msgspec.structs.replace(existing, server=context.options.target.server)
     await _request_certificates(context)
     settings.save(layout.settings, context.node)
-    if launch.restart_readers(layout, token_discovery.WORKER_KUBECONFIGS):  # they still use the old ones
+    if launch.restart_kubeconfig_users(layout, token_discovery.WORKER_KUBECONFIGS):  # they still use the old ones
         deadline = clock.monotonic() + worker_certificates.APPROVAL_TIMEOUT_SECONDS
         while not (layout.kubeconfigs / "kubelet.conf").exists() and clock.monotonic() < deadline:
             await clock.sleep(worker_certificates.POLL_INTERVAL_SECONDS)

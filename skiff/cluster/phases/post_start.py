@@ -11,15 +11,15 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock, SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import DEFAULT_PAUSE_IMAGE, load_into_docker
-from cri_shim.images.built_in import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
 from cri_shim.images.image_store import open_images
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import bootstrap_objects
 from skiff.cluster.backup.images import import_restored
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.membership import pod_network, versions
-from skiff.cluster.pki import published, worker_certificates
+from skiff.cluster.membership import node_versions, pod_network
+from skiff.cluster.pki import trust_publishing, worker_certificates
 from skiff.cluster.workflow import Reporter
 
 NODE_READY_TIMEOUT_SECONDS = 60.0
@@ -37,7 +37,7 @@ async def write_bootstrap_objects(
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             ca, kubelet_ca = ((layout.pki / name).read_text() for name in ("ca.crt", "kubelet-ca.crt"))
             created = await bootstrap_objects.apply(client, node, ca, kubelet_ca, node.server)
-            await published.after_start(client, node, layout, SystemClock())
+            await trust_publishing.sync_trust_after_start(client, node, layout, SystemClock())
             await pod_network.publish(client, node, layout, report)
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"the bootstrap objects could not be written: {error}") from error
@@ -47,12 +47,12 @@ async def write_bootstrap_objects(
 
 async def record_version(node: ClusterSettings, layout: Layout) -> None:
     """Records which version this control-plane node runs, for workers that are upgraded later. Raises SettingsError."""
-    version = versions.running_version(layout)
+    version = node_versions.running_version(layout)
     if not version:
         return
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
-            await versions.record(client, node.node_name, version)
+            await node_versions.record(client, node.node_name, version)
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(
             f"the version of this control-plane node could not be recorded: {error}; run this again"

@@ -17,16 +17,25 @@ import msgspec
 from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
-from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from skiff.cluster import workflow
-from skiff.cluster.backup import catalog, images, inventory, journal, namespace, restore, volume_data, worker_passwords
+from skiff.cluster.backup import (
+    catalog,
+    file_move_journal,
+    images,
+    inventory,
+    namespace_restore,
+    restore,
+    volume_data,
+    worker_passwords,
+)
 from skiff.cluster.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
-from skiff.cluster.backup.journal import Journal, Move
-from skiff.cluster.backup.namespace_plan import VOLUMES, SavedObject
+from skiff.cluster.backup.file_move_journal import FileMoveJournal, Move
+from skiff.cluster.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.cluster.backup.restic import RepositoryAccess, Restic
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import removal, storage
+from skiff.cluster.host import node_file_removal, storage_checks
 from skiff.cluster.phases import teardown
 from skiff.cluster.supervisor import launch
 from skiff.cluster.workflow import Phase, Reporter
@@ -34,7 +43,7 @@ from skiff.cluster.workflow import Phase, Reporter
 COMMAND = "skiff restore"
 
 
-class Confirmations(Protocol):
+class RestoreConfirmations(Protocol):
     """Asks the user to confirm the destructive steps of `skiff restore`. Each method may exit the command."""
 
     def replace_datastore(self, description: str) -> None: ...
@@ -43,7 +52,7 @@ class Confirmations(Protocol):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Options:
+class RestoreOptions:
     """The flags of `skiff restore`. The backup is in either `file` or `repository`."""
 
     file: Path | None = None
@@ -63,8 +72,8 @@ class RestoreContext:
     """
 
     layout: Layout
-    options: Options
-    confirm: Confirmations
+    options: RestoreOptions
+    confirm: RestoreConfirmations
     report: Reporter
     cleanup: ExitStack = field(default_factory=ExitStack)
     restic: Restic | None = None
@@ -85,23 +94,25 @@ class RestoreContext:
     def volumes_directory(self) -> Path:
         if self.plan is not None:
             return Path(self.plan.config.volumes_dir or self.layout.default_volumes)
-        return storage.volumes_directory(self.layout)
+        return storage_checks.volumes_directory(self.layout)
 
 
-def run(layout: Layout, options: Options, confirm: Confirmations, report: Reporter) -> list[str]:
+def run(layout: Layout, options: RestoreOptions, confirm: RestoreConfirmations, report: Reporter) -> list[str]:
     """Completes an interrupted restore, then runs the requested one. Returns what could not be restored."""
-    storage.check_mounts(layout)
-    storage.check_not_deleting(layout)
+    storage_checks.check_mounts(layout)
+    storage_checks.check_not_deleting(layout)
     current = restore.current_settings(layout)
     if current is not None and current.role == "worker" and options.repository:
-        if not worker_passwords.worker_of(options.repository.password):  # it may take over another worker's volumes
+        if not worker_passwords.worker_name_from_password(
+            options.repository.password
+        ):  # it may take over another worker's volumes
             worker_passwords.check_owner(options.repository.password, current.role, current.node_name)
         options = replace(options, volumes_only=True)
     has_source = options.file or options.repository
-    interrupted = journal.pending(layout)
+    interrupted = file_move_journal.pending(layout)
     if interrupted is not None:
         if interrupted.command != COMMAND:
-            journal.check_finished(layout)
+            file_move_journal.check_finished(layout)
         report("completing the interrupted restore")
         _complete(layout, interrupted)
         if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
@@ -114,7 +125,7 @@ def run(layout: Layout, options: Options, confirm: Confirmations, report: Report
     if options.namespace or options.volumes_only:
         settings.require(layout)
         phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
-    removal.record_preexisting(layout)
+    node_file_removal.record_preexisting(layout)
     context = RestoreContext(layout, options, confirm, report)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))
@@ -143,7 +154,7 @@ def _select_backup(context: RestoreContext) -> NodeBackup:
     options = context.options
     current = restore.current_settings(context.layout)
     if options.snapshot:
-        selected = catalog.by_id(context.backups, options.snapshot)
+        selected = catalog.find_backup_by_id(context.backups, options.snapshot)
         if not (selected.has_datastore or options.volumes_only):
             raise SettingsError(f"this backup is of worker {selected.node}: join under that name, then restore it")
         return selected
@@ -162,15 +173,15 @@ def _prepare_datastore(context: RestoreContext) -> None:
     summary = context.backup.summary
     plan = restore.prepare(context.backup, layout, options.node_ip, options.restore_keys)
     if options.volumes_dir is not None:
-        if layout.settings.exists() and options.volumes_dir != storage.volumes_directory(layout):
+        if layout.settings.exists() and options.volumes_dir != storage_checks.volumes_directory(layout):
             raise SettingsError("--volumes-dir is for a new host; `skiff volumes move` relocates existing volumes")
-        volume_data.check_dedicated(options.volumes_dir)
+        volume_data.check_dedicated_volumes_dir(options.volumes_dir)
         plan = replace(plan, config=msgspec.structs.replace(plan.config, volumes_dir=str(options.volumes_dir)))
     elif plan.config.volumes_dir and not layout.settings.exists():
         # On this host, the directory that the backup names may be somebody else's.
         directory = Path(plan.config.volumes_dir)
-        if not (directory / storage.VOLUMES_MARKER).exists():
-            volume_data.check_dedicated(directory)
+        if not (directory / storage_checks.VOLUMES_MARKER).exists():
+            volume_data.check_dedicated_volumes_dir(directory)
     context.plan = plan
     if restore.replaces_data(layout):
         replaced = "datastore" if plan.keeps_keys else "datastore, keys and settings"
@@ -185,8 +196,8 @@ def _read_objects(context: RestoreContext) -> None:
         config = settings.require(context.layout)
         if config.role == "worker":
             raise SettingsError("this host is a worker; restore objects on a control-plane node")
-        context.objects = namespace.read(context.backup, context.options.namespace)
-        inventory.call_api(config, context.layout, partial(namespace.check_conflicts, context.objects))
+        context.objects = namespace_restore.read(context.backup, context.options.namespace)
+        inventory.call_api(config, context.layout, partial(namespace_restore.check_conflicts, context.objects))
 
 
 def _choose_volumes(context: RestoreContext) -> None:
@@ -208,8 +219,8 @@ def _choose_volumes(context: RestoreContext) -> None:
 
 def _check_unused(context: RestoreContext) -> None:
     config = settings.require(context.layout)
-    for pod in inventory.call_api(config, context.layout, partial(inventory.pods_on, config.node_name)):
-        if used := set(inventory.claims_of(pod)) & set(context.overwritten):
+    for pod in inventory.call_api(config, context.layout, partial(inventory.list_active_node_pods, config.node_name)):
+        if used := set(inventory.pod_pvc_keys(pod)) & set(context.overwritten):
             raise SettingsError(f"pod {pod['metadata']['name']} uses PVC {min(used)}; scale it down and run this again")
 
 
@@ -222,7 +233,7 @@ def _download(context: RestoreContext) -> None:
         staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
         context.moves += volume_data.download(context.restic, context.source, context.volumes, staging)
     if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
-        journal.remove(layout.restored_images)
+        file_move_journal.remove(layout.restored_images)
         context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
 
 
@@ -234,29 +245,29 @@ def _stop_node(context: RestoreContext) -> None:
 def _apply(context: RestoreContext) -> None:
     layout = context.layout
     plan = context.plan
-    moves = [*context.moves, *(restore.moves(plan, layout) if plan else ())]
+    moves = [*context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
     if moves:
         summary = plan.backup.summary if plan else None
-        _complete(layout, journal.begin(layout, COMMAND, repr(context.options), moves, summary))
+        _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary))
     if context.overwritten:
         context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes list`")
 
 
-def _complete(layout: Layout, move_journal: Journal) -> None:
+def _complete(layout: Layout, move_journal: FileMoveJournal) -> None:
     def finish() -> None:
-        volumes = StandardVolumes(storage.volumes_directory(layout))
+        volumes = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
         if move_journal.restored is not None:
-            storage.record_restore(layout)
+            storage_checks.record_restore(layout)
             node_state.update(layout, cluster_id=move_journal.restored.cluster_id)
             for name in move_journal.restored.volumes:
                 volumes.locate(name)
-        storage.accept(layout)
+        storage_checks.accept_current_storage(layout)
         if settings.require(layout).volumes_dir:
             volume_data.make_private(volumes.directory)
-        journal.remove(volumes.directory / volume_data.STAGING)
-        journal.remove(layout.restore_staging)
+        file_move_journal.remove(volumes.directory / volume_data.STAGING)
+        file_move_journal.remove(layout.restore_staging)
 
-    journal.complete(layout, move_journal, finish)
+    file_move_journal.complete(layout, move_journal, finish)
 
 
 def _import_images(context: RestoreContext) -> None:
@@ -269,16 +280,16 @@ def _import_images(context: RestoreContext) -> None:
 
 def _create_objects(context: RestoreContext) -> None:
     config = settings.require(context.layout)
-    volumes = StandardVolumes(context.volumes_directory)
+    volumes = LocalPathVolumeStore(context.volumes_directory)
     for saved in context.objects:
-        if saved.resource != VOLUMES or not is_standard(saved.body):
+        if saved.resource != VOLUMES or not is_local_path_volume(saved.body):
             continue
         title = f"PVC {ClaimRecord.from_pv(saved.body)}"
-        node = inventory.node_of(saved.body)
+        node = inventory.volume_node_name(saved.body)
         if path := volumes.locate(saved.name):  # the backup may be of another cluster or directory
             saved.body["spec"] |= {
                 "local": {"path": str(path)},
-                "nodeAffinity": inventory.affinity_to(config.node_name),
+                "nodeAffinity": inventory.node_affinity_for(config.node_name),
             }
         elif node == config.node_name:
             context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
@@ -287,13 +298,13 @@ def _create_objects(context: RestoreContext) -> None:
                 f"{title} is on node {node}. Unless `skiff volumes list` there still shows it, run `skiff restore "
                 f"--repository ... --namespace {context.options.namespace} --volumes-only` there"
             )
-    create = partial(namespace.create, context.objects, SystemClock(), context.report)
+    create = partial(namespace_restore.create, context.objects, SystemClock(), context.report)
     context.problems += inventory.call_api(config, context.layout, create)
 
 
 def _report(context: RestoreContext) -> None:
     config = settings.require(context.layout)
-    present = set(StandardVolumes(context.volumes_directory).names())
+    present = set(LocalPathVolumeStore(context.volumes_directory).names())
     listed = set(context.backup.summary.volumes)
     context.report(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
     if absent := listed - present:

@@ -11,12 +11,21 @@ from component_base.hosts import is_local_ip
 from component_base.pki import write_private
 from component_base.processes import terminate_pid
 from skiff.cluster import workflow
-from skiff.cluster.config import node_state, profiles, pull_environment, settings
-from skiff.cluster.config.plan import processes
+from skiff.cluster.config import image_pull_environment, node_state, profiles, settings
+from skiff.cluster.config.component_processes import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, fallback_address, network, node_ip, record, removal, storage, systemd
-from skiff.cluster.membership import etcd_exposure, etcd_members, identity, pod_network
-from skiff.cluster.phases import adoption, post_start
+from skiff.cluster.host import (
+    created_resources,
+    directories,
+    fallback_address,
+    network,
+    node_file_removal,
+    node_ip,
+    storage_checks,
+    systemd,
+)
+from skiff.cluster.membership import cluster_identity, etcd_exposure, etcd_members, pod_network
+from skiff.cluster.phases import legacy_node_adoption, post_start
 from skiff.cluster.pki import certificates
 from skiff.cluster.pki.worker_certificates import BOOTSTRAP, wait_for_serving_certificate
 from skiff.cluster.supervisor import launch, status
@@ -53,17 +62,17 @@ def accept_storage_changes(layout: Layout) -> None:
 
     A missing local datastore remains an error.
     """
-    adoption.adopt(layout)
-    storage.accept(layout)
+    legacy_node_adoption.adopt(layout)
+    storage_checks.accept_current_storage(layout)
     if layout.settings.exists():
         node_state.update(layout, cluster_id="")
 
 
 def _check_storage(context: StartContext) -> None:
     directories.check_path(context.layout)
-    storage.check(context.layout)
+    storage_checks.check(context.layout)
     if not context.layout.settings.exists() and systemd.is_installed(context.layout):
-        raise storage.missing_settings(context.layout)
+        raise storage_checks.missing_settings(context.layout)
 
 
 def record_node(layout: Layout) -> None:
@@ -71,11 +80,11 @@ def record_node(layout: Layout) -> None:
 
     It runs before startup writes anything else.
     """
-    adoption.adopt(layout)
-    removal.record_preexisting(layout)
+    legacy_node_adoption.adopt(layout)
+    node_file_removal.record_preexisting(layout)
     node_state.update(layout)
-    storage.record_mounts(layout)
-    network.claim(layout)
+    storage_checks.record_mounts(layout)
+    network.record_network_resources(layout)
 
 
 async def write_files(context: StartContext) -> None:
@@ -93,9 +102,9 @@ async def write_files(context: StartContext) -> None:
 
 
 def _record_storage(context: StartContext) -> None:
-    storage.accept(context.layout)
+    storage_checks.accept_current_storage(context.layout)
     if node_state.load(context.layout).stage != "new":
-        record.replace(context.layout, record.NODE, context.node.node_name)
+        created_resources.replace(context.layout, created_resources.NODE, context.node.node_name)
     try:
         if systemd.refresh(context.layout):
             context.report(f"updated {systemd.UNIT}")
@@ -105,14 +114,14 @@ def _record_storage(context: StartContext) -> None:
 
 async def _check_membership(context: StartContext) -> None:
     if context.node.etcd_servers:
-        await identity.check_external_etcd(context.node, context.layout, context.clock)
+        await cluster_identity.check_external_etcd(context.node, context.layout, context.clock)
     elif context.node.role == "control-plane":
-        await identity.check_member(context.node, context.layout)
+        await cluster_identity.check_member(context.node, context.layout)
 
 
 def save_pull_environment(layout: Layout, report: Reporter) -> None:
     """Saves the caller's proxy variables, unless it inherited them from the supervisor, which may have old ones."""
-    if not launch.is_supervised(layout) and (names := pull_environment.save(layout, os.environ)):
+    if not launch.is_supervised(layout) and (names := image_pull_environment.save(layout, os.environ)):
         report(f"saved {', '.join(names)} for image pulls")
 
 
@@ -133,7 +142,7 @@ async def ensure_supervisor(context: StartContext) -> None:
     if context.wait and node.pods and await post_start.is_node_deleted(node, layout):
         report(f"node {node.node_name} was deleted; restarting the kubelet to register it")
         context.renewed.append("kubelet.conf")
-    launch.restart_readers(layout, context.renewed)
+    launch.restart_kubeconfig_users(layout, context.renewed)
     layout.renewal_marker.unlink(missing_ok=True)
     if changed := launch.changed_components(layout, processes(node, layout)):
         report(f"new flags for {', '.join(changed)}")
@@ -201,7 +210,7 @@ def check_ports(node: ClusterSettings, layout: Layout) -> None:
 
 async def _complete_worker(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter, wait: bool) -> None:
     ready: post_start.ReadyEvents = defaultdict(asyncio.Event)
-    await follow_start(layout, clock, report, ready)
+    await report_startup_progress(layout, clock, report, ready)
     await post_start.load_builtin_images(node, layout, ready, report)
     if wait:
         await post_start.wait_for_node(node, layout, clock, report)
@@ -222,7 +231,7 @@ async def _complete_control_plane(
     if node.store_peers:
         tasks.append(asyncio.ensure_future(etcd_members.promote(node, layout, clock)))
     try:
-        await follow_start(layout, clock, report, ready)
+        await report_startup_progress(layout, clock, report, ready)
         await asyncio.gather(*tasks)
     finally:
         for task in tasks:
@@ -234,7 +243,9 @@ async def _complete_control_plane(
         await post_start.wait_for_node(node, layout, clock, report)
 
 
-async def follow_start(layout: Layout, clock: Clock, report: Reporter, ready: post_start.ReadyEvents) -> None:
+async def report_startup_progress(
+    layout: Layout, clock: Clock, report: Reporter, ready: post_start.ReadyEvents
+) -> None:
     """Reports each component as it becomes ready, and sets its event in `ready`.
 
     Raises SettingsError with the log tail of a component that keeps crashing.
@@ -249,7 +260,11 @@ async def follow_start(layout: Layout, clock: Clock, report: Reporter, ready: po
                 crashes[process.name] = crashes.get(process.name, 0) + 1
                 report(f"{process.name} {process.last_exit}; restarting it")
                 if crashes[process.name] >= MAX_CRASHES:
-                    hint = f"\nThe datastore may be damaged. {storage.RECOVER_HINT}" if process.name == "etcd" else ""
+                    hint = (
+                        f"\nThe datastore may be damaged. {storage_checks.RECOVER_HINT}"
+                        if process.name == "etcd"
+                        else ""
+                    )
                     log = launch.log_tail(layout, process.name)
                     raise SettingsError(f"{process.name} keeps crashing; {log}{hint}")
     except TimeoutError:
@@ -278,7 +293,7 @@ UP: list[Phase[StartContext]] = [
     Phase("pull-environment", lambda context: save_pull_environment(context.layout, context.report)),
     Phase("supervisor", ensure_supervisor),
     Phase("components", _await_components),
-    Phase("identity", lambda context: identity.record(context.node, context.layout)),
+    Phase("identity", lambda context: cluster_identity.record(context.node, context.layout)),
     Phase("network-warnings", lambda context: pod_network.show_warnings(context.layout, context.report)),
     Phase("etcd-exposure", lambda context: etcd_exposure.migrate(context.layout, context.clock, context.report)),
 ]

@@ -15,9 +15,9 @@ from kubeclient.kubeconfig import KubeConfigError
 from skiff.cluster import workflow
 from skiff.cluster.config import node_state, settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import mounts, network, record, removal, storage, systemd
+from skiff.cluster.host import created_resources, mounts, network, node_file_removal, storage_checks, systemd
 from skiff.cluster.membership import control_plane_join
-from skiff.cluster.phases import adoption, containers
+from skiff.cluster.phases import containers, legacy_node_adoption
 from skiff.cluster.supervisor import launch, status
 from skiff.cluster.workflow import Phase, Reporter
 
@@ -75,9 +75,9 @@ def stop_for_systemd(layout: Layout, report: Reporter) -> None:
 def _record_mounts(context: TeardownContext) -> None:
     """Records disks that were mounted while the node was running."""
     with suppress(OSError, SettingsError):  # a node with a full disk must stop, too
-        adoption.adopt(context.layout)
+        legacy_node_adoption.adopt(context.layout)
         if launch.supervisor_pid(context.layout):
-            storage.record_mounts(context.layout)
+            storage_checks.record_mounts(context.layout)
 
 
 def _stop_unit(context: TeardownContext) -> None:
@@ -97,7 +97,7 @@ async def _stop_pods(context: TeardownContext) -> None:
     uses_shims = node is None or not (
         node.container_runtime == "docker" or "kubelet.container-runtime-endpoint" in node.extra_config
     )
-    if not (containers.shims_of(context.layout) if uses_shims else mounts.component_mounts(context.layout)):
+    if not (containers.containerd_shim_pids(context.layout) if uses_shims else mounts.component_mounts(context.layout)):
         return
     node = node or ClusterSettings(node_name="", role="worker")
     if await containers.stop_pods(node, context.layout, context.max_grace, context.clock, context.report):
@@ -143,7 +143,7 @@ async def _clean_up_containers(context: TeardownContext) -> None:
             await stop_docker_containers(node.docker_socket, str(context.layout.shim), 0, remove=deleting)
         except RpcError as error:
             context.report(f"warning: the pods' containers remain in Docker: {error.message}")
-    await containers.kill_remaining(context.layout)
+    await containers.kill_remaining_containers(context.layout)
     containers.remove_cgroups(context.layout)
 
 
@@ -193,16 +193,16 @@ def _remove_context(context: TeardownContext) -> None:
 def _remove_files(context: TeardownContext) -> None:
     layout = context.layout
     with suppress(SettingsError):
-        for point in storage.missing_mounts(layout):
+        for point in storage_checks.missing_mounts(layout):
             context.report(f"{point} is not mounted, so the data on that disk are not deleted")
-    volumes = storage.volumes_directory(layout)
-    for mount_point in removal.remove(layout):
+    volumes = storage_checks.volumes_directory(layout)
+    for mount_point in node_file_removal.remove(layout):
         context.report(f"{mount_point} stays mounted, with all files that are not skiff's")
-    if hosts := storage.other_hosts(volumes):
+    if hosts := storage_checks.other_hosts(volumes):
         context.report(f"the volumes in {volumes} stay, since other hosts have used them: {', '.join(hosts)}")
         with suppress(OSError):
-            storage.write_marker(volumes, hosts)
-    record.remove(layout)
+            storage_checks.write_marker(volumes, hosts)
+    created_resources.remove(layout)
     with suppress(OSError):
         layout.state.rmdir()
     context.report("this node is deleted")

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from component_base.clock import Clock
-from skiff.cluster.config.plan import Process
+from skiff.cluster.config.component_processes import ComponentProcess
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.supervisor import launch, status
 from skiff.cluster.supervisor.status import ProcessStatus
@@ -32,14 +32,16 @@ ROLLBACK_TIMEOUT_SECONDS = 600.0
 UPGRADED_LAST = "cri_shim"
 
 
-class RolledBackError(Exception):
+class UpgradeRolledBackError(Exception):
     """The upgrade failed and was rolled back. The argument is the previous version's Python interpreter."""
 
 
-class Upgrade:
+class NodeUpgrade:
     """A rolling upgrade of one node. `planned` lists the new version's components in start order."""
 
-    def __init__(self, planned: Sequence[Process], layout: Layout, clock: Clock, report: Callable[[str], None]) -> None:
+    def __init__(
+        self, planned: Sequence[ComponentProcess], layout: Layout, clock: Clock, report: Callable[[str], None]
+    ) -> None:
         self._planned = {
             process.name: process.argv for process in sorted(planned, key=lambda process: process.name == UPGRADED_LAST)
         }
@@ -81,7 +83,7 @@ class Upgrade:
                 ) from error
             self._report(f"{error}\n          rolling back")
             await self._roll_back(pinned)
-            raise RolledBackError(self._supervisor[0]) from error
+            raise UpgradeRolledBackError(self._supervisor[0]) from error
         status.write_json(self._layout.held_back, {})
 
     async def _replace_supervisor(

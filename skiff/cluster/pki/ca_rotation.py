@@ -13,9 +13,9 @@ from component_base import jwt
 from component_base.clock import Clock
 from component_base.pki import CA_DAYS, CertificateAuthority, days_until_expiry, generate_signing_key_pair, spki_hash
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.pki import certificates, encryption, transaction
+from skiff.cluster.pki import certificates, encryption, file_transaction
 from skiff.cluster.pki.certificates import CAS, CROSS_CERTIFICATES, pem_blocks
-from skiff.cluster.pki.rotation_record import Phase
+from skiff.cluster.pki.rotation_record import RotationPhase
 
 #: Below `pki`: the public-key hashes of replaced CAs and the IDs of replaced ServiceAccount keys.
 RETIRED = "retired.json"
@@ -43,38 +43,38 @@ def generate(settings: ClusterSettings, layout: Layout, clock: Clock) -> dict[st
             cross = certificates.load_ca(layout.pki, name, clock).sign_ca(new.certificate, CA_DAYS)
             chain = [cross, *certificates.cross_certificates(layout.pki, clock)]
             keys[CROSS_CERTIFICATES] = b"".join(chain[:MAX_CROSS_CERTIFICATES])
-    replaced = retired(layout) | {key.key_id for key in jwt.load_public_keys(layout.pki / "sa.pub")}
+    replaced = load_retired_key_ids(layout) | {key.key_id for key in jwt.load_public_keys(layout.pki / "sa.pub")}
     for name in keys:
         if name.endswith(".crt"):
             replaced.update(map(spki_hash, pem_blocks((layout.pki / name).read_bytes())))
     return keys | {RETIRED: msgspec.json.encode(sorted(replaced)), encryption.INDEPENDENT: b""}
 
 
-def bundle(current: bytes, new: bytes, phase: Phase) -> bytes:
+def ca_bundle_for_phase(current: bytes, new: bytes, phase: RotationPhase) -> bytes:
     """Returns the PEM trust bundle for a phase of a CA rotation, given the `current` bundle and the `new` certificate
     or public key.
 
     In TRUST, the new entry follows the old ones. After that it comes first, and in RETIRE it is the only one.
     """
     old = b"".join(block for block in pem_blocks(current) if block != new)
-    if phase is Phase.TRUST:
+    if phase is RotationPhase.TRUST:
         return old + new
-    return new if phase is Phase.RETIRE else new + old
+    return new if phase is RotationPhase.RETIRE else new + old
 
 
-def control_plane_files(layout: Layout, keys: Mapping[str, bytes], phase: Phase) -> dict[Path, bytes]:
+def control_plane_files(layout: Layout, keys: Mapping[str, bytes], phase: RotationPhase) -> dict[Path, bytes]:
     """Returns the files that a control-plane node writes in `phase`. `keys` is the result of `generate`."""
     files = {}
     for name, content in keys.items():
         path = layout.pki / name
         if path.suffix in (".crt", ".pub"):
-            files[path] = bundle(path.read_bytes(), content, phase)
-        elif phase is not Phase.TRUST:
+            files[path] = ca_bundle_for_phase(path.read_bytes(), content, phase)
+        elif phase is not RotationPhase.TRUST:
             files[path] = content
     return files
 
 
-def retired(layout: Layout) -> set[str]:
+def load_retired_key_ids(layout: Layout) -> set[str]:
     """Returns the identifiers of the keys that earlier CA rotations have retired.
 
     Raises SettingsError if the file that lists them is corrupt.
@@ -87,7 +87,7 @@ def retired(layout: Layout) -> set[str]:
         raise SettingsError(f"{layout.pki / RETIRED} is corrupt; restore it from a backup, or delete it") from error
 
 
-def extend_expired(layout: Layout, clock: Clock) -> list[str]:
+def extend_expired_cas(layout: Layout, clock: Clock) -> list[str]:
     """Signs each expired CA certificate again with its own key, and returns the names of these CAs.
 
     Name and key stay the same, so control-plane nodes that do this independently trust each other again. The cluster
@@ -95,7 +95,7 @@ def extend_expired(layout: Layout, clock: Clock) -> list[str]:
     """
     files = {}
     names = []
-    with transaction.locked(layout):
+    with file_transaction.locked(layout):
         for name in CAS:
             ca = certificates.load_ca(layout.pki, name, clock)
             path = layout.pki / f"{name}.crt"
@@ -106,11 +106,11 @@ def extend_expired(layout: Layout, clock: Clock) -> list[str]:
             if name == "ca":
                 files[layout.pki / EXTENDED] = spki_hash(ca.certificate_pem).encode()
         if files:
-            transaction.commit(layout, files | {layout.pki / RESTART_NEEDED: b""})
+            file_transaction.commit(layout, files | {layout.pki / RESTART_NEEDED: b""})
     return names
 
 
-def had_expired(layout: Layout) -> bool:
+def was_ca_extended(layout: Layout) -> bool:
     """Returns whether the current cluster CA certificate had expired and was re-signed with its own key to extend its
     validity.
     """

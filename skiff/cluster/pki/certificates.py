@@ -19,8 +19,8 @@ from component_base.clock import Clock
 from component_base.pki import (
     LEAF_DAYS,
     CertificateAuthority,
+    CertificateUsage,
     KeyPair,
-    Usage,
     alternative_names,
     common_name,
     days_until_expiry,
@@ -29,9 +29,9 @@ from component_base.pki import (
     write_file,
     write_private,
 )
-from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, is_generation
+from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, is_certificate_generation_group
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
-from skiff.cluster.addons.manifests import (
+from skiff.cluster.addons.bootstrap_manifests import (
     KUBELET_CLIENT,
     NODE_AGENT_PREFIX,
     NODE_AGENTS,
@@ -39,7 +39,7 @@ from skiff.cluster.addons.manifests import (
     NODE_DNS_PREFIX,
 )
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.pki import encryption, revocation, transaction
+from skiff.cluster.pki import encryption, file_transaction, revocation
 
 #: The first day of 2026, before which there was no cluster. Boards without a battery start in 1970 until NTP responds.
 MIN_PLAUSIBLE_TIME = 1_767_225_600.0
@@ -57,7 +57,7 @@ class PlannedCertificate:
     organizations: tuple[str, ...] = ()
     dns: tuple[str, ...] = ()
     ips: tuple[str, ...] = ()
-    usages: Usage = Usage.CLIENT
+    usages: CertificateUsage = CertificateUsage.CLIENT
 
 
 #: Kubelets' serving certificates have a CA of their own: nodes report their own addresses, so only clients of
@@ -90,15 +90,17 @@ def _is_address(name: str) -> bool:
 def planned_certificates(settings: ClusterSettings) -> list[PlannedCertificate]:
     dns, ips = server_names(settings)
     node = f"system:node:{settings.node_name}", ("system:nodes",)
-    both = Usage.SERVER | Usage.CLIENT
+    both = CertificateUsage.SERVER | CertificateUsage.CLIENT
     local_dns = ("localhost", settings.node_name)
     local_ips = ("127.0.0.1", *settings.node_ips)
     return [
-        PlannedCertificate("apiserver", "ca", "kube-apiserver", (), dns, ips, Usage.SERVER),
+        PlannedCertificate("apiserver", "ca", "kube-apiserver", (), dns, ips, CertificateUsage.SERVER),
         PlannedCertificate("apiserver-kubelet-client", "ca", KUBELET_CLIENT),
         PlannedCertificate("apiserver-etcd-client", "etcd/ca", "kube-apiserver-etcd-client"),
         PlannedCertificate("front-proxy-client", "front-proxy-ca", "front-proxy-client"),
-        PlannedCertificate("kubelet-server", KUBELET_CA, *node, (settings.node_name,), settings.node_ips, Usage.SERVER),
+        PlannedCertificate(
+            "kubelet-server", KUBELET_CA, *node, (settings.node_name,), settings.node_ips, CertificateUsage.SERVER
+        ),
         PlannedCertificate("etcd/server", "etcd/ca", settings.node_name, (), local_dns, local_ips, both),
         PlannedCertificate("etcd/peer", "etcd/ca", settings.node_name, (), local_dns, local_ips, both),
     ]
@@ -133,7 +135,7 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
     if clock.now() < MIN_PLAUSIBLE_TIME:
         today = timestamps.format(clock.now())[:10]
         raise SettingsError(f"the clock says {today}: set it first, for example with `timedatectl set-ntp true`")
-    with transaction.locked(layout):
+    with file_transaction.locked(layout):
         # Before the CA, whose absence shows that the cluster is new.
         written = [encryption.FILE] if encryption.ensure(layout.pki) else []
         cas = {name: ensure_ca(layout.pki, name, CAS[name], clock, written) for name in CAS}
@@ -160,7 +162,7 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
 def demote_admin(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
     """Moves the admin.conf of an earlier version out of system:masters. The binding for ADMINS must exist."""
     if _is_legacy_admin(layout):
-        with transaction.locked(layout):
+        with file_transaction.locked(layout):
             for item in planned_kubeconfigs(settings):
                 if item.common_name in (SUPER_ADMIN, ADMIN):
                     _ensure_kubeconfig(item, settings, layout, load_ca(layout.pki, "ca", clock), clock, renew=False)
@@ -290,7 +292,9 @@ def is_kubeconfig_up_to_date(path: Path, planned: PlannedCertificate, server: st
         return False
     # Workers do not know their generation: the signer adds it.
     groups = tuple(
-        group for group in organizations(subject) if group in planned.organizations or not is_generation(group)
+        group
+        for group in organizations(subject)
+        if group in planned.organizations or not is_certificate_generation_group(group)
     )
     subject_matches = (common_name(subject), groups) == (planned.common_name, planned.organizations)
     return subject_matches and trusted == ca and is_issued_by(pem, ca) and cluster["server"] == server and is_fresh
@@ -310,16 +314,16 @@ def kubeconfig(server: str, ca: bytes, pair: KeyPair | None = None, token: str =
 
 
 @dataclass(frozen=True, slots=True)
-class Expiry:
+class CertificateExpiry:
     name: str
     subject: str
     days: float
     not_before: float
 
 
-def expiries(layout: Layout, clock: Clock) -> list[Expiry]:
+def expiries(layout: Layout, clock: Clock) -> list[CertificateExpiry]:
     """Returns all certificates of the cluster on this host, the earliest expiry first. Raises SettingsError."""
-    result: list[Expiry] = []
+    result: list[CertificateExpiry] = []
     for path in (*sorted(layout.pki.rglob("*.crt")), *sorted(layout.kubeconfigs.glob("*.conf"))):
         name = str(path).removeprefix(f"{layout.pki}/").removesuffix(".crt")
         pem = path.read_bytes()
@@ -334,6 +338,8 @@ def expiries(layout: Layout, clock: Clock) -> list[Expiry]:
             raise SettingsError(f"{path} is damaged") from error
         not_before = certificate.not_valid_before_utc.timestamp()
         result.append(
-            Expiry(name, certificate.subject.rfc4514_string(), days_until_expiry(pem, clock.now()), not_before)
+            CertificateExpiry(
+                name, certificate.subject.rfc4514_string(), days_until_expiry(pem, clock.now()), not_before
+            )
         )
     return sorted(result, key=lambda e: e.days)

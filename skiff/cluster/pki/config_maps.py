@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from apimachinery.errors import tolerate
 from kubeclient.rest import RestClient
-from skiff.cluster.addons.manifests import config_map
+from skiff.cluster.addons.bootstrap_manifests import config_map
 from skiff.cluster.config.settings import SettingsError
 
 COLLECTION = "/api/v1/namespaces/kube-system/configmaps"

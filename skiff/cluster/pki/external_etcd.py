@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.pki import CA_DAYS, Usage, days_until_expiry, write_file
+from component_base.pki import CA_DAYS, CertificateUsage, days_until_expiry, write_file
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
 from skiff.cluster.pki.certificates import PlannedCertificate, ensure_ca, ensure_pair, is_issued_by
 
@@ -28,7 +28,7 @@ def generate(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Pa
         raise SettingsError(
             f"CA certificate {directory / 'ca.crt'} has expired; pass a new directory to generate a new CA"
         )
-    both = Usage.SERVER | Usage.CLIENT
+    both = CertificateUsage.SERVER | CertificateUsage.CLIENT
     planned = [PlannedCertificate("client", "ca", "kube-apiserver-etcd-client")]
     for address in addresses:
         planned.append(

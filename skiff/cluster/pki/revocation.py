@@ -20,9 +20,9 @@ from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
 from kubeclient.rest import RestClient
 from serving.client_certificates import CREDENTIAL_ID
-from skiff.cluster.addons.manifests import NODE_AGENT_PREFIX, NODE_DNS_PREFIX
+from skiff.cluster.addons.bootstrap_manifests import NODE_AGENT_PREFIX, NODE_DNS_PREFIX
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.pki import config_maps, transaction
+from skiff.cluster.pki import config_maps, file_transaction
 
 #: Below `pki`.
 FILE = "revocations.json"
@@ -67,7 +67,7 @@ async def synchronize(client: RestClient, layout: Layout, added: Sequence[Revoca
     data = await config_maps.update(
         client, NAME, lambda data: RevocationList((*RevocationList.parse(data).entries, *local_entries)).data()
     )
-    with transaction.locked(layout):
+    with file_transaction.locked(layout):
         merged = RevocationList((*RevocationList.parse(data).entries, *read_local(layout).entries))
         if merged.entries:
             write_private(layout.pki / FILE, msgspec.json.encode(merged.entries))

@@ -28,7 +28,7 @@ Kind = Literal["ca", "encryption-key"]
 
 #: The annotation of its Node in which a worker reports its `Progress`.
 ANNOTATION = "skiff.dev/key-rotation"
-#: Below `pki`: this node's `LocalState`.
+#: Below `pki`: this node's `NodeRotationState`.
 STATE_FILE = "rotation.json"
 #: Workers are restarted in this many batches, so that most DNS servers stay available.
 WORKER_BATCHES = 4
@@ -37,7 +37,7 @@ _KEY_BYTES = 32
 _NONCE = bytes(12)
 
 
-class Phase(IntEnum):
+class RotationPhase(IntEnum):
     """The phases of a cluster-wide CA or encryption key rotation.
 
     Each begins when all nodes have finished the previous one.
@@ -59,7 +59,7 @@ class Phase(IntEnum):
 class Rotation(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     kind: Kind
-    phase: Phase = Phase.PREPARE
+    phase: RotationPhase = RotationPhase.PREPARE
     #: The nodes that are to apply `phase` now.
     active: tuple[str, ...] = ()
     #: Workers that are left out, and must join again afterwards.
@@ -73,26 +73,26 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_last_phase(self) -> bool:
-        return self.phase is (Phase.RETIRE if self.kind == "ca" else Phase.SWITCH)
+        return self.phase is (RotationPhase.RETIRE if self.kind == "ca" else RotationPhase.SWITCH)
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
     """A node's progress report for the key rotation `id`. `finished` is the last phase that the node has completed."""
 
     id: str
-    finished: Phase
+    finished: RotationPhase
     #: X25519; only control-plane nodes have one.
     public_key: bytes = b""
     #: The last error, or a warning.
     message: str = ""
 
 
-class LocalState(msgspec.Struct, frozen=True, kw_only=True):
+class NodeRotationState(msgspec.Struct, frozen=True, kw_only=True):
     id: str = ""
     kind: Kind = "ca"
     #: The last phase whose files are on disk, and the last whose files all components have loaded.
-    written: Phase = Phase.NONE
-    finished: Phase = Phase.NONE
+    written: RotationPhase = RotationPhase.NONE
+    finished: RotationPhase = RotationPhase.NONE
     #: X25519; deleted after the last phase.
     private_key: bytes = b""
 
@@ -101,14 +101,14 @@ class LocalState(msgspec.Struct, frozen=True, kw_only=True):
         """The kind of key rotation ("ca" or "encryption-key") that has changed this node's files but is not complete
         here, or None.
         """
-        return self.kind if self.written > Phase.PREPARE and self.private_key else None
+        return self.kind if self.written > RotationPhase.PREPARE and self.private_key else None
 
 
-def local_state(layout: Layout) -> LocalState:
+def local_state(layout: Layout) -> NodeRotationState:
     try:
-        return msgspec.json.decode((layout.pki / STATE_FILE).read_bytes(), type=LocalState)
+        return msgspec.json.decode((layout.pki / STATE_FILE).read_bytes(), type=NodeRotationState)
     except (FileNotFoundError, msgspec.MsgspecError):
-        return LocalState()
+        return NodeRotationState()
 
 
 def next_nodes(
@@ -118,11 +118,11 @@ def next_nodes(
 
     Control-plane nodes go first and one at a time, which keeps the datastore's quorum.
     """
-    if rotation.kind != "ca" or rotation.phase is Phase.SWITCH:
+    if rotation.kind != "ca" or rotation.phase is RotationPhase.SWITCH:
         workers = []
     done = {name for name, report in progress.items() if report.id == rotation.id and report.finished >= rotation.phase}
     pending = [name for name in (*control_plane, *workers) if name not in done and name not in rotation.skipped]
-    if rotation.phase is Phase.PREPARE or not pending:
+    if rotation.phase is RotationPhase.PREPARE or not pending:
         return tuple(pending)
     if running := tuple(name for name in rotation.active if name in pending):
         return running

@@ -18,16 +18,16 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from apimachinery import Obj
 from kubeclient.contracts.bootstrap_tokens import PREFIX as TOKEN_PREFIX
-from skiff.cluster.addons.manifests import LABELS
+from skiff.cluster.addons.bootstrap_manifests import LABELS
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
 from skiff.cluster.pki import (
     bootstrap_tokens,
     ca_rotation,
     certificates,
     encryption,
+    file_transaction,
     revocation,
     rotation_record,
-    transaction,
 )
 
 DEFAULT_TTL = "2h"
@@ -87,8 +87,8 @@ def write_files(layout: Layout, keys: SharedKeys) -> None:
     state from an earlier membership.
     """
     files = {layout.pki / name: keys.files[name].encode() for name in (*FILES, *OPTIONAL_FILES) if name in keys.files}
-    with transaction.locked(layout):
-        transaction.commit(layout, files)
+    with file_transaction.locked(layout):
+        file_transaction.commit(layout, files)
         (layout.pki / rotation_record.STATE_FILE).unlink(missing_ok=True)
 
 

@@ -17,9 +17,9 @@ from component_base.pki import KeyPair, spki_hash
 from kubeclient import certificate_files
 from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, RevocationList
 from kubeclient.rest import RestClient
-from skiff.cluster.addons.manifests import KUBELET_CLIENT, MANAGED_BY
+from skiff.cluster.addons.bootstrap_manifests import KUBELET_CLIENT, MANAGED_BY
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.pki import certificates, config_maps, revocation, transaction
+from skiff.cluster.pki import certificates, config_maps, file_transaction, revocation
 
 RECORDS = "skiff-kubeconfigs"
 _RBAC = "rbac.authorization.k8s.io"
@@ -65,7 +65,7 @@ async def issue(
     revoked = await revocation.synchronize(client, layout)
     identifier = secrets.token_hex(5)
     group = _group(identifier)
-    with transaction.locked(layout):
+    with file_transaction.locked(layout):
         ca = certificates.load_ca(layout.pki, "ca", clock)
     pair = ca.issue(user, (group, *revoked.groups_for(user)), days=ttl / 86400)
     issued = IssuedKubeconfig(

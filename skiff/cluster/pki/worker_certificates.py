@@ -21,14 +21,14 @@ from kubeclient.certificate_request import (
     request_certificate,
     serving_subject,
 )
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
-from skiff.cluster.addons.manifests import CLUSTER_SETTINGS, DNS_IDENTITY, KUBELET_SERVING_CA
+from skiff.cluster.addons.bootstrap_manifests import CLUSTER_SETTINGS, DNS_IDENTITY, KUBELET_SERVING_CA
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host.probe import accepts_connections
 from skiff.cluster.pki import ca_rotation, certificates
-from skiff.cluster.pki.rotation_record import STATE_FILE, Phase, Rotation
+from skiff.cluster.pki.rotation_record import STATE_FILE, Rotation, RotationPhase
 
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 KUBELET_CA_FILE = f"{certificates.KUBELET_CA}.crt"
@@ -144,7 +144,9 @@ async def rotation_files(
     name = settings.node_name
     kubelet = layout.kubelet / "pki"
     files = {
-        layout.pki / file: ca_rotation.bundle((layout.pki / file).read_bytes(), rotation.public[file], rotation.phase)
+        layout.pki / file: ca_rotation.ca_bundle_for_phase(
+            (layout.pki / file).read_bytes(), rotation.public[file], rotation.phase
+        )
         for file in ("ca.crt", KUBELET_CA_FILE)
     }
     ca_bundle = files[kubelet / "ca.crt"] = files[layout.pki / "ca.crt"]
@@ -156,7 +158,7 @@ async def rotation_files(
         return pair
 
     agents: dict[str, KeyPair] = {}
-    if rotation.phase is Phase.REISSUE:
+    if rotation.phase is RotationPhase.REISSUE:
         own = await reissue(client_subject(name), "ca.crt")
         serving = await reissue(serving_subject(name, settings.node_ips), KUBELET_CA_FILE)
         for file, subject in (await _agent_subjects(client, name)).items():

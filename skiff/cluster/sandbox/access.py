@@ -10,7 +10,7 @@ from pathlib import Path
 import yaml
 
 from kubeclient.kubeconfig import APISERVERS_FILE
-from skiff.cluster.config.plan import UNPRIVILEGED
+from skiff.cluster.config.component_processes import UNPRIVILEGED
 
 #: Above the range of useradd, below systemd's dynamic users, and within the 65,536 IDs that containers usually have.
 FIRST_UID, LAST_UID, UID_STEP = 60901, 61180, 10
@@ -38,7 +38,7 @@ _FILE_FIELDS = (
 
 
 @dataclass(slots=True)
-class Inputs:
+class ComponentInputPaths:
     """What a component reads. The paths are absolute and need not exist."""
 
     files: set[Path]
@@ -48,7 +48,7 @@ class Inputs:
     sockets: set[Path]
 
 
-def uid_of(component: str) -> int:
+def component_uid(component: str) -> int:
     """Returns the component's UID, which is also its GID. Raises OSError if none is free.
 
     No account is created. UIDs of existing accounts are skipped, since their owners could read the component's keys.
@@ -61,7 +61,7 @@ def uid_of(component: str) -> int:
     raise OSError(f"no UID from {FIRST_UID} to {LAST_UID} is free for {component}")
 
 
-def flags_of(argv: Sequence[str]) -> list[tuple[str, str]]:
+def parse_flag_pairs(argv: Sequence[str]) -> list[tuple[str, str]]:
     """Returns (name, value) of each `--name=value`, in order."""
     parts = (arg[2:].partition("=") for arg in argv if arg.startswith("--"))
     return [(name, value) for name, _, value in parts]
@@ -74,7 +74,7 @@ def absolute(path: str, base: Path = Path("/")) -> Path:
 
 def lock_files(argv: Sequence[str]) -> list[Path]:
     """Returns the file with which the datastore locks its --data-dir."""
-    directory = dict(flags_of(argv)).get("data-dir")
+    directory = dict(parse_flag_pairs(argv)).get("data-dir")
     return [absolute(directory) / "lock"] if directory else []
 
 
@@ -85,7 +85,7 @@ def writable_directories(argv: Sequence[str]) -> list[Path]:
     A directory nested in the other is left out, since the component could have replaced it with a symlink. --data-dir
     itself is left out too: it may hold other data, and root works in it during a restore.
     """
-    flags = dict(flags_of(argv))
+    flags = dict(parse_flag_pairs(argv))
     paths = {
         absolute(flags[name]) / part for name, part in (("data-dir", "member"), ("wal-dir", "")) if flags.get(name)
     }
@@ -100,7 +100,7 @@ def unix_sockets(urls: str) -> list[Path]:
 
 def binds_privileged_port(argv: Sequence[str]) -> bool:
     """Returns whether a flag makes the component listen on a port below 1024."""
-    for name, value in flags_of(argv):
+    for name, value in parse_flag_pairs(argv):
         if name in ("port", "secure-port", "metrics-bind-address") or name.startswith("listen-"):
             ports = [address.rpartition(":")[2] for address in value.split(",")]
             if any(port.isdecimal() and 0 < int(port) < 1024 for port in ports):
@@ -108,11 +108,11 @@ def binds_privileged_port(argv: Sequence[str]) -> bool:
     return False
 
 
-def inputs_of(argv: Sequence[str]) -> Inputs:
+def find_input_paths(argv: Sequence[str]) -> ComponentInputPaths:
     """Returns the files that the flags name, and those that these files refer to."""
-    inputs = Inputs({Path("/etc", name) for name in HOST_FILES}, set(), set())
+    inputs = ComponentInputPaths({Path("/etc", name) for name in HOST_FILES}, set(), set())
     inputs.files.update(absolute(os.environ[name]) for name in FILE_VARIABLES if os.environ.get(name))
-    for name, value in flags_of(argv):
+    for name, value in parse_flag_pairs(argv):
         if _NOT_INPUTS.fullmatch(name) or not value:
             continue
         if name.endswith(("config", "config-file")):
@@ -125,7 +125,7 @@ def inputs_of(argv: Sequence[str]) -> Inputs:
     return inputs
 
 
-def _add_config(file: Path, inputs: Inputs) -> None:
+def _add_config(file: Path, inputs: ComponentInputPaths) -> None:
     if file in inputs.files:
         return
     inputs.files.add(file)

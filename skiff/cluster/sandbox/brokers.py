@@ -12,7 +12,7 @@ from apiserver.entry import RotatedFile, RotationPolicy
 from component_base.clock import Clock
 from component_base.flags import parse_boolean
 from component_base.linux import connect_unix
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from skiff.cluster.sandbox.rootfs import make_directory
 
 MAX_CONNECTIONS = 256
@@ -67,7 +67,7 @@ async def relay(destination: Path, connection: socket.socket) -> None:
             return
 
     with connect_unix(str(destination)) as upstream:
-        await first_of(forward(connection, upstream), forward(upstream, connection))
+        await wait_for_first(forward(connection, upstream), forward(upstream, connection))
 
 
 class AuditLog:

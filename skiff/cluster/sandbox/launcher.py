@@ -14,7 +14,7 @@ from skiff.cluster.sandbox import installation, ownership
 from skiff.cluster.sandbox.rootfs import TEMPORARY, RootFilesystem
 
 
-class Spec(TypedDict):
+class SandboxSpec(TypedDict):
     """The JSON description of a component's sandbox that the launcher reads: its UID, root filesystem and accessible
     paths.
 
@@ -34,7 +34,7 @@ class Spec(TypedDict):
     binds_privileged_port: bool
 
 
-def enter(spec: Spec, package: str) -> None:
+def enter(spec: SandboxSpec, package: str) -> None:
     """Moves the current process into the sandbox that `spec` describes, with its own root filesystem and an
     unprivileged user.
 

@@ -16,11 +16,11 @@ from apiserver.entry import BROKER_VARIABLE
 from component_base.clock import Clock
 from component_base.linux import watch_directories
 from component_base.tasks import spawn, wait_at_most
-from skiff.cluster.config.plan import Process
+from skiff.cluster.config.component_processes import ComponentProcess
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.sandbox import LAUNCHER, access, brokers, ownership
-from skiff.cluster.sandbox.launcher import Spec
-from skiff.cluster.sandbox.mirror import Mirror
+from skiff.cluster.sandbox.launcher import SandboxSpec
+from skiff.cluster.sandbox.mirror import InputFileMirror
 from skiff.cluster.sandbox.rootfs import host_path, make_directory
 
 #: With the value `no`, all components run as root.
@@ -34,7 +34,7 @@ SETTLE_SECONDS = 0.05
 log = logging.getLogger(__name__)
 
 
-def is_sandboxed(process: Process) -> bool:
+def is_sandboxed(process: ComponentProcess) -> bool:
     """Returns whether the process is to run in a sandbox.
 
     While an upgrade is rolled back, components run from another installation, whose files are unknown here. That
@@ -46,15 +46,15 @@ def is_sandboxed(process: Process) -> bool:
 class Sandbox:
     """The sandbox of one run of a component. Methods raise OSError."""
 
-    def __init__(self, process: Process, layout: Layout, uid: int, clock: Clock) -> None:
+    def __init__(self, process: ComponentProcess, layout: Layout, uid: int, clock: Clock) -> None:
         self._name = process.name
         self._layout = layout
         self._uid = uid
         self._clock = clock
         self._argv = process.argv
-        self._flags = dict(access.flags_of(process.argv))
+        self._flags = dict(access.parse_flag_pairs(process.argv))
         self._root = layout.sandboxes.resolve() / process.name
-        self.mirror = Mirror(self._root, process.argv, uid, layout.etcd_socket)
+        self.mirror = InputFileMirror(self._root, process.argv, uid, layout.etcd_socket)
         self._brokers: dict[Path, asyncio.Task[None]] = {}
 
     def clear(self) -> None:
@@ -90,8 +90,8 @@ class Sandbox:
         if self._layout.logs in readable:  # the apiserver serves it at /logs
             with suppress(OSError):  # not every filesystem has owners
                 os.chown(self._layout.logs, -1, self._uid)
-        urls = ",".join(value for name, value in access.flags_of(self._argv) if name == "listen-client-urls")
-        spec = Spec(
+        urls = ",".join(value for name, value in access.parse_flag_pairs(self._argv) if name == "listen-client-urls")
+        spec = SandboxSpec(
             uid=self._uid,
             root=str(self._root),
             code_cache=str(self._layout.code_cache),
@@ -119,7 +119,7 @@ class SandboxManager:
         self._lock = asyncio.Lock()
         self._changed = asyncio.Event()
 
-    async def prepare(self, process: Process) -> tuple[tuple[str, ...], dict[str, str], int]:
+    async def prepare(self, process: ComponentProcess) -> tuple[tuple[str, ...], dict[str, str], int]:
         """Creates a process's sandbox, if it gets one, from the current files. Raises OSError.
 
         Returns the command to execute, additional environment variables, and the UID (0 without a sandbox).
@@ -131,14 +131,14 @@ class SandboxManager:
                 for directory in access.writable_directories(process.argv):
                     ownership.reject_planted_links(directory)
                 return process.argv, {}, 0
-            uid = access.uid_of(process.name)
+            uid = access.component_uid(process.name)
             sandbox = self._sandboxes[process.name] = Sandbox(process, self._layout, uid, self._clock)
             sandbox.clear()
             await sandbox.refresh()
             self._changed.set()
             return sandbox.command(), {BROKER_VARIABLE: str(AUDIT_SOCKET)}, uid
 
-    def adopt(self, process: Process, uid: int) -> None:
+    def adopt(self, process: ComponentProcess, uid: int) -> None:
         """Takes over the sandbox of a component that an earlier supervisor has started."""
         self._sandboxes[process.name] = Sandbox(process, self._layout, uid, self._clock)
 

@@ -14,17 +14,17 @@ from skiff.cluster.sandbox.rootfs import host_path, make_directory
 MAX_FILE_BYTES = 64 << 20
 
 
-class Mirror:
+class InputFileMirror:
     def __init__(self, root: Path, argv: Sequence[str], uid: int, own_etcd: Path) -> None:
         self._root = root
         self._argv = argv
         self._uid = uid
         self._own_etcd = own_etcd
-        flags = dict(access.flags_of(argv))
+        flags = dict(access.parse_flag_pairs(argv))
         #: What the component can write to is never a source.
         self.writable = access.writable_directories(argv)
         self._etcd_sockets = access.unix_sockets(flags.get("etcd-servers", ""))
-        self.inputs = access.Inputs(set(), set(), set())
+        self.inputs = access.ComponentInputPaths(set(), set(), set())
         self._versions: dict[Path, tuple[int, ...]] = {}
 
     @property
@@ -43,7 +43,7 @@ class Mirror:
         # Versions are taken before contents are read, so a concurrent change causes another refresh.
         versions = {path: _version(path) for path in self.sources}
         self._versions = {}
-        inputs = access.inputs_of(self._argv)
+        inputs = access.find_input_paths(self._argv)
         for directory in filter(Path.is_dir, inputs.directories):
             copy = make_directory(host_path(self._root, directory))
             inputs.files.update(directory / name for name in (*os.listdir(directory), *os.listdir(copy)))

@@ -2,9 +2,9 @@
 
 import sys
 
-from skiff import packages
+from skiff import bundled_packages
 from skiff.cluster.supervisor.daemon import main
 
 if __name__ == "__main__":
-    packages.export_to_children()
+    bundled_packages.export_to_children()
     sys.exit(main())

@@ -9,8 +9,8 @@ import msgspec
 
 from component_base.clock import Clock
 from kubeclient.contracts import revocations
-from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.pki.config_maps import COLLECTION, ROTATION

@@ -25,11 +25,11 @@ from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagSet
 from component_base.processes import describe_exit, terminate_pid, wait_for_pid
 from component_base.tasks import restart_on_failure, spawn
-from skiff.cluster.config import plan, pull_environment, settings
-from skiff.cluster.config.plan import Process
+from skiff.cluster.config import component_processes, image_pull_environment, settings
+from skiff.cluster.config.component_processes import ComponentProcess
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
-from skiff.cluster.host import shared_mounts, storage, systemd
-from skiff.cluster.host.probe import Prober
+from skiff.cluster.host import shared_mounts, storage_checks, systemd
+from skiff.cluster.host.probe import ReadinessProber
 from skiff.cluster.sandbox.manager import SandboxManager, is_sandboxed
 from skiff.cluster.supervisor import launch, log_rotation, periodic_tasks, status
 
@@ -51,10 +51,10 @@ def backoff_seconds(failures: int) -> float:
 class Supervisor:
     def __init__(
         self,
-        processes: Sequence[Process],
+        processes: Sequence[ComponentProcess],
         layout: Layout,
         clock: Clock,
-        prober: Prober,
+        prober: ReadinessProber,
         held_back: Collection[str] = (),
         guard: Callable[[str], None] | None = None,
     ) -> None:
@@ -125,7 +125,7 @@ class Supervisor:
         if not self._stopping.is_set():  # the next one would start everything again
             callback()
 
-    async def _supervise_process(self, process: Process) -> None:
+    async def _supervise_process(self, process: ComponentProcess) -> None:
         """Keeps one process running: waits for its dependencies, starts or adopts it, probes it, and restarts it with
         backoff.
         """
@@ -177,14 +177,14 @@ class Supervisor:
             log.warning("%s %s; restarting it in %.2f s", process.name, reason, backoff_seconds(failures))
             await self._clock.sleep(backoff_seconds(failures))
 
-    def _can_adopt(self, running: status.ProcessStatus, process: Process) -> bool:
+    def _can_adopt(self, running: status.ProcessStatus, process: ComponentProcess) -> bool:
         lacks_sandbox = is_sandboxed(process) and not running.uid and process.name not in self._held_back
         return status.is_running(running.pid, list(process.argv)) and not lacks_sandbox
 
-    def _is_released(self, process: Process) -> bool:
+    def _is_released(self, process: ComponentProcess) -> bool:
         return self.status.shutting_down and process.name == "kubelet"
 
-    async def _start(self, process: Process) -> tuple[int, asyncio.Future[str]]:
+    async def _start(self, process: ComponentProcess) -> tuple[int, asyncio.Future[str]]:
         previous = self._adoptable.pop(process.name, None)
         if previous is not None and self._can_adopt(previous, process):
             log.info("adopted %s, pid %d", process.name, previous.pid)
@@ -201,8 +201,8 @@ class Supervisor:
         command, variables, uid = await self._sandboxes.prepare(process)
         # Otherwise containerd would send systemd READY=1 on the supervisor's behalf.
         environment = {name: value for name, value in os.environ.items() if name != systemd.NOTIFY_SOCKET} | variables
-        if process.name in pull_environment.COMPONENTS:
-            environment = pull_environment.apply(pull_environment.load(self._layout), environment)
+        if process.name in image_pull_environment.COMPONENTS:
+            environment = image_pull_environment.apply(image_pull_environment.load(self._layout), environment)
         with path.open("ab") as output:
             child = await asyncio.create_subprocess_exec(
                 *command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment, cwd="/"
@@ -215,7 +215,7 @@ class Supervisor:
 
         return child.pid, asyncio.ensure_future(wait_for_exit())
 
-    async def _probe(self, process: Process, state: status.ProcessStatus) -> None:
+    async def _probe(self, process: ComponentProcess, state: status.ProcessStatus) -> None:
         delay = MIN_PROBE_INTERVAL_SECONDS
         while not await self._prober.is_ready(process.probe):
             await self._clock.sleep(delay)
@@ -230,7 +230,7 @@ class Supervisor:
         """
         exited = {process.name: asyncio.Event() for process in self._processes}
 
-        async def terminate(process: Process) -> None:
+        async def terminate(process: ComponentProcess) -> None:
             await asyncio.gather(
                 *(exited[other.name].wait() for other in self._processes if process.name in other.needs)
             )
@@ -270,7 +270,7 @@ class Supervisor:
         self._publish()
 
 
-def _protect(process: Process, pid: int) -> None:
+def _protect(process: ComponentProcess, pid: int) -> None:
     """Turns off core dumps, which would contain keys, and sets the OOM score where the host allows it.
 
     Pods inherit neither: the runtime sets each container's score, and a container may raise its core limit.
@@ -281,7 +281,7 @@ def _protect(process: Process, pid: int) -> None:
         log.info("this host does not allow oom_score_adj %d for %s", process.oom_score_adj, process.name)
 
 
-def _initial_status(process: Process, running: status.ProcessStatus | None) -> status.ProcessStatus:
+def _initial_status(process: ComponentProcess, running: status.ProcessStatus | None) -> status.ProcessStatus:
     """Returns a component's initial status.
 
     It includes the PID of an adoptable process, so that the next supervisor can find it too.
@@ -322,19 +322,25 @@ async def supervise(layout: Layout, finish: bool) -> None:
     except (OSError, msgspec.MsgspecError):
         pinned = {}
     processes = [
-        replace(planned, argv=tuple(pinned.get(planned.name, planned.argv))) for planned in plan.processes(node, layout)
+        replace(planned, argv=tuple(pinned.get(planned.name, planned.argv)))
+        for planned in component_processes.processes(node, layout)
     ]
     if any(process.name == "kubelet" for process in processes):
         await asyncio.to_thread(shared_mounts.make_shared, layout)
     supervisor = Supervisor(
-        processes, layout, clock, Prober(), pinned.keys(), partial(storage.before_start, node, layout)
+        processes,
+        layout,
+        clock,
+        ReadinessProber(),
+        pinned.keys(),
+        partial(storage_checks.check_before_component_start, node, layout),
     )
     loop = asyncio.get_running_loop()
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, supervisor.stop)
     tasks = [
         spawn(task, "periodic task of the supervisor")
-        for task in periodic_tasks.create_all(node, layout, clock, finish)
+        for task in periodic_tasks.create_background_tasks(node, layout, clock, finish)
     ]
 
     def replace_self() -> None:
@@ -363,7 +369,7 @@ def main() -> int:
     values = flags.parse(sys.argv[1:])
     logs.setup("supervisor", 0)
     privileges.disable_core_dumps(os.getpid(), reversibly=True)
-    privileges.set_oom_score_adj(os.getpid(), plan.DAEMON_OOM_SCORE_ADJ)
+    privileges.set_oom_score_adj(os.getpid(), component_processes.DAEMON_OOM_SCORE_ADJ)
     layout = Layout.of(Path(values["state-dir"]))
     # Two supervisors would start each component twice. The kernel frees the lock when this process ends or becomes the
     # next one.

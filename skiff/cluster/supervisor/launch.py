@@ -16,8 +16,8 @@ from typing import NoReturn
 from component_base.clock import Clock
 from component_base.logs import escape_control_chars
 from component_base.processes import child_pids, terminate_pid
-from skiff.cluster.config import pull_environment
-from skiff.cluster.config.plan import Process
+from skiff.cluster.config import image_pull_environment
+from skiff.cluster.config.component_processes import ComponentProcess
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import preflight, systemd
 from skiff.cluster.supervisor import status
@@ -112,7 +112,7 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
         await clock.sleep(POLL_SECONDS)
 
 
-def changed_components(layout: Layout, desired: Sequence[Process]) -> list[str]:
+def changed_components(layout: Layout, desired: Sequence[ComponentProcess]) -> list[str]:
     """The running components whose flags have changed."""
     running = {process.name: process.argv[1:] for process in status.processes(layout.status)}
     return [planned.name for planned in desired if running.get(planned.name, []) != list(planned.argv[1:])]
@@ -125,7 +125,7 @@ def stale_components(layout: Layout) -> list[status.ProcessStatus]:
         files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
         if process.name == "containerd" and process.pid:
             files.append(layout.containerd_config)
-        if pull_environment.is_outdated(layout, process.name, process.pid):
+        if image_pull_environment.is_outdated(layout, process.name, process.pid):
             return True
         return process.state == "backoff" or any(
             file_size(file) and file.stat().st_mtime > process.since for file in files
@@ -134,7 +134,7 @@ def stale_components(layout: Layout) -> list[status.ProcessStatus]:
     return [*filter(is_stale, status.processes(layout.status))] if supervisor_pid(layout) else []
 
 
-def restart_readers(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
+def restart_kubeconfig_users(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
     """Restarts the components that use any of these kubeconfigs, and returns their names.
 
     The CRI shim rereads its own on each use.

@@ -13,10 +13,10 @@ from ipaddress import ip_address
 
 from component_base.clock import Clock
 from component_base.privileges import set_oom_score_adj
-from component_base.tasks import first_of, wait_for_clock_jump
+from component_base.tasks import wait_for_clock_jump, wait_for_first
 from kubeclient.contracts import pod_network
 from skiff.cluster import workflow
-from skiff.cluster.config import schedule
+from skiff.cluster.config import backup_schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import fallback_address, interfaces, service_routes
 from skiff.cluster.supervisor import credential_watch
@@ -30,7 +30,9 @@ POLL_SECONDS = 3_600.0
 RETRY_SECONDS = 30.0
 
 
-def create_all(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) -> list[Coroutine[None, None, None]]:
+def create_background_tasks(
+    node: ClusterSettings, layout: Layout, clock: Clock, finish: bool
+) -> list[Coroutine[None, None, None]]:
     """Returns the supervisor's background coroutines. With `finish`, includes the remaining phases of `skiff up`."""
     may_move = all(":" in address for address in node.explicit_node_ips)
     move = partial(follow_address, node, layout, clock) if may_move else None
@@ -44,10 +46,10 @@ def create_all(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool
     if finish:
         tasks.append(finish_start(layout, clock))
     if files := node.backup_schedule(layout):
-        tasks.append(back_up(files, layout, clock, delay=0 if node.backups else schedule.DEFAULT_DELAY))
-    if timing := schedule.read_timing(layout.backup_repository):
-        next_time = partial(schedule.next_repository_time, layout.backup_repository)
-        delay = min(schedule.DEFAULT_DELAY, timing.every_seconds)
+        tasks.append(back_up(files, layout, clock, delay=0 if node.backups else backup_schedule.DEFAULT_DELAY))
+    if timing := backup_schedule.read_timing(layout.backup_repository):
+        next_time = partial(backup_schedule.next_repository_time, layout.backup_repository)
+        delay = min(backup_schedule.DEFAULT_DELAY, timing.every_seconds)
         tasks.append(_repeat_backup("--now", next_time, timing.every_seconds, delay, layout, clock))
     return tasks
 
@@ -56,7 +58,7 @@ async def renew_daily(layout: Layout, clock: Clock) -> None:
     """Renews due certificates daily. Uses the wall clock, since certificates expire by it."""
     last_check = clock.now()
     while True:
-        await first_of(clock.sleep(POLL_SECONDS), wait_for_clock_jump(clock))
+        await wait_for_first(clock.sleep(POLL_SECONDS), wait_for_clock_jump(clock))
         if abs(clock.now() - last_check) >= DAY_SECONDS:
             last_check = clock.now()
             await _run_skiff(layout, "certs", "renew", "--due")
@@ -86,9 +88,11 @@ async def finish_start(layout: Layout, clock: Clock) -> None:
         await clock.sleep(RETRY_SECONDS)
 
 
-async def back_up(files: schedule.BackupSchedule, layout: Layout, clock: Clock, delay: float = 0) -> None:
+async def back_up(files: backup_schedule.BackupSchedule, layout: Layout, clock: Clock, delay: float = 0) -> None:
     """Writes backup files forever, the first after `delay` seconds at the earliest."""
-    await _repeat_backup("--scheduled", partial(schedule.next_time, files), files.every_seconds, delay, layout, clock)
+    await _repeat_backup(
+        "--scheduled", partial(backup_schedule.next_time, files), files.every_seconds, delay, layout, clock
+    )
 
 
 async def _repeat_backup(

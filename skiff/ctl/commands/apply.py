@@ -24,18 +24,18 @@ from skiff.ctl.applyset import ApplySet
 from skiff.ctl.commands.delete import delete_for_recreate
 from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command, group
-from skiff.ctl.printing.documents import to_yaml, without_managed_fields
-from skiff.ctl.printing.formats import get_printer, list_of, print_result
+from skiff.ctl.printing.formats import get_printer, print_result, wrap_in_v1_list
+from skiff.ctl.printing.yaml_json import to_yaml, without_managed_fields
 from skiff.ctl.session import Session
 from skiff.ctl.targets import (
     ObjectTarget,
     delete_options,
-    for_creation,
     list_objects,
     load_manifests,
     patch_object,
     select_targets,
     target_for_manifest,
+    without_resource_version,
     write_params,
 )
 from skiff.ctl.three_way_merge import LAST_APPLIED
@@ -93,7 +93,7 @@ async def apply_command(session: Session, **options: Any) -> None:
                 print_result(response, outcome, options["output"], options["dry_run"])
             results.append(response)
     if render is not None and results:
-        click.echo(render(results[0] if len(results) == 1 else list_of(results)), nl=False)
+        click.echo(render(results[0] if len(results) == 1 else wrap_in_v1_list(results)), nl=False)
     if not session.failures.has_errors:
         await _prune(session, options, pruned, results, applyset)
         if applyset is not None:
@@ -183,7 +183,9 @@ async def apply_object(session: Session, target: ObjectTarget, obj: Obj, options
     async def create(new: Obj) -> Obj:
         params = write_params(dry_run, options["field_manager"], options["validate"])
         path = target.type.path(target.namespace)
-        return await session.client.create(path, merge_patch.apply({}, for_creation(new)), params)  # without nulls
+        return await session.client.create(
+            path, merge_patch.apply({}, without_resource_version(new)), params
+        )  # without nulls
 
     current = await session.client.find(target.path)
     if current is None:

@@ -17,11 +17,11 @@ from skiff.ctl.printing.formats import get_printer, print_result
 from skiff.ctl.session import Session
 from skiff.ctl.targets import (
     ObjectTarget,
-    for_creation,
     load_manifests,
     parse_targets,
     resolve_targets,
     target_for_manifest,
+    without_resource_version,
     write_params,
 )
 
@@ -153,13 +153,13 @@ async def _reconcile_object(
     if persist:
         if existing is not None:  # the role of a binding cannot be changed
             with tolerate(409):  # validate the new binding before deleting the old one
-                await client.create(collection, for_creation(obj), write_params("server"))
+                await client.create(collection, without_resource_version(obj), write_params("server"))
             await client.delete(target.path)
         elif target.namespace:
             with tolerate(403, 409):
                 namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": target.namespace}}
                 await client.create("/api/v1/namespaces", namespace)
-        obj = await client.create(collection, for_creation(obj))
+        obj = await client.create(collection, without_resource_version(obj))
     return obj, "create" if existing is None else "recreate"
 
 

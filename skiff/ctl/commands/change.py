@@ -14,19 +14,19 @@ from skiff.ctl.commands.create import send_raw
 from skiff.ctl.commands.delete import delete_for_recreate
 from skiff.ctl.editing import edit_object
 from skiff.ctl.failures import CommandError
-from skiff.ctl.manifests import parse_documents
+from skiff.ctl.manifest_loader import parse_documents
 from skiff.ctl.options import command
-from skiff.ctl.printing.documents import without_managed_fields
 from skiff.ctl.printing.formats import print_result
+from skiff.ctl.printing.yaml_json import without_managed_fields
 from skiff.ctl.session import Session
 from skiff.ctl.targets import (
     ObjectTarget,
     fetch_selected,
-    for_creation,
     load_manifests,
     patch_object,
     select_targets,
     target_for_manifest,
+    without_resource_version,
     write_params,
 )
 from skiff.ctl.three_way_merge import with_last_applied
@@ -85,7 +85,9 @@ async def replace_command(session: Session, **options: Any) -> None:
             if options["save_config"]:
                 obj = with_last_applied(obj)
             if options["force"]:
-                obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
+                obj = await session.client.create(
+                    target.type.path(target.namespace), without_resource_version(obj), params
+                )
             elif options["dry_run"] != "client":
                 if not obj["metadata"].get("resourceVersion"):  # custom resources and some others require it
                     existing = await session.client.get(target.path)

@@ -8,7 +8,7 @@ import click
 from apimachinery.errors import StatusError, tolerate
 from skiff.ctl.options import command, group
 from skiff.ctl.printing.columns import print_table
-from skiff.ctl.printing.documents import to_json, without_managed_fields
+from skiff.ctl.printing.yaml_json import to_json, without_managed_fields
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_objects, target_for_resource
 

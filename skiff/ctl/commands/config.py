@@ -14,9 +14,9 @@ from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import print_table
-from skiff.ctl.printing.documents import to_yaml
 from skiff.ctl.printing.formats import get_printer
-from skiff.ctl.session import Flags, Session, kubeconfig_paths, load_merged_kubeconfig
+from skiff.ctl.printing.yaml_json import to_yaml
+from skiff.ctl.session import GlobalFlags, Session, kubeconfig_paths, load_merged_kubeconfig
 
 config_command = CommandGroup("config", help="View and modify kubeconfig files.")
 _EMPTY: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "clusters": [], "contexts": [], "users": []}
@@ -36,7 +36,7 @@ _EXCLUSIVE_FIELDS = (
 
 
 @contextlib.contextmanager
-def edit_kubeconfig(flags: Flags, key: str, name: str = "") -> Iterator[dict[str, Any]]:
+def edit_kubeconfig(flags: GlobalFlags, key: str, name: str = "") -> Iterator[dict[str, Any]]:
     """Yields a parsed kubeconfig file for editing, and saves it afterwards.
 
     Among the user's kubeconfig files, it picks the one that has the top-level field `key` (with an entry called `name`,
@@ -129,7 +129,7 @@ def use_context(session: Session, name: str) -> None:
     click.echo(f'Switched to context "{name}".')
 
 
-def _upsert_entry(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
+def _upsert_entry(flags: GlobalFlags, kind: str, name: str, fields: dict[str, Any]) -> str:
     """Creates or updates a kubeconfig entry; empty and false values remove fields. Returns "created" or "modified"."""
     with edit_kubeconfig(flags, f"{kind}s", name) as document:
         entries = document[f"{kind}s"] = document.get(f"{kind}s") or []  # kubectl writes null for none
@@ -200,7 +200,7 @@ def unset_property(session: Session, path: str) -> None:
     click.echo(f'Property "{path}" unset.')
 
 
-def _unset(flags: Flags, kind: str, name: str, field: str = "") -> None:
+def _unset(flags: GlobalFlags, kind: str, name: str, field: str = "") -> None:
     with edit_kubeconfig(flags, kind, name) as document:
         if not name:
             document.pop(kind, None)

@@ -11,7 +11,7 @@ import click
 
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.pods import resolve_container
+from skiff.ctl.pod_lookup import resolve_container
 from skiff.ctl.session import Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
 
@@ -68,7 +68,7 @@ async def cp_command(session: Session, source: str, destination: str, container:
             raise CommandError(message)
         if remote_target is None:
             tar_file.seek(0)
-            unpack(tar_file, remote_path.name or ".", Path(destination))
+            extract_tar(tar_file, remote_path.name or ".", Path(destination))
 
 
 def parse_remote_path(spec: str) -> tuple[str, str, str] | None:
@@ -83,7 +83,7 @@ def parse_remote_path(spec: str) -> tuple[str, str, str] | None:
     return namespace, pod, path
 
 
-def unpack(tar_file: tempfile.SpooledTemporaryFile[bytes], name: str, destination: Path) -> None:
+def extract_tar(tar_file: tempfile.SpooledTemporaryFile[bytes], name: str, destination: Path) -> None:
     """Extracts the archive's file `name`, or the contents of that directory, to `destination`.
 
     Skips paths outside it.

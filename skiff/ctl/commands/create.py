@@ -20,7 +20,7 @@ from skiff.ctl.failures import CommandError
 from skiff.ctl.options import CREATE_OPTIONS, command, group, split_commas
 from skiff.ctl.printing.formats import get_printer, print_result
 from skiff.ctl.session import Session, parse_seconds
-from skiff.ctl.targets import for_creation, load_manifests, target_for_manifest, write_params
+from skiff.ctl.targets import load_manifests, target_for_manifest, without_resource_version, write_params
 from skiff.ctl.three_way_merge import with_last_applied
 
 _RBAC = "rbac.authorization.k8s.io"
@@ -76,7 +76,7 @@ async def create_and_print(
         params = write_params(
             dry_run, options.get("field_manager") or "skiffctl-create", options.get("validate") or "Strict"
         )
-        obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
+        obj = await session.client.create(target.type.path(target.namespace), without_resource_version(obj), params)
     elif session.flags.namespace and obj.get("kind") not in ("Namespace", "ClusterRole", "ClusterRoleBinding"):
         obj = {**obj, "metadata": {**(obj.get("metadata") or {}), "namespace": session.namespace}}
     print_result(obj, operation, options.get("output", ""), dry_run)
@@ -335,7 +335,7 @@ def subject_options(function: Any) -> Any:
     return function
 
 
-def subjects_of(session: Session, options: dict[str, Any]) -> list[Obj]:
+def rbac_subjects_from_flags(session: Session, options: dict[str, Any]) -> list[Obj]:
     """Returns the RBAC subjects for the users, groups and ServiceAccounts given on the command line, and removes those
     flags from `options`.
     """
@@ -362,7 +362,7 @@ def _register_binding_command(kind: str, scope: str = "") -> None:
         if bool(clusterrole) == bool(role):
             raise CommandError("exactly one of clusterrole or role must be specified")
         reference = {"apiGroup": _RBAC, "kind": "Role" if role else "ClusterRole", "name": role or clusterrole}
-        return {"roleRef": reference, "subjects": subjects_of(session, given)}
+        return {"roleRef": reference, "subjects": rbac_subjects_from_flags(session, given)}
 
 
 _register_binding_command("RoleBinding")

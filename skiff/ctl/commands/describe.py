@@ -9,13 +9,13 @@ import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from skiff.ctl.describe import basics, node, pod, workloads
+from skiff.ctl.describe import basic_kinds, node, pod, workloads
 from skiff.ctl.describe.sections import RelatedObjects
 from skiff.ctl.options import command
-from skiff.ctl.pods import selector_of
+from skiff.ctl.pod_lookup import pod_label_selector
 from skiff.ctl.printing.columns import align_tabs
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, events_of, list_if_allowed, list_objects, resolve_targets
+from skiff.ctl.targets import ObjectTarget, list_events_for_object, list_if_allowed, list_objects, resolve_targets
 
 Describer = Callable[[dict[str, Any], RelatedObjects], list[str]]
 
@@ -25,16 +25,16 @@ _DESCRIBERS: dict[str, Describer] = {
     "Pod": pod.describe_pod,
     "Node": node.describe_node,
     **dict.fromkeys(_WORKLOADS, workloads.describe_workload),
-    "Service": basics.describe_service,
-    "Namespace": basics.describe_namespace,
-    "ServiceAccount": basics.describe_service_account,
-    "Secret": basics.describe_secret,
-    "ConfigMap": basics.describe_config_map,
+    "Service": basic_kinds.describe_service,
+    "Namespace": basic_kinds.describe_namespace,
+    "ServiceAccount": basic_kinds.describe_service_account,
+    "Secret": basic_kinds.describe_secret,
+    "ConfigMap": basic_kinds.describe_config_map,
 }
 
 
 def describer(kind: str, group: str) -> Describer:
-    return _DESCRIBERS.get(kind, basics.describe_generic) if group in _GROUPS else basics.describe_generic
+    return _DESCRIBERS.get(kind, basic_kinds.describe_generic) if group in _GROUPS else basic_kinds.describe_generic
 
 
 @command("describe", "words files selector everywhere")
@@ -83,12 +83,12 @@ async def _fetch_related(session: Session, obj: Obj, with_events: bool) -> Relat
     name = obj["metadata"]["name"]
     namespace = obj["metadata"].get("namespace", "")
     read = partial(list_if_allowed, session)
-    requests = {"events": events_of(session, obj)} if with_events else {}
+    requests = {"events": list_events_for_object(session, obj)} if with_events else {}
     match kind if obj["apiVersion"].rpartition("/")[0] in _GROUPS else "":  # other groups use these names, too
         case "ReplicaSet" | "DaemonSet" | "StatefulSet" | "ReplicationController":
-            requests["pods"] = read("pods", namespace, labels=selector_of(obj))
+            requests["pods"] = read("pods", namespace, labels=pod_label_selector(obj))
         case "Deployment":
-            requests["replica_sets"] = read("replicasets.apps", namespace, labels=selector_of(obj))
+            requests["replica_sets"] = read("replicasets.apps", namespace, labels=pod_label_selector(obj))
         case "Service":
             requests["endpoint_slices"] = read("endpointslices", namespace, labels=f"kubernetes.io/service-name={name}")
         case "Namespace":

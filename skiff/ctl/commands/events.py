@@ -7,10 +7,10 @@ import click
 from skiff.ctl.describe.sections import event_age, last_seen
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.printing.columns import Columns
-from skiff.ctl.printing.formats import get_printer, list_of
+from skiff.ctl.printing.columns import StreamingTableFormatter
+from skiff.ctl.printing.formats import get_printer, wrap_in_v1_list
 from skiff.ctl.session import Session
-from skiff.ctl.targets import items_of, resolve, target_for_resource, watch_after_list
+from skiff.ctl.targets import list_items_with_type_meta, resolve, target_for_resource, watch_after_list
 
 
 @command("events", "everywhere output no-headers")
@@ -31,12 +31,16 @@ async def events_command(
     event_types = {name.capitalize() for name in types.split(",") if name}
     params = {"fieldSelector": fields} if fields else {}
     render = get_printer(output)
-    columns = Columns()
+    columns = StreamingTableFormatter()
     listing = await session.client.get(target.path, params)  # unpaginated: the watch resumes from this list
-    events = [event for event in items_of(listing, target.type) if not event_types or event.get("type") in event_types]
+    events = [
+        event
+        for event in list_items_with_type_meta(listing, target.type)
+        if not event_types or event.get("type") in event_types
+    ]
     events.sort(key=last_seen)
     if render is not None:
-        click.echo(render(list_of(events)), nl=False)
+        click.echo(render(wrap_in_v1_list(events)), nl=False)
     elif events or watch:
         headers = [*(["NAMESPACE"] if everywhere else []), "LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"]
         rows = [_row(event, session.now(), everywhere) for event in events]

@@ -27,7 +27,15 @@ from kubeclient.discovery import Resource
 from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.informer import InformerFactory
 from skiff.ctl.commands.history import diff_fields, last_manager
-from skiff.ctl.commands.learn import LEARN, YES, Learner, confirm_cluster, exam_directory, learn_argv, render_markdown
+from skiff.ctl.commands.learn import (
+    LEARN,
+    YES,
+    Learner,
+    confirm_lessons_in_remote_cluster,
+    exam_directory,
+    learn_argv,
+    render_markdown,
+)
 from skiff.ctl.failures import CommandError, format_transport_error
 from skiff.ctl.options import command, group
 from skiff.ctl.session import Session
@@ -93,7 +101,7 @@ def exam_command(session: Session, minutes: int, seed: int | None, yes: bool) ->
 def _start_exam(session: Session, minutes: int, seed: int, yes: bool) -> None:
     """Sets up all tasks and starts the logger. Cleans up if that fails."""
     learner = Learner(session)
-    confirm_cluster(session, learner, yes)
+    confirm_lessons_in_remote_cluster(session, learner, yes)
     if learner.entry:
         learner.leave()
     cluster = KubeconfigCluster(learner.kubeconfig, "default")

@@ -14,11 +14,18 @@ from apimachinery.errors import tolerate
 from skiff.ctl.failures import CommandError
 from skiff.ctl.object_history import exact_revision_params, revision_at, time_at
 from skiff.ctl.options import command
-from skiff.ctl.printing.columns import Columns
-from skiff.ctl.printing.formats import get_printer, list_of, name_of
-from skiff.ctl.printing.server_table import TABLE, TablePrinter, sorter
+from skiff.ctl.printing.columns import StreamingTableFormatter
+from skiff.ctl.printing.formats import format_kind_and_name, get_printer, wrap_in_v1_list
+from skiff.ctl.printing.server_table import TABLE, TablePrinter, jsonpath_sort_key
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, items_of, list_pages, list_params, resolve_targets, watch_after_list
+from skiff.ctl.targets import (
+    ObjectTarget,
+    list_items_with_type_meta,
+    list_pages,
+    list_params,
+    resolve_targets,
+    watch_after_list,
+)
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")
@@ -56,7 +63,7 @@ class _GetCommand:
         self.printer = get_printer(self.output)
         self.accept = TABLE if self.output in ("", "wide") else "application/json"
         self.failures = session.failures
-        self._table = Columns()
+        self._table = StreamingTableFormatter()
         #: The revision of the past state to show, and the age of an object then; empty for the present.
         self.revision = ""
         self.age: partial[str] | None = None
@@ -88,21 +95,25 @@ class _GetCommand:
         objects: list[dict[str, Any]] = []
         for target in targets:
             for response in await self._fetch(target):
-                objects += [response] if target.name and not self.revision else items_of(response, target.type)
+                objects += (
+                    [response]
+                    if target.name and not self.revision
+                    else list_items_with_type_meta(response, target.type)
+                )
         if self.options["sort_by"]:
-            objects.sort(key=sorter(self.options["sort_by"]))
+            objects.sort(key=jsonpath_sort_key(self.options["sort_by"]))
         if self.printer is None:
             self._print_rows(objects)
         elif len(targets) == 1 and targets[0].name:
             if objects:
                 click.echo(self.printer(objects[0]), nl=False)
         elif objects or not (self.failures.has_errors or self.options["ignore_not_found"]):
-            click.echo(self.printer(list_of(objects)), nl=False)
+            click.echo(self.printer(wrap_in_v1_list(objects)), nl=False)
 
     def _print_rows(self, objects: list[dict[str, Any]]) -> None:
         """Prints more names, or more rows of custom columns."""
         has_columns = self.output.startswith("custom-columns")
-        rows = [self._custom_columns.row(obj) if has_columns else [name_of(obj)] for obj in objects]
+        rows = [self._custom_columns.row(obj) if has_columns else [format_kind_and_name(obj)] for obj in objects]
         if has_columns and not self.options["no_headers"]:
             rows.insert(0, self._custom_columns.names)
             self.options["no_headers"] = True
@@ -110,7 +121,7 @@ class _GetCommand:
 
     @cached_property
     def _custom_columns(self) -> Any:
-        from skiff.ctl.printing.template import CustomColumns
+        from skiff.ctl.printing.jsonpath_template import CustomColumns
 
         kind, _, rest = self.output.partition("=")
         if kind == "custom-columns-file":
@@ -185,7 +196,7 @@ class _GetCommand:
             await client.get(target.path)  # reports a missing object at once
         listing = json.loads(await client.get_bytes(collection, params, self.accept))
         if not options["watch_only"]:
-            for obj in [listing] if tables else items_of(listing, target.type):
+            for obj in [listing] if tables else list_items_with_type_meta(listing, target.type):
                 show("ADDED", obj)
         async for kind, obj in watch_after_list(self.session, collection, params, listing, self.accept):
             show(kind, obj)

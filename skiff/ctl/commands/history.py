@@ -42,7 +42,7 @@ async def history_command(session: Session, words: tuple[str, ...], status: bool
         rows = [["REVISION", "AGE", "BY", "CHANGE"]]
         time = ""
         hidden = 0
-        async for kind, new, old in object_history.changes(session, target):
+        async for kind, new, old in object_history.iter_object_history(session, target):
             revision = new["metadata"]["resourceVersion"]
             manager, written_at = last_manager(new, old)
             if kind == "DELETED":
@@ -55,7 +55,7 @@ async def history_command(session: Session, words: tuple[str, ...], status: bool
             hidden += not differences
             if len(differences) > _MAX_CHANGES_SHOWN:
                 differences[_MAX_CHANGES_SHOWN:] = [f"and {len(differences) - _MAX_CHANGES_SHOWN} more"]
-            first = [revision, ages.since(time, session.now()) if time else "", manager]
+            first = [revision, ages.format_age(time, session.now()) if time else "", manager]
             rows += [[*(["", "", ""] if line else first), change] for line, change in enumerate(differences)]
             limit -= bool(differences)
             if not limit:

@@ -179,11 +179,11 @@ def start(session: Session, name: str, whole_cluster: bool, yes: bool) -> None:
     """Start a lesson by name or from a directory. Default: the next one."""
     learner = Learner(session)
     lesson = _load_lesson(name or learner.next or lesson_names()[0], learner, yes)
-    confirm_cluster(session, learner, yes)
+    confirm_lessons_in_remote_cluster(session, learner, yes)
     _open_lesson(learner.begin(lesson, whole_cluster))
 
 
-def confirm_cluster(session: Session, learner: Learner, yes: bool) -> None:
+def confirm_lessons_in_remote_cluster(session: Session, learner: Learner, yes: bool) -> None:
     """Asks for confirmation before running lessons in a cluster that may not be the user's own."""
     server = session.config.server
     is_own = urlsplit(server).hostname in ("127.0.0.1", "localhost") or learner.kubeconfig["current-context"] == CONTEXT
@@ -295,7 +295,7 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
     lesson = _load_lesson(name, learner, yes)
     with contextlib.ExitStack() as stack:
         if here:
-            confirm_cluster(session, learner, yes)
+            confirm_lessons_in_remote_cluster(session, learner, yes)
             cluster = None
             kubeconfig = learner.kubeconfig
         else:

@@ -24,11 +24,11 @@ from uvicorn.server import ServerState
 
 from apiserver.dashboard import app as dashboard
 from component_base.portability import terminal_command
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from serving.byte_streams import CHUNK
 from skiff.ctl.commands.learn import Learner, learn_argv
 from skiff.ctl.session import Session
-from skiff.ctl.streams import RESIZE, STDIN, STDOUT, frame, parse
+from skiff.ctl.streams import RESIZE, STDIN, STDOUT, decode_channel_message, encode_channel_message
 from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson, course
 
 #: Maximum bytes of buffered keyboard input. Like a terminal, the shell drops the excess.
@@ -123,11 +123,11 @@ async def _serve_shell(browser: WebSocket) -> None:
 
     async def forward_output() -> None:
         while data := await output.read(CHUNK):
-            await browser.send_bytes(frame(STDOUT, data))
+            await browser.send_bytes(encode_channel_message(STDOUT, data))
 
     async def forward_input() -> None:
         while (message := await browser.receive())["type"] == "websocket.receive":
-            channel, data = parse(message.get("bytes") or message.get("text") or "")
+            channel, data = decode_channel_message(message.get("bytes") or message.get("text") or "")
             if channel == STDIN and keys.get_write_buffer_size() < MAX_UNREAD:
                 keys.write(data)
             elif channel == RESIZE:
@@ -136,7 +136,7 @@ async def _serve_shell(browser: WebSocket) -> None:
 
     try:
         with contextlib.suppress(OSError, WebSocketDisconnect):  # a closed pty raises OSError; browsers may crash
-            await first_of(forward_output(), forward_input())
+            await wait_for_first(forward_output(), forward_input())
     finally:
         # Closing the terminal ends its shell. A SIGHUP from here would be lost on a shell that is still starting.
         screen.close()

@@ -12,14 +12,14 @@ from functools import partial
 
 import click
 
-from component_base.listening.guard import Guard
-from component_base.listening.heads import HeadError
+from component_base.listening.connection_guard import ConnectionGuard
 from component_base.listening.listener import start_stream_server
+from component_base.listening.request_headers import InvalidRequestHeadError
 from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import dial_unix
 from serving.http_proxy import proxy_request
-from skiff.ctl.commands.learn import YES, Learner, confirm_cluster
-from skiff.ctl.commands.port_forward import proxy_to_apiserver, read_request_head, reject
+from skiff.ctl.commands.learn import YES, Learner, confirm_lessons_in_remote_cluster
+from skiff.ctl.commands.port_forward import proxy_to_apiserver, read_request_head, send_error_and_close
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
 
@@ -41,7 +41,7 @@ async def page_command(session: Session, address: str, port: int, yes: bool) -> 
     """Do the lessons in your browser, with a built-in terminal. Runs until Ctrl-C."""
     from skiff.ctl.commands.learn_app import serve_app  # other commands start without FastAPI
 
-    confirm_cluster(session, Learner(session), yes)
+    confirm_lessons_in_remote_cluster(session, Learner(session), yes)
     secret = f"/{secrets.token_urlsafe(16)}"
     async with serve_app(session) as socket_path:
         server = start_stream_server(partial(_route_request, session, secret, socket_path), address, port)
@@ -71,14 +71,16 @@ async def _route_request(
     socket_path: str,
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
-    guard: Guard,
+    guard: ConnectionGuard,
 ) -> None:
     try:
         method, path, headers = await read_request_head(reader)
         if not _is_same_origin(headers):
-            return reject(writer, 403, "this page only accepts requests from itself, at 127.0.0.1 or localhost")
+            return send_error_and_close(
+                writer, 403, "this page only accepts requests from itself, at 127.0.0.1 or localhost"
+            )
         if not secrets.compare_digest(path[: len(secret) + 1].encode(), f"{secret}/".encode()):
-            return reject(writer, 404, "404 page not found")
+            return send_error_and_close(writer, 404, "404 page not found")
         guard.authenticate()
         path = path.removeprefix(secret)
         # Any page at this origin can use the shell, so only serve our own, never one from the cluster or its pods.
@@ -87,7 +89,7 @@ async def _route_request(
         if not is_local:
             return await proxy_to_apiserver(session, (reader, writer), method, path, headers)
         await proxy_request((reader, writer), await dial_unix(socket_path), method, path, "learn", headers.items())
-    except HeadError as error:
-        reject(writer, error.status, str(error))
+    except InvalidRequestHeadError as error:
+        send_error_and_close(writer, error.status, str(error))
     except (OSError, EOFError, ValueError, KubeConfigError):
         writer.close()

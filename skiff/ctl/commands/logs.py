@@ -10,7 +10,7 @@ from apimachinery.errors import StatusError
 from component_base.rounding import half_away_from_zero
 from skiff.ctl.failures import CommandError, format_error
 from skiff.ctl.options import command, name_completer
-from skiff.ctl.pods import containers, pods_of, resolve_container
+from skiff.ctl.pod_lookup import containers, list_pods_for_target, resolve_container
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import list_objects, parse_targets, target_for_resource
 
@@ -76,7 +76,7 @@ async def _sources(session: Session, options: Obj) -> list[tuple[str, str, str]]
     else:
         container = container or "".join(args[1:2])
         target = parse_targets(args[:1], await session.rest_mapper(), session.namespace, "pods")[0]
-        pods = await pods_of(session, target)
+        pods = await list_pods_for_target(session, target)
         if not pods:
             raise CommandError(f"{target} has no pods")
         if not options["all_pods"]:

@@ -17,9 +17,9 @@ from kinds.validation import validate_create
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.failures import CommandError
 from skiff.ctl.ingress_to_gateway import GROUP, SourceIngress, migrate
-from skiff.ctl.manifests import load
+from skiff.ctl.manifest_loader import load
 from skiff.ctl.options import command
-from skiff.ctl.printing.documents import to_yaml
+from skiff.ctl.printing.yaml_json import to_yaml
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_if_allowed, list_objects, resolve
 
@@ -50,7 +50,9 @@ async def ingress(session: Session, name: str, gateway_class: str, gateway: str,
         raise CommandError(f"there is no Ingress {name}".rstrip())
     if check:
         gateway_object = await session.client.get(f"/apis/{GROUP}/v1/namespaces/{namespace}/gateways/{gateway}")
-        return await compare([item for item in objects if item["kind"] == "Ingress"], gateway_object)
+        return await compare_gateway_to_ingresses(
+            [item for item in objects if item["kind"] == "Ingress"], gateway_object
+        )
     documents, comments = migrate(objects, {"name": gateway, "namespace": namespace}, gateway_class)
     click.echo("".join(f"# {text}\n" for text in comments) + "---\n".join(map(to_yaml, documents)), nl=False)
     return 0
@@ -75,7 +77,7 @@ def _validate(source: str, obj: Obj, namespace: str) -> Obj:
     return obj
 
 
-async def compare(ingresses: list[Obj], gateway: Obj) -> int:
+async def compare_gateway_to_ingresses(ingresses: list[Obj], gateway: Obj) -> int:
     """Prints where the Gateway's responses differ from the Ingresses'. Returns 1 if any differ, otherwise 0."""
     new = ((gateway.get("status") or {}).get("addresses") or [{}])[0].get("value")
     different = 0

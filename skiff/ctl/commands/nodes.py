@@ -10,7 +10,7 @@ from apimachinery.errors import StatusError
 from skiff.ctl.command_line import Command
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.owners import controller_of
+from skiff.ctl.owner_references import controller_of
 from skiff.ctl.printing.formats import DRY_RUN_SUFFIXES, print_result
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import (

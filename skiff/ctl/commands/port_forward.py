@@ -13,17 +13,17 @@ import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from component_base.listening.guard import Guard
-from component_base.listening.heads import HeadError, read_head
+from component_base.listening.connection_guard import ConnectionGuard
 from component_base.listening.listener import start_stream_server
+from component_base.listening.request_headers import InvalidRequestHeadError, read_head
 from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import Connection, dial
 from serving.http_proxy import proxy_request
-from serving.streaming.pipes import reset
+from serving.streaming.pipes import reset_tcp_connection
 from skiff.ctl.failures import CommandError
 from skiff.ctl.forwarded_connection import forward_connection
 from skiff.ctl.options import command, name_completer
-from skiff.ctl.pods import resolve_pod
+from skiff.ctl.pod_lookup import resolve_pod
 from skiff.ctl.session import Session
 from skiff.ctl.targets import resolve, target_for_resource, watch_object
 
@@ -88,7 +88,7 @@ async def _handle_connection(
     except (CommandError, KubeConfigError, StatusError, OSError) as error:  # other connections go on
         click.echo(f"error: {error}", err=True)
     finally:
-        reset(writer)  # unless closed above, so that the client notices the truncation
+        reset_tcp_connection(writer)  # unless closed above, so that the client notices the truncation
 
 
 #: Any web page can send requests to localhost, so exec and attach are blocked.
@@ -115,7 +115,11 @@ async def proxy_command(session: Session, port: int, address: str, accept_hosts:
 
 
 async def _handle_proxy_request(
-    session: Session, hosts: list[str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard
+    session: Session,
+    hosts: list[str],
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    guard: ConnectionGuard,
 ) -> None:
     try:
         method, path, headers = await read_request_head(reader)
@@ -124,13 +128,13 @@ async def _handle_proxy_request(
             raise PermissionError("Forbidden")
         guard.authenticate()  # as with kubectl, whoever gets so far acts as the user
         await proxy_to_apiserver(session, (reader, writer), method, path, headers)
-    except HeadError as error:
-        reject(writer, error.status, str(error))
+    except InvalidRequestHeadError as error:
+        send_error_and_close(writer, error.status, str(error))
     except (OSError, EOFError, ValueError, KubeConfigError) as error:
-        reject(writer, 403 if isinstance(error, PermissionError) else 502, str(error))
+        send_error_and_close(writer, 403 if isinstance(error, PermissionError) else 502, str(error))
 
 
-def reject(writer: asyncio.StreamWriter, status: int, text: str) -> None:
+def send_error_and_close(writer: asyncio.StreamWriter, status: int, text: str) -> None:
     """Sends an error response, and closes the connection."""
     writer.write(f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nConnection: close\r\n\r\n{text}\n".encode())
     writer.close()

@@ -16,8 +16,8 @@ from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.label import CHANGE_CAUSE
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.owners import controlled_by
-from skiff.ctl.pods import selector_of
+from skiff.ctl.owner_references import controlled_by
+from skiff.ctl.pod_lookup import pod_label_selector
 from skiff.ctl.printing.columns import align_tabs
 from skiff.ctl.printing.formats import get_printer, print_result
 from skiff.ctl.session import Session, parse_seconds
@@ -135,7 +135,7 @@ def _stateful_set_status(name: str, spec: dict[str, Any], status: dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Revision:
+class RolloutRevision:
     """An entry of a workload's rollout history. `patch` rolls back to it."""
 
     number: int
@@ -145,32 +145,32 @@ class Revision:
     source: dict[str, Any]
 
 
-async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any]) -> list[Revision]:
+async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any]) -> list[RolloutRevision]:
     """Returns a workload's rollout history, oldest first. Raises `CommandError` for kinds without revisions."""
     if obj["kind"] == "Deployment":
         sets = await list_objects(
-            session, await target_for_resource(session, "replicasets.apps", target.namespace), selector_of(obj)
+            session, await target_for_resource(session, "replicasets.apps", target.namespace), pod_label_selector(obj)
         )
         entries = [_of_replica_set(entry, obj) for entry in controlled_by(sets, obj) if _annotation(entry, _REVISION)]
     elif obj["kind"] in ("DaemonSet", "StatefulSet"):
         revisions_target = await target_for_resource(session, "controllerrevisions.apps", target.namespace)
         entries = [
             _of_controller_revision(entry)
-            for entry in controlled_by(await list_objects(session, revisions_target, selector_of(obj)), obj)
+            for entry in controlled_by(await list_objects(session, revisions_target, pod_label_selector(obj)), obj)
         ]
     else:
         raise CommandError(f"no history viewer has been implemented for {obj['kind']}")
     return sorted(entries, key=lambda entry: entry.number)
 
 
-def _find_revision(entries: list[Revision], number: int) -> Revision:
+def _find_revision(entries: list[RolloutRevision], number: int) -> RolloutRevision:
     for entry in entries:
         if entry.number == number:
             return entry
     raise CommandError(f"unable to find specified revision {number} in history")
 
 
-def _of_replica_set(obj: dict[str, Any], deployment: dict[str, Any]) -> Revision:
+def _of_replica_set(obj: dict[str, Any], deployment: dict[str, Any]) -> RolloutRevision:
     template = merge_patch.apply(obj["spec"]["template"], {"metadata": {"labels": {_HASH: None}}})
     now, then = (entry["metadata"].get("annotations", {}).items() for entry in (deployment, obj))
     annotations = {k: v for k, v in now if k.startswith(_PRESERVED_ANNOTATIONS)} | {
@@ -178,15 +178,15 @@ def _of_replica_set(obj: dict[str, Any], deployment: dict[str, Any]) -> Revision
     }
     patch = [{"op": "replace", "path": "/spec/template", "value": template}]
     patch.append({"op": "add", "path": "/metadata/annotations", "value": annotations})
-    return Revision(
+    return RolloutRevision(
         int(_annotation(obj, _REVISION)), _annotation(obj, CHANGE_CAUSE), obj["spec"]["template"], patch, obj
     )
 
 
-def _of_controller_revision(obj: dict[str, Any]) -> Revision:
+def _of_controller_revision(obj: dict[str, Any]) -> RolloutRevision:
     data = obj.get("data") or {}
     template = {k: v for k, v in ((data.get("spec") or {}).get("template") or {}).items() if k != "$patch"}
-    return Revision(int(obj["revision"]), _annotation(obj, CHANGE_CAUSE), template, data, obj)
+    return RolloutRevision(int(obj["revision"]), _annotation(obj, CHANGE_CAUSE), template, data, obj)
 
 
 def _annotation(obj: dict[str, Any], name: str) -> str:
@@ -207,7 +207,7 @@ async def history(session: Session, **options: Any) -> None:
         if (render := get_printer(options["output"])) is not None:
             click.echo(render(entry.source), nl=False)
             continue
-        from skiff.ctl.describe.template import template_lines
+        from skiff.ctl.describe.pod_template import template_lines
 
         click.echo(
             "\n".join([f"{target} with revision #{entry.number}", *align_tabs(template_lines(entry.template)), ""])

@@ -68,10 +68,10 @@ async def autoscale_command(session: Session, **options: Any) -> None:
     if options["cpu_percent"] > 0 and not options["cpu"]:
         options["cpu"] = f"{options['cpu_percent']}%"
     async for _, workload in fetch_selected(session, options | {"local": options["filename"]}):
-        await create_and_print(session, autoscaler_for(workload, options), options, "autoscaled")
+        await create_and_print(session, build_hpa(workload, options), options, "autoscaled")
 
 
-def autoscaler_for(workload: dict[str, Any], options: dict[str, Any]) -> dict[str, Any]:
+def build_hpa(workload: dict[str, Any], options: dict[str, Any]) -> dict[str, Any]:
     name = workload["metadata"]["name"]
     spec: dict[str, Any] = {
         "scaleTargetRef": {"apiVersion": workload["apiVersion"], "kind": workload["kind"], "name": name},

@@ -13,7 +13,7 @@ from apimachinery.patch import merge_patch
 from component_base.flags import parse_mapping
 from kubeclient.rest import STRATEGIC_MERGE_PATCH
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.commands.create import subject_options, subjects_of
+from skiff.ctl.commands.create import rbac_subjects_from_flags, subject_options
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import print_result
@@ -27,7 +27,7 @@ _SHARED = "files selector all local output dry-run manager"
 _CONTAINERS = click.option("-c", "--containers", default="*", help="Containers to change; * is a wildcard.")
 
 
-def containers_of(obj: Obj, pattern: str = "*") -> list[tuple[str, Obj]]:
+def matching_containers(obj: Obj, pattern: str = "*") -> list[tuple[str, Obj]]:
     """Returns the containers of a pod or workload whose names match `pattern`, each as (pod spec field such as
     "initContainers", container).
 
@@ -52,7 +52,7 @@ def _pod_spec_patch(obj: Obj, fields: Obj) -> Obj:
 def _containers_patch(obj: Obj, change: Callable[[Obj], Obj], pattern: str = "*") -> Obj:
     """Returns a patch that applies `change` to each matching container, omitting no-ops."""
     changes: Obj = {}
-    for kind, container in containers_of(obj, pattern):
+    for kind, container in matching_containers(obj, pattern):
         if merge_patch.apply(container, fields := change(container)) != container:
             changes.setdefault(kind, []).append({"name": container["name"], **fields})
     return changes and _pod_spec_patch(obj, changes)
@@ -76,7 +76,7 @@ async def image(session: Session, words: tuple[str, ...], **options: Any) -> Non
     options["words"] = [arg for arg in words if "=" not in arg]
 
     def patch_for(obj: Obj) -> Obj:
-        for name in desired.keys() - {"*", *(container["name"] for _, container in containers_of(obj))}:
+        for name in desired.keys() - {"*", *(container["name"] for _, container in matching_containers(obj))}:
             raise CommandError(f'unable to find container named "{name}"')
 
         return _containers_patch(
@@ -97,7 +97,7 @@ async def resources(session: Session, containers: str, **options: Any) -> None:
         raise CommandError("you must specify an update to requests or limits (in the form of --requests/--limits)")
 
     def patch_for(obj: Obj) -> Obj:
-        if not containers_of(obj, containers):
+        if not matching_containers(obj, containers):
             raise CommandError(f"unable to find container named {containers}")
         return _containers_patch(obj, lambda _: {"resources": desired}, containers)
 
@@ -138,7 +138,7 @@ async def selector(session: Session, words: tuple[str, ...], resource_version: s
 @subject_options
 async def subject(session: Session, **options: Any) -> None:
     """Add users, groups or service accounts to role bindings."""
-    desired = subjects_of(session, options)
+    desired = rbac_subjects_from_flags(session, options)
     if not desired:
         raise CommandError("you must specify at least one value of user, group or serviceaccount")
 
@@ -198,7 +198,7 @@ async def env(session: Session, words: tuple[str, ...], list_: bool, containers:
         await _patch_selected(session, options, "env", lambda obj: _containers_patch(obj, change, containers))
         return
     async for target, obj in fetch_selected(session, options):
-        for _, container in containers_of(obj, containers):
+        for _, container in matching_containers(obj, containers):
             click.echo(f"# {obj['kind']} {target.name}, container {container['name']}")
             for entry in container.get("env") or ():
                 reference = f"# {entry['name']} from {json.dumps(entry.get('valueFrom'))}"

@@ -12,7 +12,7 @@ from apimachinery.errors import StatusError
 from kinds.parts import ages
 from kubeclient.rest_mapper import UnknownResourceError
 from skiff.ctl.options import command
-from skiff.ctl.owners import controller_of
+from skiff.ctl.owner_references import controller_of
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_if_allowed, list_objects, resolve

@@ -14,11 +14,11 @@ from skiff.ctl import causes
 from skiff.ctl.describe.sections import last_seen
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.owners import controlled_by
-from skiff.ctl.pods import selector_of
-from skiff.ctl.printing.formats import name_of
+from skiff.ctl.owner_references import controlled_by
+from skiff.ctl.pod_lookup import pod_label_selector
+from skiff.ctl.printing.formats import format_kind_and_name
 from skiff.ctl.session import Session
-from skiff.ctl.targets import events_of, list_if_allowed, list_objects, parse_targets
+from skiff.ctl.targets import list_events_for_object, list_if_allowed, list_objects, parse_targets
 
 #: Longer than the apiserver's dial timeout of 10 s, whose error tells dropped packets from a silent server.
 _PROBE_TIMEOUT_SECONDS = 13.0
@@ -44,7 +44,7 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
         diagnoser.checked.clear()
         try:
             await diagnoser.diagnose(obj)
-            healthy += [name_of(obj), *diagnoser.checked]
+            healthy += [format_kind_and_name(obj), *diagnoser.checked]
         except ProblemFoundError as problem:
             explanation, original = problem.args
             if session.flags.namespace and obj["metadata"].get("namespace"):
@@ -76,13 +76,15 @@ class Diagnoser:
         if metadata.get("deletionTimestamp"):
             problems = [f"finalizer {item}" for item in metadata.get("finalizers") or ()]
             problems += [f"is deleted on {values['node']}"] if values["node"] else causes.status_problems(obj)
-            return await self._raise_problem(min(problems, key=causes.rank, default=""), values, namespace)
+            return await self._raise_problem(
+                min(problems, key=causes.rank_error_message, default=""), values, namespace
+            )
         if values["node"]:
             return await self._diagnose_scheduled_pod(obj)
         if kind == "PersistentVolumeClaim" and spec.get("volumeName"):
             volumes, nodes = await self._read("persistentvolumes", "", spec["volumeName"]), await self._read("nodes")
             await self._raise_problem(
-                causes.lost_node(volumes[0], nodes) if volumes and nodes else "", values, namespace
+                causes.diagnose_missing_volume_node(volumes[0], nodes) if volumes and nodes else "", values, namespace
             )
         if status.get("phase") == "Bound" or status.get("completionTime") or spec.get("type") == "ExternalName":
             return None
@@ -104,7 +106,7 @@ class Diagnoser:
             jobs = controlled_by(await self._read("jobs", namespace), obj)
             children = sorted(jobs, key=lambda item: str(item["metadata"]["creationTimestamp"]))[-1:]
         elif spec.get("selector") and (kind == "Service" or "template" in spec):
-            children = await self._read("pods", namespace, labels=selector_of(obj)) or []
+            children = await self._read("pods", namespace, labels=pod_label_selector(obj)) or []
         if kind == "Service":  # it works as long as one pod is healthy
             children = [item for item in children if not causes.pod_problems(item, (), self._session.now())] or children
         # A pod that has failed may have its successor already.
@@ -117,7 +119,7 @@ class Diagnoser:
         problems = causes.status_problems(obj)  # also with enough pods: they may all be of the old version
         if not (problems or status.get("conditions") or (children and len(children) >= desired)):
             problems = [f"{item['reason']}: {item['message']}" for item in await self._events(obj)]
-        return await self._raise_problem(min(problems, key=causes.rank, default=""), values, namespace)
+        return await self._raise_problem(min(problems, key=causes.rank_error_message, default=""), values, namespace)
 
     async def _diagnose_scheduled_pod(self, pod: Obj) -> None:
         """A pod that has a node."""
@@ -126,8 +128,8 @@ class Diagnoser:
         if not causes.pod_problems(pod, (), now):
             return
         problems = causes.pod_problems(pod, await self._events(pod), now)
-        message, container = min(problems, key=lambda item: causes.rank(item[0]))
-        values = causes.pod_placeholders(pod, container)
+        message, container = min(problems, key=lambda item: causes.rank_error_message(item[0]))
+        values = causes.pod_message_placeholders(pod, container)
         if causes.NODE_LOST_HINT in message and (nodes := await self._read("nodes", "", values["node"])):
             await self.diagnose(nodes[0])
         if re.match("(Error|Completed): .*exit code", message):
@@ -156,7 +158,7 @@ class Diagnoser:
             if nodes and "Insufficient" in message and self._requested is None:
                 self._requested = causes.sum_requests(await self._read("pods") or ())
             message = causes.unschedulable_reason(pod, message, nodes, self._requested or {}) if nodes else message
-        await self._raise_problem(message, causes.pod_placeholders(pod), pod["metadata"]["namespace"])
+        await self._raise_problem(message, causes.pod_message_placeholders(pod), pod["metadata"]["namespace"])
 
     async def _diagnose_service(self, service: Obj, selected: list[Obj], values: dict[str, str]) -> None:
         """Checks the selector, endpoints and ports of a Service whose pods are healthy."""
@@ -192,7 +194,7 @@ class Diagnoser:
         For a PVC returns all events, since waiting is reported as Normal.
         """
         warnings = "" if obj["kind"] == "PersistentVolumeClaim" else ",type=Warning"
-        events = await events_of(self._session, obj, warnings)
+        events = await list_events_for_object(self._session, obj, warnings)
         self.checked.append(f"its events{' (which you may not read)' * (events is None)}")
         return sorted(events or (), key=last_seen, reverse=True)
 

@@ -10,10 +10,10 @@ from skiff.ctl.describe.sections import (
     condition_lines,
     event_lines,
     field_lines,
+    field_name_to_title,
     format_time,
     header_lines,
     list_lines,
-    title_of,
 )
 
 _ROLE = "node-role.kubernetes.io/"
@@ -46,7 +46,7 @@ def describe_node(obj: Obj, related: RelatedObjects) -> list[str]:
         if amounts := status.get(key):
             output += [f"{key.capitalize()}:", *(f"  {name}:\t{amounts[name]}" for name in sorted(amounts))]
     info = status.get("nodeInfo") or {}
-    output += ["System Info:", *(f"  {title_of(key)}:\t{info.get(key, '')}" for key in _INFO + _VERSIONS)]
+    output += ["System Info:", *(f"  {field_name_to_title(key)}:\t{info.get(key, '')}" for key in _INFO + _VERSIONS)]
     output += field_lines(spec, {"podCIDR": "PodCIDR", "podCIDRs": "PodCIDRs", "providerID": "ProviderID"})
     if related.pods is not None:
         output += _usage(related.pods, status.get("allocatable") or status.get("capacity") or {}, related.now)

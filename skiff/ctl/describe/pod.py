@@ -2,6 +2,7 @@
 
 from apimachinery import Obj
 from kinds.podspec.resources import qos_class
+from skiff.ctl.describe.pod_template import container_lines, toleration_lines, volume_lines
 from skiff.ctl.describe.sections import (
     NONE,
     RelatedObjects,
@@ -13,7 +14,6 @@ from skiff.ctl.describe.sections import (
     map_lines,
     owner_lines,
 )
-from skiff.ctl.describe.template import container_lines, toleration_lines, volume_lines
 
 
 def describe_pod(pod: Obj, related: RelatedObjects) -> list[str]:

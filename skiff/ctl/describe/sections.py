@@ -9,7 +9,7 @@ from typing import Any
 from apimachinery import Obj, timestamps
 from apimachinery.quantity import Quantity
 from kinds.parts import ages
-from skiff.ctl.owners import controller_of
+from skiff.ctl.owner_references import controller_of
 
 NONE = "<none>"
 _HIDDEN = frozenset({"kubectl.kubernetes.io/last-applied-configuration"})
@@ -82,7 +82,7 @@ def field_lines(obj: Mapping[str, Any], titles: Mapping[str, str], indent: str =
     return [f"{indent}{title}:\t{','.join(v) if isinstance(v, list) else v}" for title, v in items if v]
 
 
-def title_of(key: str) -> str:
+def field_name_to_title(key: str) -> str:
     """Converts a field name to a title, such as `storageClassName` to `Storage Class Name`.
 
     Names with dots or dashes stay unchanged.
@@ -141,7 +141,7 @@ def event_age(event: Mapping[str, Any], now: float) -> str:
     last = ages.human_duration(now - last_seen(event))
     first = event.get("firstTimestamp") or event.get("eventTime")
     if count > 1 and first:
-        return f"{last} (x{count} over {ages.since(first, now)})"
+        return f"{last} (x{count} over {ages.format_age(first, now)})"
     return last
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from apimachinery import Obj
+from skiff.ctl.describe.pod_template import template_lines
 from skiff.ctl.describe.sections import (
     NONE,
     RelatedObjects,
@@ -12,9 +13,8 @@ from skiff.ctl.describe.sections import (
     header_lines,
     owner_lines,
 )
-from skiff.ctl.describe.template import template_lines
-from skiff.ctl.owners import controlled_by
-from skiff.ctl.pods import selector_of
+from skiff.ctl.owner_references import controlled_by
+from skiff.ctl.pod_lookup import pod_label_selector
 
 _REVISION = "deployment.kubernetes.io/revision"
 _SCHEDULED = (
@@ -32,7 +32,7 @@ def describe_workload(obj: Obj, related: RelatedObjects) -> list[str]:
     spec = obj["spec"]
     status = obj.get("status") or {}
     lines = header_lines(obj)
-    lines.insert(len(lines) if kind == "Deployment" else 2, f"Selector:\t{selector_of(obj)}")
+    lines.insert(len(lines) if kind == "Deployment" else 2, f"Selector:\t{pod_label_selector(obj)}")
     if kind in ("Deployment", "StatefulSet"):
         lines.insert(2, f"CreationTimestamp:\t{format_time(metadata.get('creationTimestamp'))}")
     lines += owner_lines(obj) + _counts(kind, spec, status)

@@ -22,7 +22,7 @@ def align_tabs(lines: Sequence[str]) -> list[str]:
     return ["".join(row) for row in rows]
 
 
-class Columns:
+class StreamingTableFormatter:
     """Aligns table rows that are printed in several batches.
 
     Column widths are remembered between batches and never shrink.
@@ -40,5 +40,5 @@ class Columns:
 
 
 def print_table(rows: Sequence[Sequence[str]]) -> None:
-    for line in Columns().lines(rows):
+    for line in StreamingTableFormatter().lines(rows):
         click.echo(line)

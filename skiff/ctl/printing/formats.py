@@ -11,7 +11,7 @@ from skiff.ctl.failures import CommandError
 FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
     f"{name}=…|{name}-file=…" for name in ("jsonpath", "go-template", "custom-columns")
 )
-#: Returns bytes, so that machine-readable output bypasses the control-character escaping of `skiff.pipes`.
+#: Returns bytes, so that machine-readable output bypasses the control-character escaping of `skiff.std_streams`.
 Printer = Callable[[dict[str, Any]], bytes]
 #: The suffix of a result message, by --dry-run value.
 DRY_RUN_SUFFIXES = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
@@ -22,14 +22,14 @@ def get_printer(output: str) -> Printer | None:
     name, _, argument = output.partition("=")
     if name in ("", "wide", "name", "custom-columns", "custom-columns-file"):
         return None
-    from skiff.ctl.printing import documents
+    from skiff.ctl.printing import yaml_json
 
     context = click.get_current_context(silent=True)
     meta: dict[str, Any] = context.meta if context else {}
-    if write := {"json": documents.to_json, "yaml": documents.to_yaml, "kyaml": documents.to_kyaml}.get(name):
+    if write := {"json": yaml_json.to_json, "yaml": yaml_json.to_yaml, "kyaml": yaml_json.to_kyaml}.get(name):
 
         def document(obj: dict[str, Any]) -> bytes:
-            text = write(obj if meta.get("show_managed_fields") else documents.without_managed_fields(obj))
+            text = write(obj if meta.get("show_managed_fields") else yaml_json.without_managed_fields(obj))
             head = "---\n" if name == "yaml" and meta.get("has_printed") else ""
             meta["has_printed"] = True
             return (head + text).encode()
@@ -45,12 +45,12 @@ def get_printer(output: str) -> Printer | None:
         raise CommandError("template format specified but no template given")
     from apimachinery.jsonpath import find
     from skiff.ctl.printing.go_template import GoTemplate
-    from skiff.ctl.printing.template import JSONPathTemplate, normalize_path
+    from skiff.ctl.printing.jsonpath_template import JSONPathTemplate, normalize_path
 
     try:
         if name == "jsonpath-as-json":
             path = normalize_path(argument.strip("{}"))
-            return lambda obj: documents.to_json(find(path, obj)).encode()
+            return lambda obj: yaml_json.to_json(find(path, obj)).encode()
         # Cached, since the file may be a pipe.
         text = meta[output] = meta.get(output) or (Path(argument).read_text() if name.endswith("file") else argument)
         is_strict = meta.get("allow_missing_template_keys") is False
@@ -60,7 +60,7 @@ def get_printer(output: str) -> Printer | None:
     return lambda obj: template.render(obj).encode()
 
 
-def name_of(obj: dict[str, Any]) -> str:
+def format_kind_and_name(obj: dict[str, Any]) -> str:
     """Returns an object's kind, API group and name in the form `deployment.apps/hello`, as `-o name` prints it."""
     group, slash, _ = str(obj.get("apiVersion") or "").partition("/")
     kind = str(obj.get("kind") or "").lower()
@@ -70,12 +70,12 @@ def name_of(obj: dict[str, Any]) -> str:
 def print_result(obj: dict[str, Any], operation: str, output: str = "", dry_run: str = "none") -> None:
     """Reports what happened to an object, or prints the object if `-o` requests that."""
     if output == "name":
-        click.echo(name_of(obj))
+        click.echo(format_kind_and_name(obj))
     elif (render := get_printer(output)) is not None:
         click.echo(render(obj), nl=False)
     else:
-        click.echo(f"{name_of(obj)} {operation}{DRY_RUN_SUFFIXES[dry_run]}")
+        click.echo(f"{format_kind_and_name(obj)} {operation}{DRY_RUN_SUFFIXES[dry_run]}")
 
 
-def list_of(objects: list[dict[str, Any]]) -> dict[str, Any]:
+def wrap_in_v1_list(objects: list[dict[str, Any]]) -> dict[str, Any]:
     return {"apiVersion": "v1", "items": objects, "kind": "List", "metadata": {"resourceVersion": ""}}

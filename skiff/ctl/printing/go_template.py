@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from skiff.ctl.failures import CommandError
-from skiff.ctl.printing.template import go_text
+from skiff.ctl.printing.jsonpath_template import format_go_value
 
 _QUOTED = r""""(?:\\.|[^"\\])*"|`[^`]*`"""
 _ACTION = re.compile(rf"\{{\{{(-\s)?((?:{_QUOTED}|/\*.*?\*/|[^\"`])*?)(\s-)?\}}\}}", re.DOTALL)
@@ -118,7 +118,7 @@ def _render_nodes(nodes: list[_Node], dot: Any, variables: ChainMap[str, Any]) -
             )
             scope[targets[0]] = value
         else:
-            yield "<no value>" if value is None else go_text(value, "<nil>")
+            yield "<no value>" if value is None else format_go_value(value, "<nil>")
 
 
 def _eval_pipeline(tokens: list[str], dot: Any, variables: ChainMap[str, Any]) -> Any:
@@ -159,7 +159,7 @@ def _eval_operand(tokens: list[str], dot: Any, variables: ChainMap[str, Any]) ->
             raise ValueError(f"function {token!r} not defined") from None
     for name in filter(None, token.split(".")[1:]):
         if value is not None and not isinstance(value, dict):
-            raise ValueError(f"{go_text(value)!r} has no field {name}")
+            raise ValueError(f"{format_go_value(value)!r} has no field {name}")
         if variables["is strict"] and name not in (value or {}):
             raise ValueError(f'map has no entry for key "{name}"')
         value = value.get(name) if value else None
@@ -188,7 +188,7 @@ def _printf(pattern: str, *values: Any) -> str:
             return "%"
         value = next(rest, f"%!{kind}(MISSING)")
         if kind in "sqvt":
-            kind, value = "s", json.dumps(value, ensure_ascii=False) if kind == "q" else go_text(value, "<nil>")
+            kind, value = "s", json.dumps(value, ensure_ascii=False) if kind == "q" else format_go_value(value, "<nil>")
         return f"%{flags}{kind}" % value
 
     return _VERB.sub(format_verb, pattern)
@@ -201,7 +201,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "len": len,
     "index": _index,
     "exists": _exists,
-    "println": lambda *values: " ".join(go_text(item, "<nil>") for item in values) + "\n",
+    "println": lambda *values: " ".join(format_go_value(item, "<nil>") for item in values) + "\n",
     "printf": _printf,
     "base64decode": lambda text: base64.b64decode(text).decode(errors="replace"),
     "eq": lambda first, *others: first in others,

@@ -6,7 +6,7 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
 from kubeclient.discovery import Resource
-from skiff.ctl.printing.columns import Columns
+from skiff.ctl.printing.columns import StreamingTableFormatter
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 
@@ -29,7 +29,7 @@ class TablePrinter:
         self._labels = [name for value in options["label_columns"] for name in value.split(",")]
         self._definitions: list[Obj] = []
         self._rows: list[tuple[Obj, str]] = []
-        self._columns = Columns()
+        self._columns = StreamingTableFormatter()
         self._header_done = options["no_headers"]
 
     def add(self, table: dict[str, Any], leading: str = "") -> None:
@@ -44,7 +44,7 @@ class TablePrinter:
         if not rows:
             return []
         if sort_by:
-            key = sorter(sort_by)
+            key = jsonpath_sort_key(sort_by)
             rows.sort(key=lambda row: key(row[0].get("object") or {}))
         wide = self._options["output"] == "wide"
         visible = [index for index, column in enumerate(self._definitions) if wide or not column.get("priority")]
@@ -64,7 +64,7 @@ class TablePrinter:
         cells = [leading] if self._leading else []
         cells += [str(metadata.get("namespace") or "")] if self._show_namespace else []
         for index in visible:
-            cell = cell_text(row["cells"][index]) if index < len(row["cells"]) else ""
+            cell = format_table_cell(row["cells"][index]) if index < len(row["cells"]) else ""
             if self._age and self._definitions[index]["name"] == "Age":
                 cell = self._age(row.get("object") or {})
             is_name = index == 0 or self._definitions[index].get("format") == "name"
@@ -75,7 +75,7 @@ class TablePrinter:
         return cells
 
 
-def cell_text(value: Any) -> str:
+def format_table_cell(value: Any) -> str:
     """Formats a value as the text of a table cell.
 
     Multi-line text is cut at the first line break and marked as truncated.
@@ -88,14 +88,14 @@ def cell_text(value: Any) -> str:
     return first + "..." if newline else first
 
 
-def sorter(path: str) -> Callable[[Any], tuple[int, Any, str]]:
+def jsonpath_sort_key(path: str) -> Callable[[Any], tuple[int, Any, str]]:
     """Returns a key function that sorts objects by the value at the JSONPath `path`, for `--sort-by`.
 
     Raises ValueError for an invalid path.
     """
     # Imported late: most calls do not sort.
     from apimachinery.jsonpath import find
-    from skiff.ctl.printing.template import normalize_path
+    from skiff.ctl.printing.jsonpath_template import normalize_path
 
     path = normalize_path(path.strip("{}"))
     return lambda obj: sort_key(find(path, obj))

@@ -18,8 +18,8 @@ from typing import Any, TypeVar
 
 import yaml
 
-from cri_shim.images.built_in import GO_ARCHITECTURES, find_busybox
-from cri_shim.images.image_build import FileEntry, build_image, oci_archive
+from cri_shim.images.builtin_images import GO_ARCHITECTURES, find_busybox
+from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from tests.chaos.lifecycle.hosts import STATE, Host
 
 T = TypeVar("T")
@@ -135,11 +135,11 @@ def image_archive(version: int) -> bytes:
     catatonit = shutil.which("catatonit")
     assert catatonit is not None
     base = [
-        FileEntry("/bin/busybox", Path(find_busybox()).read_bytes(), 0o755),
-        FileEntry("/bin/catatonit", Path(catatonit).read_bytes(), 0o755),
-        *(FileEntry(f"/bin/{name}", link="busybox") for name in ("sh", "dd", "sleep", "httpd")),
+        LayerFileEntry("/bin/busybox", Path(find_busybox()).read_bytes(), 0o755),
+        LayerFileEntry("/bin/catatonit", Path(catatonit).read_bytes(), 0o755),
+        *(LayerFileEntry(f"/bin/{name}", link="busybox") for name in ("sh", "dd", "sleep", "httpd")),
     ]
-    top = [FileEntry("/writer.sh", f"# version {version}{SCRIPT}".encode())]
+    top = [LayerFileEntry("/writer.sh", f"# version {version}{SCRIPT}".encode())]
     # Like tini and s6, catatonit blocks SIGTERM and waits for it, instead of installing a handler.
     config = {"Env": ["PATH=/bin"], "Cmd": ["catatonit", "--", "sh", "/writer.sh"]}
     return oci_archive(build_image(IMAGE, [base, top], config, GO_ARCHITECTURES[platform.machine()]))

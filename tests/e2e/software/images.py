@@ -20,7 +20,7 @@ from typing import IO, Any
 
 import pytest
 
-from cri_shim.images.built_in import toolbox_image
+from cri_shim.images.builtin_images import toolbox_image
 from tests.e2e.cluster import ROOT, SKIFF, Cluster
 
 log = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from apimachinery.schema.yaml_body import parse, split
+from apimachinery.schema.yaml_body import parse, split_documents
 from tests.e2e.cluster import Kubectl, eventually
 from tests.e2e.software.images import copy_with_libraries, load
 
@@ -123,5 +123,5 @@ def documents(what: str | Path | Object) -> Iterator[Object]:
     else:
         text = what.read_text() if isinstance(what, Path) else what
         yield from (
-            document for part in split(text) if (document := parse(part.encode())[0])
+            document for part in split_documents(text) if (document := parse(part.encode())[0])
         )  # PyYAML rejects a plain `=`

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from apimachinery import Obj
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 
 
 def convert(obj: Obj, api_version: str) -> Obj:
@@ -37,7 +37,7 @@ class ConversionWebhook:
         self.answers = threading.Event()
         self.answers.set()
         ca = CertificateAuthority.create("webhook-authority")
-        pair = ca.issue("webhook", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER)
+        pair = ca.issue("webhook", dns=["localhost"], ips=["127.0.0.1"], usages=CertificateUsage.SERVER)
         ca.key_pair().write(directory / "hook-ca.crt", directory / "hook-ca.key")
         pair.write(directory / "hook.crt", directory / "hook.key")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -18,7 +18,7 @@ from websockets.typing import Subprotocol
 
 from apiserver.websocket_response import BASE64, BINARY
 from component_base.clock import SystemClock
-from component_base.pki import CertificateAuthority, KeyPair, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair
 from serving.http_server import HttpsServer
 from tests.integration.cluster_parts import ApiServer, Certificates, caught_up, start_apiserver, start_store
 from tests.unit.apiserver.test_authn import between
@@ -264,7 +264,7 @@ def joined(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
 
 async def test_requests_are_proxied_to_kubelet(joined: ApiServer) -> None:
     pki = joined.certificates.directory
-    joined.certificates.authority.issue("kubelet", ips=["127.0.0.1"], usages=Usage.SERVER).write(
+    joined.certificates.authority.issue("kubelet", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(
         pki / "kubelet.crt", pki / "kubelet.key"
     )
     kubelet = HttpsServer(Kubelet(), "127.0.0.1", 0, pki / "kubelet.crt", pki / "kubelet.key", [pki / "ca.crt"])

@@ -18,7 +18,7 @@ import kopf
 import pytest
 
 from apimachinery import Obj
-from component_base.pki import Usage
+from component_base.pki import CertificateUsage
 from tests.integration.apiserver.crd_helpers import DEFINITIONS
 from tests.integration.cluster_parts import ApiServer
 from tests.integration.ports import free_port
@@ -263,9 +263,9 @@ async def test_built_in_kinds_and_filters(sea: OperatorHarness) -> None:
 async def test_an_admission_webhook_of_an_operator(sea: OperatorHarness, server: ApiServer) -> None:
     registry, settings = sea.registry(), kopf.OperatorSettings()
     pki = server.certificates.directory
-    server.certificates.authority.issue("webhook", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER).write(
-        pki / "webhook.crt", pki / "webhook.key"
-    )
+    server.certificates.authority.issue(
+        "webhook", dns=["localhost"], ips=["127.0.0.1"], usages=CertificateUsage.SERVER
+    ).write(pki / "webhook.crt", pki / "webhook.key")
     settings.admission.managed = f"{sea.namespace}.{GROUP}"
     settings.admission.server = kopf.WebhookServer(
         addr="127.0.0.1",

@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from apimachinery import Obj
-from apimachinery.protobuf import MEDIA_TYPE, open_envelope, wire
+from apimachinery.protobuf import MEDIA_TYPE, unwrap_envelope, wire
 from apimachinery.protobuf.messages import decode
 from apimachinery.schema.build import object_meta
 from apimachinery.schema.nodes import ObjectNode
@@ -21,16 +21,16 @@ def accept(kind: str) -> dict[str, str]:
 def metadata_of(message: bytes) -> Obj:
     node = object_meta()
     assert isinstance(node, ObjectNode)
-    [(number, _, start, end)] = list(wire.fields(message, 0, len(message)))
+    [(number, _, start, end)] = list(wire.iter_wire_fields(message, 0, len(message)))
     assert number == 1
     decoded: Obj = decode(node, message[start:end])
     return decoded
 
 
 def names_of(body: bytes) -> list[str]:
-    api_version, kind, message = open_envelope(body)
+    api_version, kind, message = unwrap_envelope(body)
     assert (api_version, kind) == ("meta.k8s.io/v1", "PartialObjectMetadataList")
-    fields = list(wire.fields(message, 0, len(message)))
+    fields = list(wire.iter_wire_fields(message, 0, len(message)))
     assert fields[0][0] == 1  # the list's own metadata
     return [metadata_of(message[start:end])["name"] for number, _, start, end in fields if number == 2]
 
@@ -41,7 +41,7 @@ def test_objects_and_lists(api: httpx.Client, namespace: str) -> None:
         assert api.post(path, json={"metadata": {"name": name, "labels": {"x": "y"}}, "data": {"k": "v"}}).is_success
     one = api.get(f"{path}/a", headers=accept("PartialObjectMetadata"))
     assert (one.status_code, one.headers["content-type"]) == (200, MEDIA_TYPE)
-    api_version, kind, message = open_envelope(one.content)
+    api_version, kind, message = unwrap_envelope(one.content)
     assert (api_version, kind) == ("meta.k8s.io/v1", "PartialObjectMetadata")
     assert metadata_of(message)["labels"] == {"x": "y"}
     assert names_of(api.get(path, headers=accept("PartialObjectMetadataList")).content) == ["a", "b"]
@@ -65,10 +65,10 @@ def test_watches(api: httpx.Client, namespace: str) -> None:
     query = {"watch": "1", "timeoutSeconds": "1"}
     body = api.get(path, params=query, headers=accept("PartialObjectMetadata")).content
     event = body[4 : 4 + int.from_bytes(body[:4], "big")]
-    (_, _, start, end), (_, _, at, to) = list(wire.fields(event, 0, len(event)))
+    (_, _, start, end), (_, _, at, to) = list(wire.iter_wire_fields(event, 0, len(event)))
     assert event[start:end] == b"ADDED"
-    [(_, _, inner, last)] = list(wire.fields(event, at, to))
-    _, kind, message = open_envelope(event[inner:last])
+    [(_, _, inner, last)] = list(wire.iter_wire_fields(event, at, to))
+    _, kind, message = unwrap_envelope(event[inner:last])
     assert (kind, metadata_of(message)["name"]) == ("PartialObjectMetadata", "a")
 
 

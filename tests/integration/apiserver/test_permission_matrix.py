@@ -21,7 +21,7 @@ from apimachinery import Obj
 from apiserver.authz.roles.namespaces import CONTROLLER_ROLES
 from controller_manager import entry
 from kinds import resources
-from skiff.cluster.addons import manifests
+from skiff.cluster.addons import bootstrap_manifests
 from tests.integration.apiserver.test_secondary_authorization import APPLY, MERGE, RULES, VALIDATING, grant
 from tests.integration.cluster_parts import caught_up
 
@@ -36,12 +36,12 @@ PEOPLE: dict[str, tuple[str, tuple[str, ...]]] = {
     "few": ("few", ()),  # may change pods and others in all namespaces, but only create admission policies
     "node": ("system:node:n1", NODES),
     "other-node": ("system:node:n2", NODES),
-    "join-token": ("system:bootstrap:abcdef", ("system:bootstrappers", manifests.BOOTSTRAPPERS)),
-    "node-agent": (f"{manifests.NODE_AGENT_PREFIX}n1", (manifests.NODE_AGENTS,)),  # kube-proxy
-    "dns": (f"{manifests.NODE_DNS_PREFIX}n1", (manifests.NODE_DNS_GROUP,)),
+    "join-token": ("system:bootstrap:abcdef", ("system:bootstrappers", bootstrap_manifests.BOOTSTRAPPERS)),
+    "node-agent": (f"{bootstrap_manifests.NODE_AGENT_PREFIX}n1", (bootstrap_manifests.NODE_AGENTS,)),  # kube-proxy
+    "dns": (f"{bootstrap_manifests.NODE_DNS_PREFIX}n1", (bootstrap_manifests.NODE_DNS_GROUP,)),
     "scheduler": ("system:kube-scheduler", ()),
     "manager": ("system:kube-controller-manager", ()),
-    "kubelet-client": (manifests.KUBELET_CLIENT, ()),  # the apiserver uses this identity for kubelets
+    "kubelet-client": (bootstrap_manifests.KUBELET_CLIENT, ()),  # the apiserver uses this identity for kubelets
 }
 FEW = (
     ("patch update", "", "pods services"),
@@ -244,7 +244,7 @@ def cluster(server: Any) -> Any:
     """With the roles that `skiff up` adds, a namespace, two nodes and a pod on the first."""
     with server.http() as api:
         present = api.get(entry.ROLES).json()["items"]
-        for path, body in (*manifests.load_section("nodes"), *entry.extra_rbac_objects(present, {})):
+        for path, body in (*bootstrap_manifests.load_section("nodes"), *entry.extra_rbac_objects(present, {})):
             assert api.post(path, json=body).status_code == 201, body
         core, web = "/api/v1", "/api/v1/namespaces/web"
         created: list[tuple[str, Obj]] = [

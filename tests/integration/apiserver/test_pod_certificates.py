@@ -14,9 +14,9 @@ from cryptography import x509
 from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from kubelet.pod import Pod, from_object
-from kubelet.volumes.payload import VolumePendingError
+from kubelet.pod import Pod, pod_from_dict
 from kubelet.volumes.projected_credentials import ProjectedCredentials
+from kubelet.volumes.projected_files import VolumePendingError
 from tests.integration.apiserver.test_secondary_authorization import MERGE, grant
 from tests.integration.cluster_parts import ApiServer
 from tests.pod_signer import NAME, Signer
@@ -86,7 +86,7 @@ def test_pod_gets_certificate_and_signer_ca(server: ApiServer, api: httpx.Client
         assert api.patch(path, json=response, headers=owner | MERGE).status_code == 200
 
     config = KubeConfig.load(server.kubeconfig(f"system:node:{NODE}", ("system:nodes",)))
-    files = asyncio.run(received(config, from_object(pod), sign))
+    files = asyncio.run(received(config, pod_from_dict(pod), sign))
     leaf, ca = x509.load_pem_x509_certificates(files["bundle.pem"])
     assert leaf.subject.rfc4514_string() == f"CN={namespace}/default"
     assert x509.load_pem_x509_certificate(files["ca.pem"]) == ca

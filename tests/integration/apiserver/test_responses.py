@@ -5,7 +5,7 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from apimachinery.protobuf import open_envelope
+from apimachinery.protobuf import unwrap_envelope
 from tests.integration.cluster_parts import ApiServer
 
 TABLE = {"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
@@ -254,7 +254,7 @@ def test_discovery_travels_as_protobuf(api: httpx.Client, path: str) -> None:
     plain = api.get(path).json()
     response = api.get(path, headers={"accept": "application/vnd.kubernetes.protobuf"})
     assert response.headers["content-type"] == "application/vnd.kubernetes.protobuf"
-    api_version, kind, message = open_envelope(response.content)
+    api_version, kind, message = unwrap_envelope(response.content)
     assert (api_version, kind) == (plain.get("apiVersion", ""), plain["kind"])
     assert message
 

@@ -11,11 +11,11 @@ import yaml
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.chain import Chain
+from apiserver.admission.chain import AdmissionChain
 from apiserver.authn.chain import InvalidTokenError
 from apiserver.authn.opaque_tokens import TokenWebhook
 from apiserver.authz.webhook import WebhookAuthorizer
-from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, AuthorizerError, User
+from apiserver.interfaces import AccessDecision, AdmissionRequest, AuthorizationAttributes, AuthorizerError, User
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.ttl_cache import TtlCache
 from tests.integration.https_server import HttpsServer, Request, StubResponse
@@ -25,7 +25,9 @@ from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_admission import request
 from tests.unit.apiserver.test_admission_files import configured
 
-READ = Attributes(User("jane", ("g",), "7", {"k": ("v",)}), "get", "", "apps", "v1", "deployments", "scale", "ns", "d")
+READ = AuthorizationAttributes(
+    User("jane", ("g",), "7", {"k": ("v",)}), "get", "", "apps", "v1", "deployments", "scale", "ns", "d"
+)
 
 
 def decide(request: Request) -> StubResponse:
@@ -109,11 +111,14 @@ async def test_authorization_webhook(tmp_path: Path, server: HttpsServer) -> Non
     clock = ManualClock()
     client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)
     authorizer = WebhookAuthorizer(client, "v1beta1", clock, 300.0, 30.0)
-    write = Attributes(User("jane"), "create", "", "", "v1", "pods", "", "ns")
+    write = AuthorizationAttributes(User("jane"), "create", "", "", "v1", "pods", "", "ns")
     for _ in range(2):
         assert await authorizer.authorize(READ) == (AccessDecision.ALLOW, "because")
         assert await authorizer.authorize(write) == (AccessDecision.NO_OPINION, "because")
-        assert await authorizer.authorize(Attributes(User("jane"), "get", "/x")) == (AccessDecision.DENY, "no paths")
+        assert await authorizer.authorize(AuthorizationAttributes(User("jane"), "get", "/x")) == (
+            AccessDecision.DENY,
+            "no paths",
+        )
     assert len(server.requests) == 3
     assert server.requests[0].object["spec"] == {
         "user": "jane",
@@ -217,7 +222,7 @@ class TestImagePolicy:
         with HttpsServer(review) as running:
             yield running
 
-    def plugin(self, directory: Path, server: HttpsServer, **more: object) -> Chain:
+    def plugin(self, directory: Path, server: HttpsServer, **more: object) -> AdmissionChain:
         config = {"kubeConfigFile": kubeconfig(directory, server.url, server.authority), **more}
         return configured(MemoryObjects(), directory, "ImagePolicyWebhook", {"imagePolicy": config})
 

@@ -102,12 +102,12 @@ def test_an_update_keeps_a_stored_field_whose_feature_gate_is_off(client: httpx.
 
 
 def test_backends_of_a_v1beta1_ingress_in_protobuf_are_converted(client: httpx.Client, etcd: Store) -> None:
-    port = wire.number_field(1, 0) + wire.number_field(2, 8080) + wire.length_field(3, b"")
-    backend = wire.length_field(1, b"web") + wire.length_field(2, port)
-    cluster_name = wire.length_field(15, b"")  # every object had this field until 1.24
-    metadata = wire.length_field(1, b"old") + wire.length_field(3, b"compare") + cluster_name
-    message = wire.length_field(1, metadata) + wire.length_field(2, wire.length_field(1, backend))
-    put(etcd, {"/registry/ingress/compare/old": protobuf.close_envelope("extensions/v1beta1", "Ingress", message)})
+    port = wire.encode_varint_field(1, 0) + wire.encode_varint_field(2, 8080) + wire.encode_bytes_field(3, b"")
+    backend = wire.encode_bytes_field(1, b"web") + wire.encode_bytes_field(2, port)
+    cluster_name = wire.encode_bytes_field(15, b"")  # every object had this field until 1.24
+    metadata = wire.encode_bytes_field(1, b"old") + wire.encode_bytes_field(3, b"compare") + cluster_name
+    message = wire.encode_bytes_field(1, metadata) + wire.encode_bytes_field(2, wire.encode_bytes_field(1, backend))
+    put(etcd, {"/registry/ingress/compare/old": protobuf.wrap_in_envelope("extensions/v1beta1", "Ingress", message)})
     served = client.get("/apis/networking.k8s.io/v1/namespaces/compare/ingresses/old").json()
     assert served["spec"] == {"defaultBackend": {"service": {"name": "web", "port": {"number": 8080}}}}
 
@@ -115,10 +115,12 @@ def test_backends_of_a_v1beta1_ingress_in_protobuf_are_converted(client: httpx.C
 CONFIG_MAP = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "new", "namespace": "compare"}}
 MESSAGE = protobuf.encode_message(CONFIG_MAP)
 NOT_UNDERSTOOD = {
-    "unknown protobuf field 99": protobuf.close_envelope("v1", "ConfigMap", MESSAGE + wire.number_field(99, 0)),
-    'for version "v2"': protobuf.close_envelope("v2", "ConfigMap", MESSAGE),
-    "expected kind ConfigMap": protobuf.close_envelope("v1", "Secret", MESSAGE),
-    "unexpected EOF": protobuf.close_envelope("v1", "ConfigMap", MESSAGE[:-1]),
+    "unknown protobuf field 99": protobuf.wrap_in_envelope(
+        "v1", "ConfigMap", MESSAGE + wire.encode_varint_field(99, 0)
+    ),
+    'for version "v2"': protobuf.wrap_in_envelope("v2", "ConfigMap", MESSAGE),
+    "expected kind ConfigMap": protobuf.wrap_in_envelope("v1", "Secret", MESSAGE),
+    "unexpected EOF": protobuf.wrap_in_envelope("v1", "ConfigMap", MESSAGE[:-1]),
     'unknown field "future"': json.dumps(CONFIG_MAP | {"future": 1}, separators=(",", ":")).encode() + b"\n",
 }
 

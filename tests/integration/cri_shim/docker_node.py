@@ -6,10 +6,10 @@ import os
 import subprocess
 from pathlib import Path
 
-from cri_shim.docker.engine_api import Docker
+from cri_shim.docker.engine_api import DockerEngineClient
 from cri_shim.docker.output import StreamDemuxer
 from cri_shim.entry import load_into_docker
-from cri_shim.images.built_in import toolbox_image
+from cri_shim.images.builtin_images import toolbox_image
 from tests.integration.cri_shim.node import Node
 
 
@@ -43,13 +43,14 @@ class DockerNode(Node):
         await load_into_docker(str(self.docker_socket), toolbox_image())
 
     async def containers(self) -> list[str]:
-        listed = await Docker(str(self.docker_socket)).call("GET", "/containers/json", {"all": 1})
+        listed = await DockerEngineClient(str(self.docker_socket)).call("GET", "/containers/json", {"all": 1})
         return [each["Id"] for each in listed]
 
     async def strays(self) -> list[str]:
         """Docker's volumes go with their containers; its layers are its own matter."""
         return [
-            each["Name"] for each in (await Docker(str(self.docker_socket)).call("GET", "/volumes"))["Volumes"] or ()
+            each["Name"]
+            for each in (await DockerEngineClient(str(self.docker_socket)).call("GET", "/volumes"))["Volumes"] or ()
         ]
 
     async def kept_lines(self, container: str) -> int | None:
@@ -59,14 +60,14 @@ class DockerNode(Node):
         if b"logs may be truncated" not in (self.directory / "containerd.log").read_bytes():
             return None
         frames, count = StreamDemuxer(), 0
-        async for data in Docker(str(self.docker_socket)).stream(
+        async for data in DockerEngineClient(str(self.docker_socket)).stream(
             "GET", f"/containers/{container}/logs", {"stdout": 1, "follow": 0}
         ):
             count += sum(text.count(b"\n") for _, text in frames.feed(data))
         return count
 
     async def has_ended(self, container: str) -> bool:
-        inspected = await Docker(str(self.docker_socket)).call("GET", f"/containers/{container}/json")
+        inspected = await DockerEngineClient(str(self.docker_socket)).call("GET", f"/containers/{container}/json")
         return not inspected["State"]["Running"]
 
     def shim_command(self) -> list[str]:

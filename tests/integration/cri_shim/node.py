@@ -18,9 +18,9 @@ from typing import Any
 from component_base.http2.channel import Http2Channel
 from component_base.mounting import unmount
 from component_base.rpc import RUNTIME_MESSAGE_BYTES, RpcError
-from cri_shim.containerd_client import Containerd
+from cri_shim.containerd_client import ContainerdClient
 from cri_shim.containerd_config import containerd_config
-from cri_shim.images.built_in import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from cri_shim.images.image_store import open_images
 from cri_shim.settings import NAMESPACE
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -168,10 +168,10 @@ class Node:
             return task is not None and task.status == pb.STOPPED
 
     @asynccontextmanager
-    async def _asked(self) -> AsyncIterator[Containerd]:
+    async def _asked(self) -> AsyncIterator[ContainerdClient]:
         channel = Http2Channel(f"unix://{self.containerd_socket}", max_message_bytes=RUNTIME_MESSAGE_BYTES)
         try:
-            yield Containerd(channel, NAMESPACE)
+            yield ContainerdClient(channel, NAMESPACE)
         finally:
             await channel.close()
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import httpx
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from cri_shim.images.image_build import MANIFEST_TYPE, BuiltImage
 from tests.integration.ports import free_port
 
@@ -69,7 +69,9 @@ async def started_registry(*, password: bool = False, port: int = 0, tls: bool =
             f"{directory / 'data'}\nhttp:\n  addr: {address}\n"
         )
         if tls:
-            pair = CertificateAuthority.create("test").issue("registry", ips=["127.0.0.1"], usages=Usage.SERVER)
+            pair = CertificateAuthority.create("test").issue(
+                "registry", ips=["127.0.0.1"], usages=CertificateUsage.SERVER
+            )
             pair.write(directory / "tls.crt", directory / "tls.key")
             text += f"  tls:\n    certificate: {directory}/tls.crt\n    key: {directory}/tls.key\n"
         if password:

@@ -11,7 +11,7 @@ import random
 import pytest
 
 from component_base.rpc import RpcError
-from cri_shim.containerd_client import service
+from cri_shim.containerd_client import containerd_service_descriptor
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.faulty_proxy import FaultyProxy
@@ -87,7 +87,7 @@ async def test_faulty_containerd_responses_leak_nothing() -> None:
     if not able():
         pytest.skip("needs root, containerd, runc and busybox")
     node, rng = NodeBehindFaultyProxy(new_directory(), own_plugin=False, subnet=76), random.Random(1)
-    services = [service(name) for name in pb.DESCRIPTOR.services_by_name]
+    services = [containerd_service_descriptor(name) for name in pb.DESCRIPTOR.services_by_name]
     peer = FaultyProxy(services, node.containerd_socket, node.directory / "strange.sock", seed=1)
     await peer.start()
     async with running(node):

@@ -15,7 +15,7 @@ import pytest_asyncio
 
 from component_base import mounting
 from component_base.rpc import Code, RpcError
-from cri_shim.images.built_in import TOOLBOX_IMAGE
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from cri_shim.oci.oci_security import MASKED_PATHS, READONLY_PATHS
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.docker_node import DockerNode

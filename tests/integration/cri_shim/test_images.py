@@ -20,23 +20,23 @@ import pytest_asyncio
 from component_base import mount_table, mounting
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError
-from cri_shim.containerd_client import Containerd
+from cri_shim.containerd_client import ContainerdClient
 from cri_shim.images import dockerfile_build
-from cri_shim.images.built_in import find_busybox
+from cri_shim.images.builtin_images import find_busybox
 from cri_shim.images.content_store import ContentStore
-from cri_shim.images.dockerfile_build import Builder, BuildError
+from cri_shim.images.dockerfile_build import BuildahImageBuilder, ImageBuildError
 from cri_shim.images.image_build import (
     CONFIG_TYPE,
     INDEX_TYPE,
     LAYER_TYPE,
     MANIFEST_TYPE,
     BuiltImage,
-    FileEntry,
+    LayerFileEntry,
     build_image,
-    digest_of,
     encode_json,
     layer_tar,
     oci_archive,
+    sha256_digest,
 )
 from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_store import open_images
@@ -64,13 +64,13 @@ async def registry() -> AsyncIterator[Registry]:
         yield started
 
 
-def busybox_layer() -> list[FileEntry]:
+def busybox_layer() -> list[LayerFileEntry]:
     program = Path(find_busybox()).read_bytes()
-    return [FileEntry("/bin/busybox", program, 0o755), FileEntry("/bin/sh", link="busybox")]
+    return [LayerFileEntry("/bin/busybox", program, 0o755), LayerFileEntry("/bin/sh", link="busybox")]
 
 
 def small_image(text: str) -> BuiltImage:
-    layers = [busybox_layer(), [FileEntry("/note", text.encode())]]
+    layers = [busybox_layer(), [LayerFileEntry("/note", text.encode())]]
     return build_image("skiff.local/small:1", layers, {"Cmd": ["/bin/busybox", "cat", "/note"]}, "amd64")
 
 
@@ -97,7 +97,7 @@ async def run_once(node: Node, image: str) -> str:
 
 
 async def test_an_image_with_a_malformed_config_gets_no_name(shim: Node, registry: Registry) -> None:
-    image = build_image("skiff.local/odd:1", [[FileEntry("/note", b"odd")]], {"User": ["root"]}, "amd64")
+    image = build_image("skiff.local/odd:1", [[LayerFileEntry("/note", b"odd")]], {"User": ["root"]}, "amd64")
     await registry.push(image, "team/malformed", "1")
     name = f"{registry.address}/team/malformed:1"
     with pytest.raises(RpcError, match="User"):
@@ -126,7 +126,7 @@ async def test_an_image_is_pulled_run_and_removed(node: Node, registry: Registry
 
 
 async def test_concurrent_image_removal(node: Node, registry: Registry) -> None:
-    layers = [[FileEntry(f"/{layer}/{file}", b"x") for file in range(200)] for layer in range(8)]
+    layers = [[LayerFileEntry(f"/{layer}/{file}", b"x") for file in range(200)] for layer in range(8)]
     await registry.push(build_image("x", layers, {}, "amd64"), "gone", "1")
     name = f"{registry.address}/gone:1"
     identity = await pull(node, name)
@@ -159,29 +159,29 @@ async def test_an_index_gives_the_manifest_of_this_machine(shim: Node, registry:
 
 
 async def test_compressed_layers_and_deletions(shim: Node, registry: Registry) -> None:
-    base = layer_tar([*busybox_layer(), FileEntry("/note", b"below"), FileEntry("/gone", b"x")])
-    top = layer_tar([FileEntry("/note", b"above"), FileEntry("/.wh.gone", b"")])
+    base = layer_tar([*busybox_layer(), LayerFileEntry("/note", b"below"), LayerFileEntry("/gone", b"x")])
+    top = layer_tar([LayerFileEntry("/note", b"above"), LayerFileEntry("/.wh.gone", b"")])
     packed = [gzip.compress(base, mtime=0), gzip.compress(top, mtime=0)]
     config = encode_json(
         {
             "architecture": "amd64",
             "os": "linux",
             "config": {"Cmd": ["/bin/sh", "-c", "/bin/busybox cat /note; /bin/busybox ls /"]},
-            "rootfs": {"type": "layers", "diff_ids": [digest_of(base), digest_of(top)]},
+            "rootfs": {"type": "layers", "diff_ids": [sha256_digest(base), sha256_digest(top)]},
         }
     )
-    layers = [{"mediaType": f"{LAYER_TYPE}+gzip", "digest": digest_of(data), "size": len(data)} for data in packed]
+    layers = [{"mediaType": f"{LAYER_TYPE}+gzip", "digest": sha256_digest(data), "size": len(data)} for data in packed]
     manifest = encode_json(
         {
             "schemaVersion": 2,
             "mediaType": MANIFEST_TYPE,
-            "config": {"mediaType": CONFIG_TYPE, "digest": digest_of(config), "size": len(config)},
+            "config": {"mediaType": CONFIG_TYPE, "digest": sha256_digest(config), "size": len(config)},
             "layers": layers,
         }
     )
     async with registry.client() as client:
         for data in (*packed, config):
-            await push_blob(client, "packed", digest_of(data), data)
+            await push_blob(client, "packed", sha256_digest(data), data)
         await push_manifest(client, "packed", "v1", manifest, MANIFEST_TYPE)
     await pull(shim, f"{registry.address}/packed:v1")
     text = await run_once(shim, f"{registry.address}/packed:v1")
@@ -217,7 +217,7 @@ async def test_only_loaded_images_are_shared_with_peers(shim: Node, registry: Re
         manifest = await read(own, json.loads(await read(own))["digest"])
         layer = json.loads(manifest)["layers"][0]
         whole = await read(own, layer["digest"])
-        assert digest_of(whole) == layer["digest"]
+        assert sha256_digest(whole) == layer["digest"]
         assert await read(own, layer["digest"], layer["size"] - 9) == whole[-9:]
         for image, digest in ((name, ""), (name, pulled.manifest_digest), (own, pulled.manifest_digest)):
             with pytest.raises(RpcError, match=r"was not loaded on this node|is not part of") as refused:
@@ -228,7 +228,7 @@ async def test_only_loaded_images_are_shared_with_peers(shim: Node, registry: Re
 
 
 async def test_digest_mismatch_is_rejected(shim: Node, registry: Registry) -> None:
-    image = build_image("x", [[FileEntry("/poisoned", b"good" * 1000)]], {}, "amd64")
+    image = build_image("x", [[LayerFileEntry("/poisoned", b"good" * 1000)]], {}, "amd64")
     await registry.push(image, "poisoned", "1")
     layer = next(digest for digest, data in image.blobs.items() if b"good" in data)
     stored = next(registry.directory.glob(f"data/**/{layer.removeprefix('sha256:')}/data"))
@@ -273,7 +273,7 @@ async def test_archives_are_loaded(shim: Node, tmp_path: Path) -> None:
 async def test_loaded_image_survives_full_disk_until_superseded(shim: Node, tmp_path: Path) -> None:
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         for text in (b"old", b"new"):
-            image = build_image("shop:1", [[FileEntry("/version", text)]], {}, "amd64")
+            image = build_image("shop:1", [[LayerFileEntry("/version", text)]], {}, "amd64")
             (tmp_path / "shop.tar").write_bytes(oci_archive(image))
             await images.load(str(tmp_path / "shop.tar"))
         pinned_by_tags = {
@@ -288,7 +288,9 @@ async def test_a_layout_that_knows_only_a_tag_is_called_as_its_file(shim: Node, 
     files = {"first.tar": "one", "second.tar": "two"}
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         for name, text in files.items():
-            _tagged_layout(build_image("x/y:1", [[FileEntry("/note", text.encode())]], {}, "amd64"), tmp_path / name)
+            _tagged_layout(
+                build_image("x/y:1", [[LayerFileEntry("/note", text.encode())]], {}, "amd64"), tmp_path / name
+            )
             stem = name.removesuffix(".tar")
             assert await images.load(str(tmp_path / name)) == [f"docker.io/library/{stem}:v1.0-RC1"]
         assert await images.load(str(tmp_path / "first.tar"), "skiff.local/app") == ["skiff.local/app:v1.0-RC1"]
@@ -300,12 +302,12 @@ async def test_a_layout_that_knows_only_a_tag_is_called_as_its_file(shim: Node, 
 
 async def test_of_a_damaged_archive_nothing_stays(shim: Node, tmp_path: Path) -> None:
     """An archive whose first image is complete; the second lacks a layer."""
-    good, bad = (build_image(f"skiff.local/half:{n}", [[FileEntry("/n", n.encode())]], {}, "amd64") for n in "12")
+    good, bad = (build_image(f"skiff.local/half:{n}", [[LayerFileEntry("/n", n.encode())]], {}, "amd64") for n in "12")
     files = {name: data for image in (good, bad) for name, data in _files(oci_archive(image)).items()}
     entries = [entry for image in (good, bad) for entry in json.loads(_files(oci_archive(image))["manifest.json"])]
     files["manifest.json"] = encode_json(entries)
     del files[entries[1]["Layers"][0]]
-    (tmp_path / "half.tar").write_bytes(layer_tar([FileEntry(name, data) for name, data in files.items()]))
+    (tmp_path / "half.tar").write_bytes(layer_tar([LayerFileEntry(name, data) for name, data in files.items()]))
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         with pytest.raises(ArchiveError, match="does not contain it"):
             await images.load(str(tmp_path / "half.tar"))
@@ -315,10 +317,10 @@ async def test_of_a_damaged_archive_nothing_stays(shim: Node, tmp_path: Path) ->
 async def test_invalid_archives_are_rejected(shim: Node, tmp_path: Path) -> None:
     cases = {
         "text": (b"no tar file at all", "is not a tar file"),
-        "empty.tar": (layer_tar([FileEntry("/x", b"")]), "neither manifest.json nor index.json"),
-        "broken.tar": (layer_tar([FileEntry("/manifest.json", b'[{"Layers": []}]')]), "corrupt"),
-        "json.tar": (layer_tar([FileEntry("/index.json", b"{")]), "corrupt"),
-        "hole.tar": (layer_tar([FileEntry("/manifest.json", b'[{"Config": "c.json"}]')]), "does not contain it"),
+        "empty.tar": (layer_tar([LayerFileEntry("/x", b"")]), "neither manifest.json nor index.json"),
+        "broken.tar": (layer_tar([LayerFileEntry("/manifest.json", b'[{"Layers": []}]')]), "corrupt"),
+        "json.tar": (layer_tar([LayerFileEntry("/index.json", b"{")]), "corrupt"),
+        "hole.tar": (layer_tar([LayerFileEntry("/manifest.json", b'[{"Config": "c.json"}]')]), "does not contain it"),
     }
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         for name, (content, complaint) in cases.items():
@@ -356,7 +358,7 @@ async def test_an_image_is_built_on_another(
         CMD ls -ld $PWD; ls /srv/site; cat /srv/site/index.html /srv/greeting*
     """
     (tmp_path / "Dockerfile").write_text(recipe.replace("PINNED", pinned))
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
+    builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         build_args = ["BASE=toolbox", "TEXT=hi"]
         context, options = str(tmp_path), ["--label=a=b"]
@@ -374,9 +376,9 @@ async def test_an_image_is_built_on_another(
 @pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
 async def test_a_build_that_fails_leaves_nothing_mounted(shim: Node, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nRUN touch /a\nRUN false <<END\nEND")
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
+    builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
-        with pytest.raises(BuildError, match="Here-documents"):
+        with pytest.raises(ImageBuildError, match="Here-documents"):
             await builder.build(images, "built:1", tmp_path / "Dockerfile", str(tmp_path), [], [])
     left = mount_table.mount_points_under(str(tmp_path), mount_table.read())
     unmount_below(tmp_path)
@@ -389,7 +391,7 @@ async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
 ) -> None:
     monkeypatch.setattr(dockerfile_build, "MAX_DISK_USAGE", 0.0)
     (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nCMD true")
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
+    builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     buildah = ("buildah", f"--root={builder.directory}", f"--runroot={builder.run}")
     await asyncio.to_thread(subprocess.run, [*buildah, "from", "scratch"], check=True)
     async with open_images(f"unix://{shim.containerd_socket}") as images:
@@ -408,7 +410,7 @@ async def test_the_build_cache_is_bounded_and_can_be_pruned(
     (context := tmp_path / "context").mkdir()
     (context / "data").write_bytes(b"x" * 3_000_000)
     (context / "Dockerfile").write_text("FROM scratch\nCOPY data /")
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
+    builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         await builder.build(images, "cached:1", context / "Dockerfile", str(context), [], [])
         assert await asyncio.to_thread(builder.prune) > 2_000_000
@@ -423,7 +425,9 @@ async def test_shared_layers_survive_concurrent_removal(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = (
-        build_image(f"skiff.local/{name}:1", [[FileEntry("/shared", b"x")], [FileEntry(f"/{name}", b"")]], {}, "amd64")
+        build_image(
+            f"skiff.local/{name}:1", [[LayerFileEntry("/shared", b"x")], [LayerFileEntry(f"/{name}", b"")]], {}, "amd64"
+        )
         for name in ("old", "new")
     )
     (tmp_path / "new.tar").write_bytes(oci_archive(new))
@@ -439,24 +443,24 @@ async def test_shared_layers_survive_concurrent_removal(
         assert await images.load(str(tmp_path / "new.tar")) == ["skiff.local/new:1"]
 
 
-@pytest.mark.parametrize("own", [[], [[FileEntry("/own", b"")]]])
+@pytest.mark.parametrize("own", [[], [[LayerFileEntry("/own", b"")]]])
 async def test_layers_that_an_image_finds_unpacked_stay_when_their_old_image_is_removed(
-    shim: Node, monkeypatch: pytest.MonkeyPatch, own: list[list[FileEntry]]
+    shim: Node, monkeypatch: pytest.MonkeyPatch, own: list[list[LayerFileEntry]]
 ) -> None:
     """Without a layer of its own, the image would be there, and no container of it could ever be created."""
-    common = [FileEntry("/common", bytes(len(own)))]
+    common = [LayerFileEntry("/common", bytes(len(own)))]
     old = build_image("skiff.local/before:1", [common], {}, "amd64")
     new = build_image("skiff.local/after:1", [common, *own], {"Cmd": ["/common"]}, "amd64")
-    has_snapshot = Containerd.has_snapshot
+    has_snapshot = ContainerdClient.has_snapshot
 
-    async def and_then_removed(containerd: Containerd, key: str) -> bool:
+    async def and_then_removed(containerd: ContainerdClient, key: str) -> bool:
         exists = await has_snapshot(containerd, key)
         await images.remove(old.name)
         return exists
 
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         await images.load_built(old)
-        monkeypatch.setattr(Containerd, "has_snapshot", and_then_removed)
+        monkeypatch.setattr(ContainerdClient, "has_snapshot", and_then_removed)
         await images.load_built(new)
         (loaded,) = [image for image in await images.all() if new.name in image.tags]
         assert await has_snapshot(images._catalog._content._containerd, loaded.chain_id)
@@ -477,7 +481,7 @@ def _tagged_layout(image: BuiltImage, path: Path) -> None:
     index = json.loads(files["index.json"])
     index["manifests"][0]["annotations"] = {"org.opencontainers.image.ref.name": "v1.0-RC1"}
     files["index.json"] = encode_json(index)
-    path.write_bytes(layer_tar([FileEntry(name, data) for name, data in files.items()]))
+    path.write_bytes(layer_tar([LayerFileEntry(name, data) for name, data in files.items()]))
 
 
 def _copy(archive: tarfile.TarFile, target: Path, without: str) -> None:
@@ -512,8 +516,8 @@ async def test_a_removed_image_does_not_hurt_its_containers(shim: Node, registry
 
 
 async def test_loading_again_repairs_damaged_layers_and_blobs(shim: Node, tmp_path: Path) -> None:
-    files = [FileEntry("/damaged/emptied", b"one "), FileEntry("/damaged/flipped", b"two ")]
-    layers = [[*busybox_layer(), *files], [FileEntry("/damaged/missing", b"three")]]
+    files = [LayerFileEntry("/damaged/emptied", b"one "), LayerFileEntry("/damaged/flipped", b"two ")]
+    layers = [[*busybox_layer(), *files], [LayerFileEntry("/damaged/missing", b"three")]]
     command = ["/bin/sh", "-c", "/bin/busybox cat /damaged/*"]
     image = build_image("skiff.local/damaged:1", layers, {"Cmd": command}, "amd64")
     (tmp_path / "image.tar").write_bytes(oci_archive(image))

@@ -22,7 +22,7 @@ from websockets.uri import parse_uri
 
 from component_base.rpc import RpcError
 from serving.streaming.pipes import ConnectionPipe
-from serving.streaming.spdy_client import ClientSession
+from serving.streaming.spdy_client import SpdyClientSession
 from serving.streaming.spdy_session import SpdyStream
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.node import Node, until
@@ -35,7 +35,7 @@ Target = tuple[Node, str, str, cri.PodSandboxConfig]
 
 
 @asynccontextmanager
-async def spdy(url: str, version: str = V4) -> AsyncIterator[ClientSession]:
+async def spdy(url: str, version: str = V4) -> AsyncIterator[SpdyClientSession]:
     target = urlsplit(url)
     reader, writer = await asyncio.open_connection(target.hostname, target.port)
     writer.write(
@@ -44,7 +44,7 @@ async def spdy(url: str, version: str = V4) -> AsyncIterator[ClientSession]:
     )
     head = await reader.readuntil(b"\r\n\r\n")
     assert head.startswith(b"HTTP/1.1 101"), head
-    session = ClientSession(ConnectionPipe(reader, writer))
+    session = SpdyClientSession(ConnectionPipe(reader, writer))
     async with asyncio.TaskGroup() as group:
         reading = group.create_task(session.run())
         yield session
@@ -326,7 +326,7 @@ async def said_back(streams: dict[str, SpdyStream], line: bytes) -> bytes:
     return await reading
 
 
-async def forward(session: ClientSession, request: int, port: int) -> tuple[SpdyStream, SpdyStream]:
+async def forward(session: SpdyClientSession, request: int, port: int) -> tuple[SpdyStream, SpdyStream]:
     headers = {"port": str(port), "requestid": str(request)}
     error = await session.open({"streamtype": "error", **headers})
     await error.finish()
@@ -387,9 +387,9 @@ class MessagePipe:
 
 
 @asynccontextmanager
-async def tunnelled(url: str) -> AsyncIterator[ClientSession]:
+async def tunnelled(url: str) -> AsyncIterator[SpdyClientSession]:
     async with tunnel(url) as pipe, asyncio.TaskGroup() as group:
-        session = ClientSession(pipe)
+        session = SpdyClientSession(pipe)
         reading = group.create_task(session.run())
         yield session
         reading.cancel()

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rpc import ClientTls, RpcError
 from skiff_pb.etcd import rpc_pb2
 from tests.integration.ports import free_ports
@@ -36,7 +36,7 @@ class Credentials:
         ca = CertificateAuthority.create("etcd-ca")
         self.ca, self.certificate, self.key = directory / "ca.crt", directory / "pair.crt", directory / "pair.key"
         self.ca.write_bytes(ca.certificate_pem)
-        pair = ca.issue("member", ips=list(addresses), usages=Usage.SERVER | Usage.CLIENT)
+        pair = ca.issue("member", ips=list(addresses), usages=CertificateUsage.SERVER | CertificateUsage.CLIENT)
         pair.write(self.certificate, self.key)
 
     def flags(self) -> list[str]:

@@ -21,8 +21,8 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient, RangeResult
 from skiff.__main__ import root
-from skiff.cluster.config import plan, settings
-from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, Ports
+from skiff.cluster.config import component_processes, settings
+from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.pki import certificates
 from tests.integration.cluster_parts import ApiServer, start_apiserver
@@ -44,7 +44,7 @@ def running(layout: Layout) -> Iterator[None]:
     certificates.ensure(expected, layout, SystemClock())
     layout.run.mkdir(exist_ok=True)
     with (layout.state.parent / "log").open("ab") as log:
-        member = subprocess.Popen(plan.processes(expected, layout)[0].argv, stdout=log, stderr=log)
+        member = subprocess.Popen(component_processes.processes(expected, layout)[0].argv, stdout=log, stderr=log)
     try:
         yield
     finally:
@@ -130,7 +130,7 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
     client_port, peer_port, metrics_port = free_ports(3)
     first, second, file = Layout.of(tmp_path / "first"), Layout.of(tmp_path / "second"), tmp_path / "saved"
     flags = {"etcd.listen-metrics-urls": f"http://127.0.0.1:{metrics_port}"}
-    ports = Ports(etcd_client=client_port, etcd_peer=peer_port)
+    ports = ComponentPorts(etcd_client=client_port, etcd_peer=peer_port)
     settings.save(first.settings, ClusterSettings(node_name="a", node_ip="127.0.0.1", ports=ports, extra_config=flags))
     with running(first):
         seen = query_datastore(first, fill)

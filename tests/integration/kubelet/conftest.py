@@ -22,10 +22,10 @@ import pytest
 
 from component_base.clock import SystemClock
 from component_base.grpcio.channel import GrpcioChannel
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.cri.client import CriClient
-from kubelet.machine import read_machine_info
+from kubelet.machine_info import read_machine_info
 from kubelet.settings import KubeletSettings
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 
@@ -171,7 +171,7 @@ def runtime_socket(request: pytest.FixtureRequest) -> Path:
 class Kubelet:
     api: FakeApi
     events: RecordedEvents
-    agent: Agent
+    agent: KubeletAgent
 
     async def until(self, condition: Callable[[], bool], seconds: float = TIMEOUT) -> None:
         try:
@@ -195,7 +195,7 @@ async def kubelet(runtime_socket: Path, tmp_path: Path) -> AsyncIterator[Kubelet
         cluster_dns=("10.96.0.10",),
         cgroup_root="skifftestpods",
     )
-    agent = Agent(settings, api, runtime, events, clock, read_machine_info())
+    agent = KubeletAgent(settings, api, runtime, events, clock, read_machine_info())
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(work) for work in (agent.services.run(), agent.watch_pods(), agent.pleg.run())]
         tasks.append(group.create_task(agent.pod_workers.run_housekeeping()))

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from cri_shim.images.image_build import FileEntry, build_image
+from cri_shim.images.image_build import LayerFileEntry, build_image
 from kubelet.volumes import mounts
 from tests.integration.cri_shim.registry import started_registry
 from tests.integration.kubelet.conftest import Kubelet
@@ -34,7 +34,7 @@ async def test_private_image_requires_credentials(kubelet: Kubelet) -> None:
     api = kubelet.api
     async with started_registry(password=True) as registry:
         await registry.push(
-            build_image("app", [[FileEntry("/note", b"x")]], {"Cmd": ["/none"]}, "amd64"), "team/app", "1"
+            build_image("app", [[LayerFileEntry("/note", b"x")]], {"Cmd": ["/none"]}, "amd64"), "team/app", "1"
         )
         user, password = registry.auth or ("", "")
         auths = json.dumps({"auths": {registry.address: {"username": user, "password": password}}})

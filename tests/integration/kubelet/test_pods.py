@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kubelet.pod import from_object
+from kubelet.pod import pod_from_dict
 from kubelet.volumes.projected_credentials import TRUST_BUNDLES_PATH
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
@@ -333,7 +333,7 @@ async def test_restart_adopts_pods_and_removes_orphans(kubelet: Kubelet) -> None
     fleet = kubelet.agent.pod_workers
     fleet.workers.clear()
     uid = api.objects.pop(goes)["metadata"]["uid"]
-    fleet.on_change("uid-stays", from_object(api.objects[stays]))
+    fleet.on_change("uid-stays", pod_from_dict(api.objects[stays]))
     await fleet._clean_up_orphans()
     await kubelet.until(lambda: not (kubelet.agent.settings.root / "pods" / uid).exists())
     assert statuses(kubelet, stays)["a"]["containerID"] == before

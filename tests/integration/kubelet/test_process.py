@@ -16,7 +16,7 @@ import httpx
 import pytest
 import yaml
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from serving.http_server import HttpServer
 from tests.integration.kubelet.conftest import TIMEOUT
 from tests.integration.kubelet.served_api import ServedApi
@@ -49,7 +49,7 @@ class Running:
 def write_credentials(directory: Path, port: int) -> None:
     ca = CertificateAuthority.create("test")
     ca.key_pair().write(directory / "ca.crt", directory / "ca.key")
-    server = ca.issue("node-1", ips=["127.0.0.1"], usages=Usage.SERVER)
+    server = ca.issue("node-1", ips=["127.0.0.1"], usages=CertificateUsage.SERVER)
     server.write(directory / "server.crt", directory / "server.key")
     ca.issue("kube-apiserver-kubelet-client").write(directory / "client.crt", directory / "client.key")
     context = {"name": "c", "context": {"cluster": "c", "user": "u"}}

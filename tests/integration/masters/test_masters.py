@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster.membership import versions
+from skiff.cluster.membership import node_versions
 from tests.integration.masters.clients import cluster_settings, eventually, stored, written_meanwhile
 from tools.lab.hosts import Host, Lan, connect, disconnect
 
@@ -54,8 +54,8 @@ def test_nodes_discover_all_control_plane_nodes(masters: list[Host]) -> None:
 
 
 def test_each_notes_its_version_for_workers_that_are_upgraded_later(masters: list[Host]) -> None:
-    noted = {key: value for key, value in cluster_settings(masters[0]).items() if key.startswith(versions.PREFIX)}
-    assert noted == {f"{versions.PREFIX}{name}": versions.source_hash() for name in NAMES}
+    noted = {key: value for key, value in cluster_settings(masters[0]).items() if key.startswith(node_versions.PREFIX)}
+    assert noted == {f"{node_versions.PREFIX}{name}": node_versions.source_hash() for name in NAMES}
 
 
 def test_scheduled_backups_do_not_disrupt_components(masters: list[Host]) -> None:

@@ -12,12 +12,12 @@ import pytest
 import uvloop
 
 from component_base import tls_contexts
-from component_base.pki import CertificateAuthority, Usage
-from serving.http_server import HttpServer, HttpsServer, simple_app
+from component_base.pki import CertificateAuthority, CertificateUsage
+from serving.http_server import HttpServer, HttpsServer, asgi_app_from_handler
 from tests.waiting import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
-APP = simple_app(lambda *_: (200, b"ok", "text/plain"))
+APP = asgi_app_from_handler(lambda *_: (200, b"ok", "text/plain"))
 REQUEST = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
 
 
@@ -31,7 +31,7 @@ async def status(*address: Any, **more: Any) -> bytes:
 
 def test_clients_that_have_given_up_cost_no_handshake(run: Callable[..., None], tmp_path: Path) -> None:
     files, greeted = (tmp_path / "crt", tmp_path / "key"), list[str | None]()
-    CertificateAuthority.create("test").issue("a", usages=Usage.SERVER).write(*files)
+    CertificateAuthority.create("test").issue("a", usages=CertificateUsage.SERVER).write(*files)
 
     class Counting(HttpsServer):
         def _on_handshake(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:

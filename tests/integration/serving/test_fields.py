@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from serving.http1_protocol import MAX_HEAD_BYTES
 from serving.http_server import HttpServer
-from serving.protocol import MAX_HEAD_BYTES
 
 CHUNKED = b"POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n"
 

@@ -13,10 +13,10 @@ import pytest
 
 from apiserver import options
 from component_base.flags import FlagError, FlagSet
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from serving import component_flags
+from serving.http1_protocol import Http1Protocol
 from serving.http_server import HttpServer, HttpsServer
-from serving.protocol import Http1Protocol
 from tests.manual_clock import ManualClock
 
 
@@ -55,7 +55,7 @@ def authority(tmp_path: Path) -> CertificateAuthority:
 
 
 def write_server_pair(authority: CertificateAuthority, directory: Path, name: str = "localhost") -> None:
-    pair = authority.issue(name, dns=("localhost",), ips=("127.0.0.1",), usages=Usage.SERVER)
+    pair = authority.issue(name, dns=("localhost",), ips=("127.0.0.1",), usages=CertificateUsage.SERVER)
     pair.write(directory / "server.crt", directory / "server.key")
 
 
@@ -120,10 +120,10 @@ async def test_any_certificate_falls_back_to_strict_verification(
     authority: CertificateAuthority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, obstacle: str
 ) -> None:
     if obstacle == "newer Python":
-        monkeypatch.setattr("serving.any_certificate.NEWEST_PYTHON", (3, 10))
+        monkeypatch.setattr("serving.unverified_client_certs.NEWEST_PYTHON", (3, 10))
     elif obstacle == "wrong pointer":
         other = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        monkeypatch.setattr("serving.any_certificate.id", lambda context: id(other), raising=False)
+        monkeypatch.setattr("serving.unverified_client_certs.id", lambda context: id(other), raising=False)
     CertificateAuthority.create("other").issue("eve").write(tmp_path / "eve.crt", tmp_path / "eve.key")
     pair = tmp_path / "server.crt", tmp_path / "server.key"
     server = HttpsServer(App(), "127.0.0.1", 0, *pair, [tmp_path / "ca.crt"], any_certificate=True)
@@ -214,7 +214,7 @@ async def test_a_new_certificate_is_served_within_ten_seconds(
 async def test_sni_selects_certificate(authority: CertificateAuthority, tmp_path: Path) -> None:
     def pair(name: str) -> tuple[Path, Path]:
         files = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
-        authority.issue(name, dns=("k8s.example.com", "any.example.com"), usages=Usage.SERVER).write(*files)
+        authority.issue(name, dns=("k8s.example.com", "any.example.com"), usages=CertificateUsage.SERVER).write(*files)
         return files
 
     named = options.certificates_by_name(
@@ -419,7 +419,7 @@ async def test_client_can_read_response_during_upload(request_: bytes) -> None:
 
 
 async def test_body_draining_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("serving.protocol.LINGER_SECONDS", 0.05)
+    monkeypatch.setattr("serving.http1_protocol.LINGER_SECONDS", 0.05)
     server = HttpServer(App(), "127.0.0.1", 0)
     await server.start()
     try:

@@ -18,7 +18,7 @@ from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from kubeclient import connection_pool
 from kubeclient.connection_pool import ConnectionPool, StreamedResponse
 from kubeclient.http2_connection import Http2ClientConnection, Http2Response
@@ -37,7 +37,7 @@ class Site:
             CertificateAuthority.create("test"),
             (directory / "server.crt", directory / "server.key"),
         )
-        self._authority.issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*pair)
+        self._authority.issue("server", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(*pair)
         self.server = HttpsServer(self, "127.0.0.1", 0, *pair, max_http2_streams=streams)
         self.state = self.server.state
         self.scopes: list[Any] = []
@@ -383,7 +383,13 @@ async def test_a_client_is_closed_while_it_connects(site: Site, client: Connecti
 
 async def test_idle_connection_closes_without_garbage(client: ConnectionPool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection_pool, "IDLE_SECONDS", 0.05)
-    kinds = (http2.Http2Protocol, http2.RequestStream, http2_cycle.Http2Cycle, Http2ClientConnection, Http2Response)
+    kinds = (
+        http2.Http2Protocol,
+        http2.RequestStream,
+        http2_cycle.Http2RequestCycle,
+        Http2ClientConnection,
+        Http2Response,
+    )
     gc.collect()
     gc.disable()
     try:

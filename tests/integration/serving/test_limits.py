@@ -13,11 +13,11 @@ import pytest
 
 from component_base.http2 import connection as http2
 from component_base.http2.connection import encode_frame
-from component_base.http2.plain import PlainRequest, PlainResponse
+from component_base.http2.plain import NonGrpcRequest, NonGrpcResponse
 from component_base.http2.server import GrpcServer
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rpc import RpcService
-from serving import protocol
+from serving import http1_protocol
 from serving.http_server import HttpsServer
 from skiff_pb.etcd import rpc_pb2
 from tests.hostile.attacks import HTTP2_START, client_tls, http1_request, http2_request
@@ -46,7 +46,7 @@ class Rig:
         self.running += 1
         try:
             if (b"authorization", b"valid") in scope["headers"]:
-                protocol.mark_authenticated(scope)
+                http1_protocol.mark_authenticated(scope)
             word, end = scope["path"][1:], time.thread_time() + 0.004
             if word == "wait":
                 await asyncio.Event().wait()
@@ -79,7 +79,7 @@ class Rig:
 async def rig(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> AsyncIterator[Rig]:
     files = tmp_path / "crt", tmp_path / "key"
     CA.key_pair().write(tmp_path / "ca", tmp_path / "ca.key")
-    CA.issue("a", usages=Usage.SERVER).write(*files)
+    CA.issue("a", usages=CertificateUsage.SERVER).write(*files)
     created = Rig(files)
     await created.server.start()
     with created.stack:
@@ -279,8 +279,8 @@ async def test_expensive_requests_do_not_run_ahead_of_other_clients(rig: Rig) ->
 
 @pytest.mark.parametrize("credentials", [b"", TOKEN], ids=["anonymous", "authenticated"])
 async def test_a_grpc_port_sends_huge_responses_only_after_authentication(credentials: bytes) -> None:
-    async def huge(request: PlainRequest) -> PlainResponse:
-        return PlainResponse(200, "text/plain", bytes(20 * MB))
+    async def huge(request: NonGrpcRequest) -> NonGrpcResponse:
+        return NonGrpcResponse(200, "text/plain", bytes(20 * MB))
 
     host = GrpcServer([RpcService(rpc_pb2.DESCRIPTOR.services_by_name["KV"], object())], http_handler=huge)
     host.authenticates = lambda headers: headers.get("authorization") == "valid"

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from serving.http_server import HttpsServer
 from tests.waiting import SECONDS, eventually
 
@@ -59,7 +59,7 @@ class Rig:
 @pytest.fixture(params=[asyncio.SelectorEventLoop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
 def rig(request: pytest.FixtureRequest, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> Iterator[Rig]:
     files = tmp_path / "crt", tmp_path / "key"
-    CertificateAuthority.create("test").issue("a", usages=Usage.SERVER).write(*files)
+    CertificateAuthority.create("test").issue("a", usages=CertificateUsage.SERVER).write(*files)
     rig = Rig(request.param(), files)
     (thread := threading.Thread(target=rig.loop.run_forever, daemon=True)).start()
     rig.do(rig.server.start)

@@ -15,7 +15,7 @@ from typing import Any
 
 import httpx
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.integration.ports import free_port
 
 #: Enough for a very busy machine.
@@ -87,7 +87,7 @@ class Environment:
         directory.mkdir(exist_ok=True)
         server, clients = CertificateAuthority.create("envtest"), CertificateAuthority.create("envtest")
         if not (directory / "apiserver.crt").exists():
-            pair = server.issue("localhost", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER)
+            pair = server.issue("localhost", dns=["localhost"], ips=["127.0.0.1"], usages=CertificateUsage.SERVER)
             pair.write(directory / "apiserver.crt", directory / "apiserver.key")
             server.key_pair().write(directory / "sa-signer.crt", directory / "sa-signer.key")
         (directory / "client-cert-auth-ca.crt").write_bytes(clients.certificate_pem)

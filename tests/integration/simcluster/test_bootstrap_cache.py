@@ -12,13 +12,13 @@ from simcluster import bootstrap_cache as keeping
 from simcluster.bootstrap_cache import BootstrapCache
 from simcluster.clock import ClusterClock
 from simcluster.control_plane import ControlPlane
-from simcluster.memory_transport import ClusterLoop
+from simcluster.memory_transport import ForkableEventLoop
 from simcluster.store import STORE
 
 
 def start(directory: Path, later: float, kept: BootstrapCache | None) -> tuple[ControlPlane, dict[bytes, bytes]]:
     """A new control plane, and its store's content."""
-    loop = ClusterLoop()
+    loop = ForkableEventLoop()
     clock = ClusterClock(loop)
     clock.shift(later)
     plane = ControlPlane(directory, clock, kept)

@@ -16,7 +16,7 @@ from apimachinery import Obj
 from kubeclient.certificate_request import CLIENT_SIGNER, CertificateSubject, build_csr
 from kubeclient.rest import MERGE_PATCH
 from skiff.ctl.__main__ import run
-from skiff.ctl.client import Client
+from skiff.ctl.client import CliRestClient
 from skiff.testing import Cluster
 
 WEB = """
@@ -329,9 +329,9 @@ def test_fields_that_are_set(cluster: Cluster, tmp_path: Path, capsys: pytest.Ca
 def test_others_may_write_while_server_side_apply_takes_over(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    patch, others = Client.patch, iter("xy")
+    patch, others = CliRestClient.patch, iter("xy")
 
-    async def late(self: Client, path: str, body: Any, content_type: str, *more: Any) -> Obj:
+    async def late(self: CliRestClient, path: str, body: Any, content_type: str, *more: Any) -> Obj:
         if content_type == MERGE_PATCH and (other := next(others, "")):
             cluster.patch("configmap/map", {"data": {other: other}})
         return await patch(self, path, body, content_type, *more)
@@ -340,7 +340,7 @@ def test_others_may_write_while_server_side_apply_takes_over(
     file.write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: map}, data: {a: A, b: B}}")
     assert run(["apply", "-f", str(file)]) == 0
     file.write_text(file.read_text().replace("a: A, ", ""))
-    monkeypatch.setattr(Client, "patch", late)
+    monkeypatch.setattr(CliRestClient, "patch", late)
     assert run(["apply", "--server-side", "-f", str(file)]) == 0
     assert (cluster.get("configmap/map") or {})["data"] == {"b": "B", "x": "x", "y": "y"}
 

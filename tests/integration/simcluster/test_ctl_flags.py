@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from skiff.ctl.__main__ import run
-from skiff.ctl.client import Client
+from skiff.ctl.client import CliRestClient
 from skiff.testing import Cluster
 from tests.integration.simcluster.test_pod_failures import pod
 
@@ -59,7 +59,7 @@ def test_run_does_not_pass_over_expose(cluster: Cluster) -> None:
 def test_logs_of_a_kubelet_that_is_not_trusted(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.create(pod("web", logs="hello\n"))
     cluster.wait("pod/web", "Ready")
-    with mock.patch.object(Client, "stream", autospec=True, side_effect=Client.stream) as stream:
+    with mock.patch.object(CliRestClient, "stream", autospec=True, side_effect=CliRestClient.stream) as stream:
         assert run(["logs", "web", "--insecure-skip-tls-verify-backend", "--prefix"]) == 0
     assert capsys.readouterr().out == "[pod/web/main] hello\n"
     assert stream.call_args.args[2] == {"container": "main", "insecureSkipTLSVerifyBackend": "true"}

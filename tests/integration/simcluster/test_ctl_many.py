@@ -10,9 +10,9 @@ from apimachinery.schema import yaml_body
 from kinds.podspec import resources
 from skiff.ctl import targets
 from skiff.ctl.__main__ import run
-from skiff.ctl.client import Client
+from skiff.ctl.client import CliRestClient
 from skiff.ctl.failures import CommandError
-from skiff.ctl.manifests import parse_documents
+from skiff.ctl.manifest_loader import parse_documents
 from skiff.testing import Cluster
 from tests.integration.simcluster.test_ctl_waiting import MAP, SHIP, SHIPS
 
@@ -99,14 +99,14 @@ def test_describe_takes_a_custom_kind_with_a_usual_name(cluster: Cluster) -> Non
 
 
 def test_nodes_may_change_before_their_taint(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    patch = Client.patch
+    patch = CliRestClient.patch
 
-    async def slowly(self: Client, *more: Any) -> Obj:
+    async def slowly(self: CliRestClient, *more: Any) -> Obj:
         cluster.patch("node/node-2", {"metadata": {"labels": {"a": "b"}}})
         return await patch(self, *more)
 
     cluster.add_nodes(1)
-    monkeypatch.setattr(Client, "patch", slowly)
+    monkeypatch.setattr(CliRestClient, "patch", slowly)
     assert recorded_verbs(cluster, "taint nodes --all a:NoSchedule", "nodes").count("patch") == 2
 
 

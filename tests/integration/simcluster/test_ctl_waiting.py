@@ -14,7 +14,7 @@ import pytest
 from apimachinery import Obj
 from kubeclient.rest import WatchEvent
 from skiff.ctl.__main__ import run
-from skiff.ctl.client import Client
+from skiff.ctl.client import CliRestClient
 from skiff.testing import Cluster
 
 MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "map"}}
@@ -53,16 +53,16 @@ def test_waiting_outlasts_a_restart_of_the_apiserver(
         raise httpx.ReadError("lost")
 
     cluster.apply(MAP)
-    monkeypatch.setattr(Client, "watch", broken)
+    monkeypatch.setattr(CliRestClient, "watch", broken)
     assert run(["wait", "configmap/map", "--for=jsonpath={.data.a}=b"]) == 0
 
 
 def test_an_object_whose_kind_was_deleted_with_it_is_gone(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    delete = Client.delete
+    delete = CliRestClient.delete
 
-    async def slowly(self: Client, path: str, *more: Any) -> Obj:
+    async def slowly(self: CliRestClient, path: str, *more: Any) -> Obj:
         response = await delete(self, path, *more)
         cluster.wait_until_idle()
         return response
@@ -70,7 +70,7 @@ def test_an_object_whose_kind_was_deleted_with_it_is_gone(
     file = tmp_path / "all.yaml"
     file.write_text(f"{SHIP}---{SHIPS}")
     cluster.apply(SHIPS, SHIP)
-    monkeypatch.setattr(Client, "delete", slowly)
+    monkeypatch.setattr(CliRestClient, "delete", slowly)
     assert run(["delete", "-f", str(file)]) == 0
 
 
@@ -122,20 +122,20 @@ def test_port_forward_exits_with_pod(cluster: Cluster) -> None:
 def test_events_that_are_followed_are_complete_and_of_the_wanted_type(
     output: str, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    get, watch, meanwhile = Client.get, Client.watch, ["Meanwhile"]
+    get, watch, meanwhile = CliRestClient.get, CliRestClient.watch, ["Meanwhile"]
 
     def happen(reason: str, type_: str) -> None:
         about = {"kind": "Pod", "name": "web", "namespace": cluster.namespace}
         head = {"apiVersion": "v1", "kind": "Event", "metadata": {"generateName": "web-"}}
         cluster.create({**head, "involvedObject": about, "reason": reason, "type": type_})
 
-    async def then_one_more(self: Client, path: str, *more: Any) -> Obj:
+    async def then_one_more(self: CliRestClient, path: str, *more: Any) -> Obj:
         response = await get(self, path, *more)
         if path.endswith("/events") and meanwhile:
             happen(meanwhile.pop(), "Warning")
         return response
 
-    async def until_the_last(self: Client, *more: Any) -> AsyncIterator[WatchEvent]:
+    async def until_the_last(self: CliRestClient, *more: Any) -> AsyncIterator[WatchEvent]:
         happen("Harmless", "Normal")
         happen("Last", "Warning")
         async for event in watch(self, *more):
@@ -143,7 +143,7 @@ def test_events_that_are_followed_are_complete_and_of_the_wanted_type(
             if b"Last" in event.object:
                 raise click.Abort
 
-    monkeypatch.setattr(Client, "get", then_one_more)
-    monkeypatch.setattr(Client, "watch", until_the_last)
+    monkeypatch.setattr(CliRestClient, "get", then_one_more)
+    monkeypatch.setattr(CliRestClient, "watch", until_the_last)
     run(["events", "--types=warning", "--watch", f"--output={output}"])
     assert re.findall("Meanwhile|Harmless|Last", capsys.readouterr().out) == ["Meanwhile", "Last"]

@@ -16,7 +16,7 @@ import httpx
 import pytest
 
 from apimachinery import protobuf
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.integration.ports import free_port
 from tests.integration.simcluster.go_envtest import Environment, is_healthy
 from tests.integration.simcluster.test_service_accounts import RBAC
@@ -214,7 +214,7 @@ def test_javas_kube_api_test_starts_both_at_once(programs: Path, tmp_path: Path)
     """Its flags, in its form. The source is junit/kube-api-test of fabric8's kubernetes-client (7)."""
     port, store, peers = free_port(), free_port(), free_port()
     ca, key = CertificateAuthority.create("kubernetes"), tmp_path / "apiserver.key"
-    ca.issue("localhost", dns=["localhost"], usages=Usage.SERVER).write(tmp_path / "apiserver.crt", key)
+    ca.issue("localhost", dns=["localhost"], usages=CertificateUsage.SERVER).write(tmp_path / "apiserver.crt", key)
     ca.key_pair().write(tmp_path / "client.crt", tmp_path / "client.key")
     apiserver = f"""--cert-dir {tmp_path} --secure-port {port} --etcd-servers http://0.0.0.0:{store}
         --authorization-mode RBAC --service-account-issuer https://localhost

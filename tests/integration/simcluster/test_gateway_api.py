@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from controller_manager.gateway.addresses import generated_name
+from controller_manager.gateway.addresses import gateway_resource_name
 from kubeclient.contracts.routes import (
     NAMESPACE,
     RouteBackend,
     RouteRule,
     VirtualHost,
     WeightedBackend,
-    unpack,
+    decode_routes_secret,
 )
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
@@ -76,11 +76,11 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     assert cluster.wait("gateway/front", "Accepted") is not None
     cluster.advance_clock(seconds=2)  # statuses come a second after what they tell of
     cluster.wait_until_idle()
-    name = f"secret/{generated_name('default/front')}"
-    service = f"service/{generated_name('default/front')}"  # with an address pool, each Gateway has its own
+    name = f"secret/{gateway_resource_name('default/front')}"
+    service = f"service/{gateway_resource_name('default/front')}"  # with an address pool, each Gateway has its own
     published = cluster.get(name, NAMESPACE)
     assert published is not None
-    (listener,) = unpack(published["data"]).listeners
+    (listener,) = decode_routes_secret(published["data"]).listeners
     rule = RouteRule(shares=(WeightedBackend(RouteBackend("default", "web")),))
     (port,) = (cluster.get(service, NAMESPACE) or {})["spec"]["ports"]
     assert (listener.port, listener.sites) == (port["targetPort"], (VirtualHost("a.example", (rule,)),))

@@ -29,7 +29,7 @@ from serving import request_head_cache
 from simcluster import clock as clocks
 from simcluster.clock import ClusterClock
 from simcluster.control_plane import ControlPlane
-from simcluster.memory_transport import ClusterLoop
+from simcluster.memory_transport import ForkableEventLoop
 
 # What has a limit is full from the first round on.
 events.MAX_CACHE_ENTRIES = request_head_cache.MAX_CACHED_HEADS = clocks.MAX_TRACKED_DURATIONS = 1
@@ -57,7 +57,7 @@ async def main(folder):
 
 
 with tempfile.TemporaryDirectory() as folder:
-    loop = ClusterLoop()
+    loop = ForkableEventLoop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(main(Path(folder)))
     os._exit(0)  # without waiting for tasks that run for ever

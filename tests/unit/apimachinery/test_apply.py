@@ -520,7 +520,7 @@ def test_sets_of_fields() -> None:
     assert fieldset.without_prefixes(a, {"f:x": {}}) == {"f:z": {}}
     assert [
         fieldset.format_path(path)
-        for path in fieldset.paths({"f:l": {'k:{"a":1,"b":"c"}': {}, 'v:"d"': {}, "i:3": {}}})
+        for path in fieldset.member_paths({"f:l": {'k:{"a":1,"b":"c"}': {}, 'v:"d"': {}, "i:3": {}}})
     ] == [".l[3]", '.l[a=1,b="c"]', '.l[="d"]']
     with pytest.raises(ValueError, match="invalid fieldsV1"):
         fieldset.parse({"x": {}})
@@ -554,8 +554,8 @@ def test_json_like_body_may_be_yaml() -> None:
 
 
 def test_status_manager_sorts_before_object_manager() -> None:
-    managers = [managed_fields.Manager("c", "Apply", "", subresource) for subresource in ("", "status")] + [
-        managed_fields.Manager("b", "Update", "v1", "")
+    managers = [managed_fields.FieldManagerKey("c", "Apply", "", subresource) for subresource in ("", "status")] + [
+        managed_fields.FieldManagerKey("b", "Update", "v1", "")
     ]
     assert [str(manager) for manager in sorted(managers, key=managed_fields.manager_sort_key)] == [
         '"b" using v1',

@@ -16,7 +16,7 @@ from apimachinery.patch import managed_fields, structured_merge
 from apimachinery.patch.apply import apply
 from apimachinery.patch.last_applied import ANNOTATION
 from apimachinery.resources import ResourceInfo
-from kinds.custom.version import CustomVersion
+from kinds.custom.crd_version import CustomResourceVersion
 from kinds.resources import require
 
 T1, T2 = "2026-01-01T00:00:01Z", "2026-01-01T00:00:02Z"
@@ -27,9 +27,9 @@ SET: Obj = {**TEXTS, "x-kubernetes-list-type": "set"}
 def things(*parts: Obj) -> list[ResourceInfo]:
     """The versions v1, v2, … of a custom kind, each with its own schema of `spec.part`."""
 
-    def version(name: str, part: Obj) -> CustomVersion:
+    def version(name: str, part: Obj) -> CustomResourceVersion:
         root = {"type": "object", "properties": {"spec": {"type": "object", "properties": {"part": part}}}}
-        return CustomVersion("example.com", "Thing", {"name": name}, lambda: root, "1")
+        return CustomResourceVersion("example.com", "Thing", {"name": name}, lambda: root, "1")
 
     versions = {f"v{n}": version(f"v{n}", part) for n, part in enumerate(parts, 1)}
     for version_info in versions.values():

@@ -109,10 +109,10 @@ def test_the_bytes_are_upstreams() -> None:
 
 def test_zero_values_which_go_always_sends_are_left_out_again() -> None:
     spec = (
-        wire.length_field(3, b"") + wire.length_field(10, b"") + wire.number_field(11, 0)
+        wire.encode_bytes_field(3, b"") + wire.encode_bytes_field(10, b"") + wire.encode_varint_field(11, 0)
     )  # restartPolicy, nodeName, hostNetwork
-    data = protobuf.close_envelope(
-        "v1", "Pod", wire.length_field(1, wire.length_field(8, b"")) + wire.length_field(2, spec)
+    data = protobuf.wrap_in_envelope(
+        "v1", "Pod", wire.encode_bytes_field(1, wire.encode_bytes_field(8, b"")) + wire.encode_bytes_field(2, spec)
     )
     empty = {"metadata": {}, "spec": {"containers": None}, "status": {}}
     assert protobuf.decode(data) == {"apiVersion": "v1", "kind": "Pod", **empty}
@@ -136,7 +136,7 @@ def test_lists_and_watches() -> None:
     assert [item["metadata"]["name"] for item in got["items"]] == ["a", "b"]
     frame = protobuf.watch_frame("ADDED", protobuf.encode(POD))
     assert int.from_bytes(frame[:4], "big") == len(frame) - 4
-    event = {number: frame[at:to] for number, _, at, to in wire.fields(frame, 4, len(frame))}
+    event = {number: frame[at:to] for number, _, at, to in wire.iter_wire_fields(frame, 4, len(frame))}
     assert event[1] == b"ADDED"
     assert protobuf.decode(event[2][event[2].index(b"k8s\x00") :]) == POD
 
@@ -164,16 +164,19 @@ def test_corrupt_bytes_are_rejected() -> None:
 @pytest.mark.parametrize(
     ("way", "wrong"),
     [
-        ((2, 1, 4), wire.number_field(1, 1) + wire.number_field(3, 5)),  # a number as the name of a targetPort
-        ((2, 1, 4), wire.length_field(2, b"80")),
-        ((1, 8), wire.length_field(1, b"noon")),  # a creationTimestamp
+        (
+            (2, 1, 4),
+            wire.encode_varint_field(1, 1) + wire.encode_varint_field(3, 5),
+        ),  # a number as the name of a targetPort
+        ((2, 1, 4), wire.encode_bytes_field(2, b"80")),
+        ((1, 8), wire.encode_bytes_field(1, b"noon")),  # a creationTimestamp
     ],
 )
 def test_parts_of_ports_and_times_must_have_their_wire_types(way: tuple[int, ...], wrong: bytes) -> None:
     for number in reversed(way):
-        wrong = wire.length_field(number, wrong)
+        wrong = wire.encode_bytes_field(number, wrong)
     with pytest.raises(protobuf.WireError, match="wrong wireType"):
-        protobuf.decode(protobuf.close_envelope("v1", "Service", wrong))
+        protobuf.decode(protobuf.wrap_in_envelope("v1", "Service", wrong))
 
 
 def test_senders_of_equal_specs_each_get_their_own() -> None:
@@ -186,10 +189,12 @@ def test_senders_of_equal_specs_each_get_their_own() -> None:
 def test_endless_nesting_is_rejected() -> None:
     schema = b""
     for _ in range(3000):
-        schema = wire.length_field(28, schema)
-    message = wire.length_field(2, wire.length_field(7, wire.length_field(4, wire.length_field(1, schema))))
+        schema = wire.encode_bytes_field(28, schema)
+    message = wire.encode_bytes_field(
+        2, wire.encode_bytes_field(7, wire.encode_bytes_field(4, wire.encode_bytes_field(1, schema)))
+    )
     with pytest.raises(protobuf.WireError, match="exceeded max depth"):
-        protobuf.decode(protobuf.close_envelope("apiextensions.k8s.io/v1", "CustomResourceDefinition", message))
+        protobuf.decode(protobuf.wrap_in_envelope("apiextensions.k8s.io/v1", "CustomResourceDefinition", message))
 
 
 @pytest.mark.parametrize("bits", range(1, 64))

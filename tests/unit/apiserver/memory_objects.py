@@ -10,7 +10,7 @@ from typing import Any
 
 from apimachinery import Obj, errors, timestamps
 from apimachinery.resources import ResourceInfo
-from apiserver.interfaces import Objects
+from apiserver.interfaces import InternalObjectClient
 from component_base.clock import Clock
 from kinds.resources import find
 from tests.manual_clock import ManualClock
@@ -25,7 +25,7 @@ def info(plural: str, group: str = "", version: str = "v1") -> ResourceInfo:
     return found
 
 
-class MemoryObjects(Objects):
+class MemoryObjects(InternalObjectClient):
     """`hidden` has the objects that the cache has not seen yet: only get_latest finds them."""
 
     def __init__(self, clock: Clock | None = None) -> None:

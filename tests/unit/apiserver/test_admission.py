@@ -17,7 +17,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apiserver.admission import options as admission
-from apiserver.admission.chain import Chain, Plugin, PluginDependencies
+from apiserver.admission.chain import AdmissionChain, Plugin, PluginDependencies
 from apiserver.authz import modes as authz
 from apiserver.catalog import Catalog
 from apiserver.interfaces import AdmissionRequest, Operation, User
@@ -45,7 +45,7 @@ def parts(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo
     )
 
 
-def build(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo] = ()) -> Chain:
+def build(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo] = ()) -> AdmissionChain:
     created = parts(objects, *arguments, custom=custom)
     assert isinstance(created.authorizer, authz.UnionAuthorizer)
     return admission.build(created, created.authorizer.rbac)
@@ -60,7 +60,7 @@ def objects() -> MemoryObjects:
 
 
 @pytest.fixture
-def chain(objects: MemoryObjects) -> Chain:
+def chain(objects: MemoryObjects) -> AdmissionChain:
     return build(objects)
 
 
@@ -84,24 +84,26 @@ def pod(name: str = "p", metadata: Mapping[str, Any] | None = None, **spec: Any)
     return {"metadata": {"name": name, "namespace": "web", **(metadata or {})}, "spec": spec}
 
 
-async def admit(chain: Chain, asked: AdmissionRequest) -> Obj:
+async def admit(chain: AdmissionChain, asked: AdmissionRequest) -> Obj:
     await chain.mutate(asked)
     await chain.validate(asked)
     return asked.obj or {}
 
 
-async def expect_rejection(chain: Chain, asked: AdmissionRequest) -> StatusError:
+async def expect_rejection(chain: AdmissionChain, asked: AdmissionRequest) -> StatusError:
     with pytest.raises(StatusError) as caught:
         await admit(chain, asked)
     return caught.value
 
 
 class TestNamespaceLifecycle:
-    async def test_create_in_missing_namespace_is_denied(self, chain: Chain) -> None:
+    async def test_create_in_missing_namespace_is_denied(self, chain: AdmissionChain) -> None:
         error = await expect_rejection(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="none"))
         assert (error.code, error.message) == (404, 'namespaces "none" not found')
 
-    async def test_create_is_denied_in_terminating_namespace(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_create_is_denied_in_terminating_namespace(
+        self, objects: MemoryObjects, chain: AdmissionChain
+    ) -> None:
         objects.put("namespaces", "old", status={"phase": "Terminating"})
         error = await expect_rejection(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="old"))
         assert error.code == 403
@@ -116,18 +118,22 @@ class TestNamespaceLifecycle:
             }
         ]
 
-    async def test_terminating_namespace_allows_update_and_delete(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_terminating_namespace_allows_update_and_delete(
+        self, objects: MemoryObjects, chain: AdmissionChain
+    ) -> None:
         objects.put("namespaces", "old", status={"phase": "Terminating"})
         obj = {"metadata": {"name": "c"}}
         await admit(chain, request("configmaps", obj, operation=Operation.UPDATE, old=obj, namespace="old"))
         await admit(chain, request("configmaps", None, operation=Operation.DELETE, old=obj, namespace="old"))
         await admit(chain, request("configmaps", obj, operation=Operation.UPDATE, old=obj, namespace="gone"))
 
-    async def test_a_namespace_that_the_cache_has_not_seen(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_a_namespace_that_the_cache_has_not_seen(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         objects.hidden = {"web"}
         await admit(chain, request("configmaps", {"metadata": {"name": "c"}}))
 
-    async def test_after_a_deletion_the_cache_is_not_believed(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_after_a_deletion_the_cache_is_not_believed(
+        self, objects: MemoryObjects, chain: AdmissionChain
+    ) -> None:
         namespace = {"metadata": {"name": "web"}}
         await admit(chain, request("namespaces", None, operation=Operation.DELETE, old=namespace, namespace=""))
         objects.get = lambda *_: {"metadata": {"name": "web"}, "status": {"phase": "Active"}}  # type: ignore[method-assign]
@@ -135,14 +141,14 @@ class TestNamespaceLifecycle:
         error = await expect_rejection(chain, request("configmaps", {"metadata": {"name": "c"}}))
         assert error.code == 403
 
-    async def test_the_deletion_of_another_costs_no_look(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_the_deletion_of_another_costs_no_look(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         other = {"metadata": {"name": "other"}}
         await admit(chain, request("namespaces", None, operation=Operation.DELETE, old=other, namespace=""))
         objects.get = lambda *_: pytest.fail("its phase is known")  # type: ignore[method-assign]
         await admit(chain, request("configmaps", {"metadata": {"name": "c"}}))
 
     @pytest.mark.parametrize("name", ["default", "kube-system", "kube-public"])
-    async def test_system_namespaces_cannot_be_deleted(self, chain: Chain, name: str) -> None:
+    async def test_system_namespaces_cannot_be_deleted(self, chain: AdmissionChain, name: str) -> None:
         old = {"metadata": {"name": name}}
         error = await expect_rejection(
             chain, request("namespaces", None, operation=Operation.DELETE, old=old, namespace="")
@@ -151,7 +157,9 @@ class TestNamespaceLifecycle:
 
 
 class TestServiceAccount:
-    async def test_a_pod_gets_account_token_and_pull_secrets(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_a_pod_gets_account_token_and_pull_secrets(
+        self, objects: MemoryObjects, chain: AdmissionChain
+    ) -> None:
         objects.put("serviceaccounts", "default", "web", imagePullSecrets=[{"name": "registry"}])
         created = await admit(chain, request("pods", pod(initContainers=[{"name": "i"}])))
         spec = created["spec"]
@@ -184,7 +192,7 @@ class TestServiceAccount:
         [(None, None, True), (False, None, False), (True, False, False), (False, True, True)],
     )
     async def test_pod_setting_overrides_service_account(
-        self, objects: MemoryObjects, chain: Chain, of_account: bool | None, of_pod: bool | None, mounted: bool
+        self, objects: MemoryObjects, chain: AdmissionChain, of_account: bool | None, of_pod: bool | None, mounted: bool
     ) -> None:
         account: Obj = {} if of_account is None else {"automountServiceAccountToken": of_account}
         objects.put("serviceaccounts", "default", "web", **account)
@@ -192,13 +200,13 @@ class TestServiceAccount:
         created = await admit(chain, request("pods", pod(**spec)))
         assert bool(created["spec"].get("volumes")) is mounted
 
-    async def test_an_account_must_exist(self, chain: Chain) -> None:
+    async def test_an_account_must_exist(self, chain: AdmissionChain) -> None:
         error = await expect_rejection(chain, request("pods", pod(serviceAccountName="ghost")))
         assert error.message == (
             'pods "p" is forbidden: error looking up service account web/ghost: serviceaccount "ghost" not found'
         )
 
-    async def test_the_default_account_is_waited_for(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_the_default_account_is_waited_for(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         await objects.delete(info("serviceaccounts"), "web", "default")
         requested = request("pods", pod())
         waiting = asyncio.ensure_future(chain.mutate(requested))
@@ -213,7 +221,7 @@ class TestServiceAccount:
         assert requested.obj is not None
         assert requested.obj["spec"]["serviceAccountName"] == "default"
 
-    async def test_secrets_may_be_limited(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_secrets_may_be_limited(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         annotations = {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
         objects.put("serviceaccounts", "default", "web", metadata=annotations, secrets=[{"name": "ok"}])
         await admit(chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "ok"}}])))
@@ -230,7 +238,7 @@ class TestServiceAccount:
         ):
             assert "does not reference the secrets no" in (await expect_rejection(chain, denied)).message
 
-    async def test_mirror_pods_reach_nothing(self, chain: Chain) -> None:
+    async def test_mirror_pods_reach_nothing(self, chain: AdmissionChain) -> None:
         mirror = {"annotations": {"kubernetes.io/config.mirror": "x"}}
         created = await admit(chain, request("pods", pod(metadata=mirror)))
         assert "volumes" not in created["spec"]
@@ -239,7 +247,7 @@ class TestServiceAccount:
 
 
 class TestPriority:
-    async def test_priority_comes_from_class(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_priority_comes_from_class(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         group = "scheduling.k8s.io"
         objects.put("priorityclasses", "high", group=group, value=1000, preemptionPolicy="Never")
         spec = (await admit(chain, request("pods", pod(priorityClassName="high"))))["spec"]
@@ -251,7 +259,7 @@ class TestPriority:
         spec = (await admit(chain, request("pods", pod())))["spec"]
         assert (spec["priority"], spec["priorityClassName"]) == (5, "usual")
 
-    async def test_explicit_priority_is_denied(self, chain: Chain) -> None:
+    async def test_explicit_priority_is_denied(self, chain: AdmissionChain) -> None:
         error = await expect_rejection(chain, request("pods", pod(priority=7)))
         assert "the integer value of priority (7) must not be provided in pod spec" in error.message
         error = await expect_rejection(chain, request("pods", pod(preemptionPolicy="")))
@@ -259,7 +267,7 @@ class TestPriority:
         error = await expect_rejection(chain, request("pods", pod(priorityClassName="none")))
         assert error.message.endswith("no PriorityClass with name none was found")
 
-    async def test_only_one_default_priority_class(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_only_one_default_priority_class(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         group = "scheduling.k8s.io"
         objects.put("priorityclasses", "usual", group=group, value=5, globalDefault=True)
         second = {"metadata": {"name": "second"}, "value": 6, "globalDefault": True}
@@ -267,7 +275,7 @@ class TestPriority:
         assert error.message.endswith("PriorityClass usual is already marked as default. Only one default can exist")
 
 
-async def test_pods_stay_five_minutes_on_failing_nodes(chain: Chain) -> None:
+async def test_pods_stay_five_minutes_on_failing_nodes(chain: AdmissionChain) -> None:
     own = {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"}
     spec = (await admit(chain, request("pods", pod(tolerations=[own]))))["spec"]
     assert spec["tolerations"] == [
@@ -283,7 +291,7 @@ async def test_pods_stay_five_minutes_on_failing_nodes(chain: Chain) -> None:
     assert (await admit(chain, request("pods", pod(tolerations=everything))))["spec"]["tolerations"] == everything
 
 
-async def test_default_classes_and_finalizers(objects: MemoryObjects, chain: Chain) -> None:
+async def test_default_classes_and_finalizers(objects: MemoryObjects, chain: AdmissionChain) -> None:
     marked = {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
     objects.put("storageclasses", "fast", group="storage.k8s.io", metadata=marked)
     claim = await admit(chain, request("persistentvolumeclaims", {"metadata": {"name": "c"}, "spec": {}}))
@@ -293,7 +301,7 @@ async def test_default_classes_and_finalizers(objects: MemoryObjects, chain: Cha
     assert (await admit(chain, request("persistentvolumeclaims", none)))["spec"]["storageClassName"] == ""
 
 
-async def test_nodes_begin_not_ready(chain: Chain) -> None:
+async def test_nodes_begin_not_ready(chain: AdmissionChain) -> None:
     node = await admit(chain, request("nodes", {"metadata": {"name": "n1"}}, namespace=""))
     assert node["spec"]["taints"] == [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]
 
@@ -309,19 +317,19 @@ class TestNodeRestriction:
     def node(self, name: str = "n1", **labels: str) -> Obj:
         return {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, **labels}}, "spec": {}}
 
-    async def why(self, chain: Chain, asked: AdmissionRequest) -> str:
+    async def why(self, chain: AdmissionChain, asked: AdmissionRequest) -> str:
         asked.user = NODE
         return (await expect_rejection(chain, asked)).message.partition(" is forbidden: ")[2]
 
-    async def test_registers_itself(self, chain: Chain) -> None:
+    async def test_registers_itself(self, chain: AdmissionChain) -> None:
         requested = request("nodes", self.node(), namespace="", user=NODE)
         assert (await admit(chain, requested))["spec"]["taints"]
 
-    async def test_writes_no_other_node(self, chain: Chain) -> None:
+    async def test_writes_no_other_node(self, chain: AdmissionChain) -> None:
         requested = request("nodes", self.node("n2"), namespace="")
         assert await self.why(chain, requested) == 'node "n1" is not allowed to modify node "n2"'
 
-    async def test_does_not_steer_work_to_itself(self, chain: Chain) -> None:
+    async def test_does_not_steer_work_to_itself(self, chain: AdmissionChain) -> None:
         labels = {"node-role.kubernetes.io/control-plane": "", "node-restriction.kubernetes.io/x": "1"}
         requested = request("nodes", self.node("n1", **labels), namespace="")
         assert await self.why(chain, requested) == (
@@ -334,13 +342,13 @@ class TestNodeRestriction:
         requested = request("nodes", new, old=old, operation=Operation.UPDATE, namespace="")
         assert await self.why(chain, requested) == 'node "n1" is not allowed to modify taints'
 
-    async def test_cannot_change_its_owner_references(self, chain: Chain) -> None:
+    async def test_cannot_change_its_owner_references(self, chain: AdmissionChain) -> None:
         new = self.node()
         new["metadata"]["ownerReferences"] = [{"apiVersion": "v1", "kind": "Namespace", "name": "web", "uid": "u"}]
         update = request("nodes", new, old=self.node(), operation=Operation.UPDATE, namespace="")
         assert await self.why(chain, update) == 'node "n1" is not allowed to modify ownerReferences'
 
-    async def test_changes_status_of_its_own_pods_only(self, chain: Chain) -> None:
+    async def test_changes_status_of_its_own_pods_only(self, chain: AdmissionChain) -> None:
         mine = pod(nodeName="n1")
         await admit(chain, request("pods", mine, old=mine, operation=Operation.UPDATE, subresource="status", user=NODE))
         theirs = pod(nodeName="n2")
@@ -352,7 +360,7 @@ class TestNodeRestriction:
         requested = request("pods", None, old=theirs, operation=Operation.DELETE)
         assert await self.why(chain, requested) == 'node "n1" can only delete pods with spec.nodeName set to itself'
 
-    async def test_creates_mirror_pods_only(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_creates_mirror_pods_only(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         objects.put("nodes", "n1")
         assert "can only create mirror pods" in await self.why(chain, request("pods", pod(nodeName="n1")))
         owner = {"apiVersion": "v1", "kind": "Node", "name": "n1", "uid": "uid-n1", "controller": True}
@@ -364,7 +372,7 @@ class TestNodeRestriction:
         requested = request("pods", pod(metadata=metadata, nodeName="n1", resourceClaims=[{"name": "gpu"}]))
         assert await self.why(chain, requested) == 'node "n1" can not create pods that reference resourceclaims'
 
-    async def test_requests_tokens_only_for_own_pods(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_requests_tokens_only_for_own_pods(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         volume = {"name": "t", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "audience": "vault"}}]}}
         objects.put("pods", "p", "web", spec={"nodeName": "n1", "volumes": [volume]})
         objects.put("pods", "q", "web", spec={"nodeName": "n2"})
@@ -388,7 +396,7 @@ class TestNodeRestriction:
         unbound = request("serviceaccounts", {"spec": {}}, subresource="token")
         assert await self.why(chain, unbound) == "node requested token not bound to a pod"
 
-    async def test_requests_only_own_certificates(self, chain: Chain) -> None:
+    async def test_requests_only_own_certificates(self, chain: AdmissionChain) -> None:
         def asked(name: str) -> AdmissionRequest:
             spec = {"signerName": "kubernetes.io/kubelet-serving", "request": csr(name)}
             obj = {"metadata": {"name": "x"}, "spec": spec}
@@ -398,7 +406,7 @@ class TestNodeRestriction:
         why = await self.why(chain, asked("system:node:n2"))
         assert why == "can only create a node CSR with CN=system:node:n1"
 
-    async def test_keeps_to_its_lease(self, chain: Chain, objects: MemoryObjects) -> None:
+    async def test_keeps_to_its_lease(self, chain: AdmissionChain, objects: MemoryObjects) -> None:
         objects.put("namespaces", "kube-node-lease")
         group = "coordination.k8s.io"
         lease = {"metadata": {"name": "n2"}}
@@ -432,7 +440,7 @@ class RecordingPlugin(Plugin):
 
 async def test_object_configured_plugin_runs_only_while_objects_exist(objects: MemoryObjects) -> None:
     plugin = RecordingPlugin()
-    chain = Chain([plugin], objects.clock)
+    chain = AdmissionChain([plugin], objects.clock)
     chain.watch_plugin_configs(objects)
     await admit(chain, request("pods", pod()))
     assert plugin.count == 0
@@ -460,7 +468,7 @@ async def test_object_configured_plugin_runs_only_while_objects_exist(objects: M
     ],
 )
 async def test_a_pod_grows_only_as_far_as_its_node(
-    objects: MemoryObjects, chain: Chain, node: str, cpu: str, said: str, reason: str
+    objects: MemoryObjects, chain: AdmissionChain, node: str, cpu: str, said: str, reason: str
 ) -> None:
     objects.put("nodes", "n1", status={"allocatable": {"cpu": "4", "memory": "1Gi"}})
     objects.put("nodes", "n2", metadata={"labels": {"kubernetes.io/os": "windows"}})
@@ -496,12 +504,12 @@ class TestNodeDeclaredFeatures:
         return request("pods", new, old=old, operation=Operation.UPDATE, subresource="resize")
 
     @pytest.fixture
-    def chain(self, objects: MemoryObjects) -> Chain:
+    def chain(self, objects: MemoryObjects) -> AdmissionChain:
         objects.put("nodes", "n1", status={"allocatable": {"cpu": "9", "memory": "1Gi"}})
         return build(objects)
 
     @pytest.mark.parametrize("at", ["container", "sidecar"])
-    async def test_resizing_running_containers_needs_no_node_feature(self, chain: Chain, at: str) -> None:
+    async def test_resizing_running_containers_needs_no_node_feature(self, chain: AdmissionChain, at: str) -> None:
         await admit(chain, self.resize(at))
 
     @pytest.mark.parametrize(
@@ -513,7 +521,7 @@ class TestNodeDeclaredFeatures:
         ],
     )
     async def test_other_resizes_need_declared_node_feature(
-        self, objects: MemoryObjects, chain: Chain, at: str, features: str
+        self, objects: MemoryObjects, chain: AdmissionChain, at: str, features: str
     ) -> None:
         error = await expect_rejection(chain, self.resize(at))
         assert (error.code, error.message) == (
@@ -524,15 +532,15 @@ class TestNodeDeclaredFeatures:
         objects.put("nodes", "n1", status=status)
         await admit(chain, self.resize(at))
 
-    async def test_a_pod_without_node_may_change(self, chain: Chain) -> None:
+    async def test_a_pod_without_node_may_change(self, chain: AdmissionChain) -> None:
         await admit(chain, self.resize("pod", node=""))
 
-    async def test_a_node_that_is_gone_follows_no_change(self, chain: Chain) -> None:
+    async def test_a_node_that_is_gone_follows_no_change(self, chain: AdmissionChain) -> None:
         error = await expect_rejection(chain, self.resize("pod", node="n2"))
         assert error.message == 'pods "p" is forbidden: node "n2" not found'
 
 
-async def test_pods_bear_the_zone_and_the_region_of_their_node(objects: MemoryObjects, chain: Chain) -> None:
+async def test_pods_bear_the_zone_and_the_region_of_their_node(objects: MemoryObjects, chain: AdmissionChain) -> None:
     place = {"topology.kubernetes.io/zone": "z", "topology.kubernetes.io/region": "r"}
     objects.put("nodes", "n1", metadata={"labels": {**place, "kubernetes.io/hostname": "n1"}})
     placed = await admit(chain, request("pods", pod(metadata={"labels": {"a": "b"}}, nodeName="n1")))
@@ -568,7 +576,7 @@ async def test_limited_resource_requires_quota(objects: MemoryObjects, tmp_path:
 
 
 async def test_scopes_that_need_a_quota_are_checked_at_the_start(objects: MemoryObjects, tmp_path: Path) -> None:
-    def started(scope: str) -> Chain:
+    def started(scope: str) -> AdmissionChain:
         (tmp_path / "quotas.yaml").write_text(
             "apiVersion: apiserver.config.k8s.io/v1\nkind: ResourceQuotaConfiguration\n"
             f"limitedResources: [{{resource: pods, matchScopes: [{scope}]}}]"

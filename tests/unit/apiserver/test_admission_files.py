@@ -10,7 +10,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.chain import Chain
+from apiserver.admission.chain import AdmissionChain
 from apiserver.interfaces import User
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
@@ -23,7 +23,7 @@ TOLERATIONS = "PodTolerationRestriction"
 RATE_LIMIT = "EventRateLimit"
 
 
-def configured(objects: MemoryObjects, directory: Path, name: str, configuration: Obj) -> Chain:
+def configured(objects: MemoryObjects, directory: Path, name: str, configuration: Obj) -> AdmissionChain:
     """A chain of one plugin."""
     head = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration"}
     file = directory / "admission.json"
@@ -39,7 +39,7 @@ SELECTORS = {"podNodeSelectorPluginConfig": {"clusterDefaultNodeSelector": "zone
 
 
 class TestPodNodeSelector:
-    async def placed(self, chain: Chain, **selector: str) -> Obj:
+    async def placed(self, chain: AdmissionChain, **selector: str) -> Obj:
         created = await admit(chain, request("pods", pod(nodeSelector=selector)))
         return dict(created["spec"]["nodeSelector"])
 

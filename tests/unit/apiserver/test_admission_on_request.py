@@ -7,7 +7,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.chain import Chain
+from apiserver.admission.chain import AdmissionChain
 from apiserver.admission.options import ALL_ORDERED_PLUGINS
 from apiserver.interfaces import Operation
 from tests.manual_clock import ManualClock
@@ -26,7 +26,7 @@ def objects() -> MemoryObjects:
     return objects
 
 
-def only(objects: MemoryObjects, *names: str, file: object = "") -> Chain:
+def only(objects: MemoryObjects, *names: str, file: object = "") -> AdmissionChain:
     """A chain of only these plugins, so that no other one completes or rejects the object. `file` configures them."""
     known = (plugin if isinstance(plugin, str) else plugin.name for plugin in ALL_ORDERED_PLUGINS)
     others = ",".join(name for name in known if name not in names)
@@ -182,26 +182,26 @@ async def test_extended_resource_adds_toleration(objects: MemoryObjects) -> None
 
 class TestPodTolerationRestriction:
     @pytest.fixture
-    def chain(self, objects: MemoryObjects) -> Chain:
+    def chain(self, objects: MemoryObjects) -> AdmissionChain:
         return only(objects, "PodTolerationRestriction")
 
-    async def tolerated(self, chain: Chain, *own: Obj, **spec: Any) -> list[Obj]:
+    async def tolerated(self, chain: AdmissionChain, *own: Obj, **spec: Any) -> list[Obj]:
         created = await admit(chain, request("pods", pod(tolerations=list(own), **spec)))
         return list(created["spec"]["tolerations"])
 
-    async def test_a_namespace_adds_its_own(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_a_namespace_adds_its_own(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         annotate(objects, defaultTolerations='[{"key": "a", "operator": "Exists"}]')
         mine = {"key": "b", "operator": "Equal", "value": "c"}
         assert await self.tolerated(chain, mine) == [mine, {"key": "a", "operator": "Exists"}]
 
-    async def test_broader_toleration_is_kept(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_broader_toleration_is_kept(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         annotate(objects, defaultTolerations='[{"key": "a", "operator": "Exists"}]')
         narrow = {"key": "a", "operator": "Equal", "value": "c", "effect": "NoSchedule"}
         assert await self.tolerated(chain, narrow) == [{"key": "a", "operator": "Exists"}]
         everything = {"operator": "Exists"}
         assert await self.tolerated(chain, everything) == [everything]
 
-    async def test_memory_request_tolerates_memory_pressure(self, chain: Chain) -> None:
+    async def test_memory_request_tolerates_memory_pressure(self, chain: AdmissionChain) -> None:
         containers = [{"name": "c", "resources": {"requests": {"memory": "1Gi"}}}]
         assert await self.tolerated(chain, containers=containers) == [MEMORY_PRESSURE]
 
@@ -218,7 +218,7 @@ class TestPodTolerationRestriction:
         ],
     )
     async def test_a_namespace_sets_the_limits(
-        self, objects: MemoryObjects, chain: Chain, own: Obj, passes: bool
+        self, objects: MemoryObjects, chain: AdmissionChain, own: Obj, passes: bool
     ) -> None:
         seconds = '{"key": "a", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 10}'
         annotate(objects, tolerationsWhitelist=f'[{seconds}, {{"key": "b", "value": "x"}}]')
@@ -230,7 +230,7 @@ class TestPodTolerationRestriction:
             "pod tolerations (possibly merged with namespace default tolerations) conflict with its namespace whitelist"
         )
 
-    async def test_a_wrong_annotation_is_named(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_a_wrong_annotation_is_named(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         annotate(objects, defaultTolerations="[{")
         error = await expect_rejection(chain, request("pods", pod()))
         assert error.message.startswith(

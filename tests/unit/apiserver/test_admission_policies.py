@@ -17,7 +17,7 @@ from cryptography.x509.oid import NameOID
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
-from apiserver.admission.chain import Chain
+from apiserver.admission.chain import AdmissionChain
 from apiserver.admission.pod_security.plugin import PREFIX, LevelVersion, PodSecurityLevels, parse_policy_labels
 from apiserver.admission.policies.store import PolicyBinding
 from apiserver.admission.policies.validating import (
@@ -48,7 +48,7 @@ def objects() -> MemoryObjects:
 
 
 @pytest.fixture
-def chain(objects: MemoryObjects) -> Chain:
+def chain(objects: MemoryObjects) -> AdmissionChain:
     return build(objects)
 
 
@@ -57,10 +57,10 @@ class TestPodSecurity:
         metadata = {"labels": {f"pod-security.kubernetes.io/{k.replace('_', '-')}": v for k, v in labels.items()}}
         objects.put("namespaces", "web", metadata=metadata)
 
-    async def test_unlabeled_namespace_allows_all_pods(self, chain: Chain) -> None:
+    async def test_unlabeled_namespace_allows_all_pods(self, chain: AdmissionChain) -> None:
         await admit(chain, request("pods", pod(hostNetwork=True)))
 
-    async def test_baseline(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_baseline(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.label(objects, enforce="baseline")
         await admit(chain, request("pods", pod()))
         bad = [
@@ -76,7 +76,7 @@ class TestPodSecurity:
             "not set securityContext.privileged=true)"
         )
 
-    async def test_restricted(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_restricted(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.label(objects, enforce="restricted")
         error = await expect_rejection(chain, request("pods", pod()))
         assert error.message == (
@@ -92,7 +92,7 @@ class TestPodSecurity:
         assert error.message.endswith('runAsUser=0 (container "c" must not set runAsUser=0)')
 
     async def test_a_file_has_defaults_and_exemptions(self, objects: MemoryObjects, tmp_path: Path) -> None:
-        def chain(**defaults: str) -> Chain:
+        def chain(**defaults: str) -> AdmissionChain:
             head = {"apiVersion": "pod-security.admission.config.k8s.io/v1", "kind": "PodSecurityConfiguration"}
             exempt = {"usernames": [JANE.name], "namespaces": ["free"], "runtimeClasses": ["sandbox"]}
             plugin = {"name": "PodSecurity", "configuration": {**head, "defaults": defaults, "exemptions": exempt}}
@@ -120,7 +120,7 @@ class TestPodSecurity:
             with pytest.raises(ValueError, match="--admission-control-config-file: "):
                 chain(**wrong)
 
-    async def test_versions(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_versions(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         keepalive = pod(securityContext={"sysctls": [{"name": "net.ipv4.tcp_keepalive_time", "value": "1"}]})
         self.label(objects, enforce="baseline", enforce_version="v1.28")
         error = await expect_rejection(chain, request("pods", keepalive))
@@ -138,7 +138,7 @@ class TestPodSecurity:
         await admit(chain, request("pods", pod(securityContext={"sysctls": sysctls})))
 
     async def test_older_versions_of_the_restricted_standard_demand_less(
-        self, objects: MemoryObjects, chain: Chain
+        self, objects: MemoryObjects, chain: AdmissionChain
     ) -> None:
         modest = {"runAsNonRoot": True, "allowPrivilegeEscalation": False, "seccompProfile": {"type": "RuntimeDefault"}}
         requested = pod(containers=[{"name": "c", "image": "i", "securityContext": modest}])
@@ -153,14 +153,14 @@ class TestPodSecurity:
         )
         assert (levels.enforce, len(wrong)) == (LevelVersion("baseline"), 1)
 
-    async def test_warns_of_templates(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_warns_of_templates(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.label(objects, enforce="baseline")
         obj = {"metadata": {"name": "d"}, "spec": {"template": {"spec": {"hostNetwork": True}}}}
         requested = request("deployments", obj, group="apps")
         await admit(chain, requested)
         assert requested.warnings == ['would violate PodSecurity "baseline:latest": host namespaces (hostNetwork=true)']
 
-    async def test_warns_of_pods_that_are_there(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_warns_of_pods_that_are_there(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         for name in ("a", "b", "c"):
             objects.put("pods", name, "web", spec={"hostNetwork": True, "containers": []})
         labels = {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}
@@ -173,7 +173,7 @@ class TestPodSecurity:
             "a (and 2 other pods): host namespaces",
         ]
 
-    async def test_checking_many_pods_yields_to_event_loop(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_checking_many_pods_yields_to_event_loop(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         for number in range(100):
             objects.put("pods", f"p{number}", "web", spec={"containers": []})
         old, other = {"metadata": {"name": "web"}}, asyncio.ensure_future(asyncio.sleep(0))
@@ -181,7 +181,7 @@ class TestPodSecurity:
         await admit(chain, request("namespaces", new, old=old, operation=Operation.UPDATE, namespace=""))
         assert other.done()
 
-    async def test_labels_must_make_sense(self, chain: Chain) -> None:
+    async def test_labels_must_make_sense(self, chain: AdmissionChain) -> None:
         obj = {"metadata": {"name": "x", "labels": {"pod-security.kubernetes.io/enforce": "strict"}}}
         error = await expect_rejection(chain, request("namespaces", obj, namespace=""))
         assert error.code == 422
@@ -192,7 +192,7 @@ class TestLimitRanger:
     def limits(self, objects: MemoryObjects, **limit: Any) -> None:
         objects.put("limitranges", "l", "web", spec={"limits": [{"type": "Container", **limit}]})
 
-    async def test_completes_containers(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_completes_containers(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.limits(objects, default={"cpu": "1"}, defaultRequest={"cpu": "500m", "memory": "1Gi"})
         own = {"name": "d", "resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "2"}}}
         created = await admit(chain, request("pods", pod(containers=[{"name": "c"}, own])))
@@ -205,7 +205,7 @@ class TestLimitRanger:
         )
 
     async def test_the_containers_new_requests_count_for_the_whole_pod(
-        self, objects: MemoryObjects, chain: Chain
+        self, objects: MemoryObjects, chain: AdmissionChain
     ) -> None:
         self.limits(objects, defaultRequest={"cpu": "100m"})
         whole = {"limits": {"memory": "512Mi"}, "requests": {"memory": "512Mi"}}
@@ -229,20 +229,22 @@ class TestLimitRanger:
             ),
         ],
     )
-    async def test_bounds(self, objects: MemoryObjects, chain: Chain, limit: Obj, resources: Obj, text: str) -> None:
+    async def test_bounds(
+        self, objects: MemoryObjects, chain: AdmissionChain, limit: Obj, resources: Obj, text: str
+    ) -> None:
         self.limits(objects, **limit)
         error = await expect_rejection(chain, request("pods", pod(containers=[{"name": "c", "resources": resources}])))
         assert error.message == f'pods "p" is forbidden: {text}'
 
     @pytest.mark.parametrize(("ratio", "wanted", "most"), [("3", "700m", "2100m"), ("1.5", "350m", "525m")])
     async def test_a_ratio_may_be_used_in_full(
-        self, objects: MemoryObjects, chain: Chain, ratio: str, wanted: str, most: str
+        self, objects: MemoryObjects, chain: AdmissionChain, ratio: str, wanted: str, most: str
     ) -> None:
         self.limits(objects, maxLimitRequestRatio={"cpu": ratio})
         resources = {"requests": {"cpu": wanted}, "limits": {"cpu": most}}
         await admit(chain, request("pods", pod(containers=[{"name": "c", "resources": resources}])))
 
-    async def test_of_whole_pods_and_claims(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_of_whole_pods_and_claims(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         objects.put("limitranges", "l", "web", spec={"limits": [{"type": "Pod", "max": {"cpu": "1"}}]})
         two = [{"name": n, "resources": {"limits": {"cpu": "600m"}}} for n in ("c", "d")]
         error = await expect_rejection(chain, request("pods", pod(containers=two)))
@@ -255,7 +257,7 @@ class TestLimitRanger:
 
 
 class TestRuntimeClass:
-    async def test_writes_overhead_and_scheduling(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_writes_overhead_and_scheduling(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         objects.put(
             "runtimeclasses",
             "vm",
@@ -272,7 +274,7 @@ class TestRuntimeClass:
             error.message
         )
 
-    async def test_covers_tolerations_of_the_pod(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_covers_tolerations_of_the_pod(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         scheduling = {"tolerations": [{"key": "vm", "operator": "Exists"}]}
         objects.put("runtimeclasses", "vm", group="node.k8s.io", scheduling=scheduling)
         own = [{"key": "vm", "operator": "Equal", "value": "old"}, {"key": "a", "operator": "Exists"}]
@@ -282,7 +284,7 @@ class TestRuntimeClass:
             *scheduling["tolerations"],
         ]
 
-    async def test_must_exist(self, chain: Chain) -> None:
+    async def test_must_exist(self, chain: AdmissionChain) -> None:
         error = await expect_rejection(chain, request("pods", pod(runtimeClassName="none")))
         assert error.message.endswith('pod rejected: RuntimeClass "none" not found')
 
@@ -308,7 +310,7 @@ class TestCertificates:
         ("subresource", "verb", "text"), [("approval", "approve", "approve"), ("status", "sign", "sign")]
     )
     async def test_signer_permissions_are_required(
-        self, objects: MemoryObjects, chain: Chain, subresource: str, verb: str, text: str
+        self, objects: MemoryObjects, chain: AdmissionChain, subresource: str, verb: str, text: str
     ) -> None:
         error = await expect_rejection(chain, self.update(subresource, JANE))
         assert error.message.endswith(f'user not permitted to {text} requests with signerName "example.com/signer"')
@@ -324,7 +326,7 @@ class TestCertificates:
         objects.put("clusterrolebindings", "s", group=rbac, roleRef=role, subjects=[{"kind": "User", "name": "jane"}])
         await admit(chain, self.update(subresource, JANE))
 
-    async def test_csr_for_system_masters_is_denied(self, chain: Chain) -> None:
+    async def test_csr_for_system_masters_is_denied(self, chain: AdmissionChain) -> None:
         error = await expect_rejection(chain, self.asking("system:masters"))
         assert error.message.endswith(
             "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed"
@@ -341,7 +343,7 @@ class TestCertificates:
         return request("certificatesigningrequests", obj, group=self.GROUP, namespace="")
 
 
-async def test_claims_grow_where_their_class_allows_it(objects: MemoryObjects, chain: Chain) -> None:
+async def test_claims_grow_where_their_class_allows_it(objects: MemoryObjects, chain: AdmissionChain) -> None:
     def grow(phase: str) -> AdmissionRequest:
         def claim(size: str) -> Obj:
             spec = {"storageClassName": "s", "resources": {"requests": {"storage": size}}}
@@ -369,7 +371,9 @@ class TestResourceQuota:
     def sized(self, cpu: str, name: str = "p", **spec: Any) -> Obj:
         return pod(name, containers=[{"name": "c", "resources": {"requests": {"cpu": cpu}}}], **spec)
 
-    async def test_objects_are_charged_until_nothing_is_left(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_objects_are_charged_until_nothing_is_left(
+        self, objects: MemoryObjects, chain: AdmissionChain
+    ) -> None:
         self.quota(objects, {"pods": "2", "requests.cpu": "1"})
         await admit(chain, request("pods", self.sized("600m")))
         assert self.used(objects) == {"pods": "1", "requests.cpu": "600m"}
@@ -382,7 +386,7 @@ class TestResourceQuota:
         error = await expect_rejection(chain, request("pods", self.sized("0", "s")))
         assert "requested: pods=1, used: pods=2, limited: pods=2" in error.message
 
-    async def test_two_at_once_do_not_take_the_same_piece(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_two_at_once_do_not_take_the_same_piece(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.quota(objects, {"count/configmaps": "1"})
         requested = [request("configmaps", {"metadata": {"name": name}}) for name in ("a", "b")]
         results = await asyncio.gather(*(admit(chain, request) for request in requested), return_exceptions=True)
@@ -390,7 +394,7 @@ class TestResourceQuota:
         assert self.used(objects) == {"count/configmaps": "1"}
 
     async def test_many_at_once_do_not_spoil_each_others_writes(
-        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch
+        self, objects: MemoryObjects, chain: AdmissionChain, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         """Among writes that overlap, the datastore takes one; all others are retried repeatedly."""
         self.quota(objects, {"count/configmaps": "20"})
@@ -412,7 +416,7 @@ class TestResourceQuota:
 
     @pytest.mark.parametrize("is_lost", [False, True])
     async def test_abort_or_lost_response_does_not_double_charge(
-        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch, is_lost: bool
+        self, objects: MemoryObjects, chain: AdmissionChain, monkeypatch: pytest.MonkeyPatch, is_lost: bool
     ) -> None:
         self.quota(objects, {"pods": "3"})
 
@@ -430,7 +434,7 @@ class TestResourceQuota:
         assert [isinstance(response, BaseException) for response in responses] == [True, is_lost, is_lost]
         assert self.used(objects) == {"pods": "3"}
 
-    async def test_denial_by_second_quota_refunds_first(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_denial_by_second_quota_refunds_first(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.quota(objects, {"pods": "5"}, name="a")
         self.quota(objects, {"pods": "5"}, name="b")
         objects.put(
@@ -443,13 +447,13 @@ class TestResourceQuota:
         await expect_rejection(chain, request("pods", pod()))
         assert self.used(objects, "a") == {"pods": "0"}
 
-    async def test_quota_requires_container_resources(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_quota_requires_container_resources(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.quota(objects, {"cpu": "1", "limits.memory": "1Gi"})
         error = await expect_rejection(chain, request("pods", pod()))
         assert error.message.endswith("failed quota: q: must specify cpu for: c; limits.memory for: c")
 
     async def test_a_new_quota_binds_once_its_controller_has_looked_at_it(
-        self, objects: MemoryObjects, chain: Chain
+        self, objects: MemoryObjects, chain: AdmissionChain
     ) -> None:
         """When a quota and objects are applied together, the result must not depend on which comes first."""
         objects.put("resourcequotas", "q", "web", spec={"hard": {"pods": "5"}})
@@ -458,7 +462,7 @@ class TestResourceQuota:
         error = await expect_rejection(chain, request("pods", pod()))
         assert error.message.endswith("status unknown for quota: q, resources: pods")
 
-    async def test_scopes(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_scopes(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.quota(objects, {"pods": "0"}, scopes=["Terminating"])
         await admit(chain, request("pods", pod()))
         await expect_rejection(chain, request("pods", pod(activeDeadlineSeconds=5)))
@@ -468,7 +472,9 @@ class TestResourceQuota:
         await admit(chain, request("pods", pod()))
         await expect_rejection(chain, request("pods", pod(priorityClassName="high")))
 
-    async def test_resizer_allocation_is_charged_beyond_quota(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_resizer_allocation_is_charged_beyond_quota(
+        self, objects: MemoryObjects, chain: AdmissionChain
+    ) -> None:
         self.quota(objects, {"requests.storage": "2Gi"}, {"requests.storage": "1Gi"})
 
         def claim(**status: Any) -> Obj:
@@ -483,7 +489,7 @@ class TestResourceQuota:
             await admit(chain, request("persistentvolumeclaims", claim(**status), **change))
             assert self.used(objects) == {"requests.storage": used}
 
-    async def test_changes_are_charged_by_their_difference(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_changes_are_charged_by_their_difference(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.quota(objects, {"services.nodeports": "2"}, {"services.nodeports": "1"})
 
         def service(ports: int, kind: str = "NodePort") -> Obj:
@@ -495,7 +501,7 @@ class TestResourceQuota:
         await admit(chain, request("services", service(3, "ClusterIP"), old=service(2), operation=Operation.UPDATE))
 
     async def test_quota_deleted_during_request_denies_nothing(
-        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch
+        self, objects: MemoryObjects, chain: AdmissionChain, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         for name in ("gone", "q"):
             self.quota(objects, {"pods": "1"}, name=name)
@@ -509,7 +515,7 @@ class TestResourceQuota:
         await admit(chain, request("pods", pod()))
         assert self.used(objects) == {"pods": "1"}
 
-    async def test_a_dry_run_takes_nothing(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_a_dry_run_takes_nothing(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.quota(objects, {"pods": "1"})
         requested = request("pods", pod())
         requested.dry_run = True
@@ -540,7 +546,7 @@ async def test_owner_references_require_permission(objects: MemoryObjects) -> No
     await admit(chain, request("configmaps", blocking, old=old, operation=Operation.UPDATE, user=superuser))
 
 
-async def test_external_addresses_can_be_forbidden(objects: MemoryObjects, chain: Chain) -> None:
+async def test_external_addresses_can_be_forbidden(objects: MemoryObjects, chain: AdmissionChain) -> None:
     service: Obj = {"metadata": {"name": "s"}, "spec": {"externalIPs": ["192.0.2.1"]}}
     await admit(chain, request("services", service))
     strict = build(objects, "--enable-admission-plugins=DenyServiceExternalIPs")

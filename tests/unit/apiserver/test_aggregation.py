@@ -20,14 +20,14 @@ from apiserver.aggregation.availability import (
     available_condition,
     check_service_endpoints,
 )
-from apiserver.aggregation.backends import AggregatedServer, APIServiceIndex, backend_of
+from apiserver.aggregation.backends import AggregatedServer, APIServiceIndex, server_for_api_service
 from apiserver.aggregation.discovery_and_openapi import STALE, RemoteDiscovery, RemoteOpenApi, merge_v2_documents
 from apiserver.aggregation.forwarding import AggregatorProxy, BackendTransport, escape_header_key, identity_headers
 from apiserver.catalog import Catalog
-from apiserver.discovery.serve import from_legacy
+from apiserver.discovery.serve import resource_list_to_aggregated
 from apiserver.interfaces import User
 from apiserver.openapi.v2_document import hash_definition
-from apiserver.proxy.target import Transport
+from apiserver.proxy.target import ProxyTransport
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.request.exchange import HttpExchange
 from apiserver.webhooks.service_resolver import Address
@@ -46,7 +46,7 @@ def api_service(group: str = "g.example", version: str = "v1", priority: int = 1
     return {"metadata": {"name": f"{version}.{group}"}, "spec": {**base, "service": service, **spec}}
 
 
-BACKEND = backend_of(api_service())
+BACKEND = server_for_api_service(api_service())
 SERVICE = {"spec": {"type": "ClusterIP", "ports": [{"port": 443, "name": "web"}]}}
 SLICE = {"ports": [{"name": "web", "port": 8443}], "endpoints": [{"addresses": ["10.0.0.1"]}]}
 UNREADY = {**SLICE, "endpoints": [{"addresses": ["10.0.0.1"], "conditions": {"ready": False}}]}
@@ -55,7 +55,7 @@ UNREADY = {**SLICE, "endpoints": [{"addresses": ["10.0.0.1"], "conditions": {"re
 UNUSED: Any = None
 
 
-@pytest.mark.parametrize("make", [partial(BackendTransport, UNUSED), Transport])
+@pytest.mark.parametrize("make", [partial(BackendTransport, UNUSED), ProxyTransport])
 def test_a_certificate_that_is_missing_is_named_at_the_start(make: Callable[..., object]) -> None:
     with pytest.raises(FileNotFoundError, match=r"/missing\.crt"):
         make("/missing.crt", "/missing.key")
@@ -147,9 +147,11 @@ def test_automanaged_apiservices() -> None:
     theirs = {**changed, "metadata": {"name": "v1.apps"}}
     assert registration.reconcile_api_service(theirs, apps, starting=True) is None
     custom = {"metadata": {"name": "v1.gone", "labels": {registration.AUTOMANAGED_LABEL: "true"}}, "spec": {}}
-    assert registration.is_obsolete(custom, set(expected), starting=False)
-    assert not registration.is_obsolete(apps, set(expected), starting=True)
-    assert not registration.is_obsolete({"metadata": {"name": "x"}, "spec": {}}, set(expected), starting=True)
+    assert registration.is_obsolete_api_service(custom, set(expected), starting=False)
+    assert not registration.is_obsolete_api_service(apps, set(expected), starting=True)
+    assert not registration.is_obsolete_api_service(
+        {"metadata": {"name": "x"}, "spec": {}}, set(expected), starting=True
+    )
 
 
 async def test_late_seen_apiservice_without_resources_is_deleted() -> None:
@@ -183,7 +185,7 @@ def test_legacy_discovery_as_an_entry_of_the_aggregated_form() -> None:
         {"name": "a/status", "kind": "A", "verbs": ["patch"]},
         {"name": "a/scale", "group": "autoscaling", "version": "v1", "kind": "Scale", "verbs": ["get"]},
     ]
-    (resource,) = from_legacy("g", "v1", {"resources": listed})["resources"]
+    (resource,) = resource_list_to_aggregated("g", "v1", {"resources": listed})["resources"]
     assert (resource["resource"], resource["scope"], resource["shortNames"]) == ("a", "Cluster", ["x"])
     kinds = {
         subresource["subresource"]: subresource["responseKind"]["group"] for subresource in resource["subresources"]

@@ -15,11 +15,11 @@ import orjson
 import pytest
 
 from apimachinery import Obj
-from apiserver.audit.backends import BatchOptions, BufferedBackend, LogBackend, Truncation, WebhookBackend
+from apiserver.audit.backends import AuditTruncationLimits, BatchOptions, BufferedBackend, LogBackend, WebhookBackend
 from apiserver.audit.flags import add_flags
-from apiserver.audit.log_file import MEGABYTE, RotatedFile, RotationPolicy, StandardOutput
+from apiserver.audit.log_file import MEGABYTE, RotatedFile, RotationPolicy, StdoutAuditLog
 from apiserver.audit.options import build
-from component_base.flags import FlagSet, Values
+from component_base.flags import FlagSet, FlagValues
 from tests.manual_clock import ManualClock
 
 NOW = 1_767_322_984.5  # 2026-01-02T03:03:04.5Z
@@ -118,7 +118,7 @@ def test_full_disk_corrupts_only_one_line(tmp_path: Path) -> None:
 # -- Backends
 
 
-class Unwritable(StandardOutput):
+class Unwritable(StdoutAuditLog):
     def write(self, line: bytes) -> None:
         raise OSError("no space left")
 
@@ -129,7 +129,7 @@ def test_only_strict_mode_reports_write_failures(is_strict: bool) -> None:
 
 
 def test_an_event_that_is_too_large_loses_its_bodies_and_then_itself() -> None:
-    cut = Truncation(200, 1000)
+    cut = AuditTruncationLimits(200, 1000)
     whole = event(requestObject={"data": "x" * 300}, annotations={"a": "b"})
     data = cut.encode(whole)
     assert data is not None
@@ -151,7 +151,9 @@ class Sent:
     async def close(self) -> None:
         self.is_closed = True
 
-    def batches_of(self, options: BatchOptions, clock: ManualClock, cut: Truncation | None = None) -> BufferedBackend:
+    def batches_of(
+        self, options: BatchOptions, clock: ManualClock, cut: AuditTruncationLimits | None = None
+    ) -> BufferedBackend:
         return BufferedBackend("test", self.send, self.close, cut, options, clock)
 
 
@@ -206,7 +208,7 @@ async def test_pending_batch_does_not_block_others() -> None:
 async def test_batches_are_no_larger_than_allowed_and_no_more_often() -> None:
     sent, clock = Sent(), ManualClock(NOW)
     options = BatchOptions(buffer_size=10, max_size=4, max_wait=1, per_second=1, burst=1)
-    batches = sent.batches_of(options, clock, Truncation(1000, 2 * len(orjson.dumps(event()))))
+    batches = sent.batches_of(options, clock, AuditTruncationLimits(1000, 2 * len(orjson.dumps(event()))))
     for number in range(4):
         batches.process_event(event(number))
     await settle()
@@ -245,7 +247,7 @@ async def test_webhook_gets_lists_and_retries(tmp_path: Path, monkeypatch: pytes
 # -- Flags
 
 
-def values(*arguments: str) -> Values:
+def values(*arguments: str) -> FlagValues:
     flags = FlagSet("test", "")
     add_flags(flags)
     return flags.parse_or_raise(arguments)
@@ -285,7 +287,7 @@ def test_the_legacy_format(capfd: pytest.CaptureFixture[str]) -> None:
         responseStatus={"code": 200},
         requestReceivedTimestamp="2026-01-02T03:04:05.000000Z",
     )
-    assert LogBackend(StandardOutput(), None, is_strict=True, is_legacy=True).process_event(completed)
+    assert LogBackend(StdoutAuditLog(), None, is_strict=True, is_legacy=True).process_event(completed)
     assert capfd.readouterr().out == (
         '2026-01-02T03:04:05.000000Z AUDIT: id="0" stage="ResponseComplete" ip="192.0.2.1" method="get" '
         'user="a\\"b" groups="\\"g\\"" as="<self>" asgroups="<lookup>" user-agent="" namespace="<none>" uri="/" '

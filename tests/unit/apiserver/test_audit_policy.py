@@ -4,23 +4,25 @@ from __future__ import annotations
 
 import pytest
 
-from apiserver.audit.policy import Level, load
-from apiserver.interfaces import Attributes, User
+from apiserver.audit.policy import AuditLevel, load
+from apiserver.interfaces import AuthorizationAttributes, User
 
 ALICE = User("alice", ("writers", "system:authenticated"))
 HEAD = "apiVersion: audit.k8s.io/v1\nkind: Policy\n"
 
 
-def pods(verb: str = "get", subresource: str = "", name: str = "p", namespace: str = "default") -> Attributes:
+def pods(
+    verb: str = "get", subresource: str = "", name: str = "p", namespace: str = "default"
+) -> AuthorizationAttributes:
     path = "/api/v1/namespaces/default/pods"
-    return Attributes(ALICE, verb, path, "", "v1", "pods", subresource, namespace, name)
+    return AuthorizationAttributes(ALICE, verb, path, "", "v1", "pods", subresource, namespace, name)
 
 
-def path(text: str) -> Attributes:
-    return Attributes(ALICE, "get", text)
+def path(text: str) -> AuthorizationAttributes:
+    return AuthorizationAttributes(ALICE, "get", text)
 
 
-def level(rule: str, asked: Attributes, user: User | None = ALICE) -> Level:
+def level(rule: str, asked: AuthorizationAttributes, user: User | None = ALICE) -> AuditLevel:
     return load(f"{HEAD}rules:\n- {rule}\n").decide(user, asked).level
 
 
@@ -39,7 +41,7 @@ def level(rule: str, asked: Attributes, user: User | None = ALICE) -> Level:
     ],
 )
 def test_a_rule_fits_if_all_its_fields_do(rule: str) -> None:
-    assert level(rule, pods()) is Level.METADATA
+    assert level(rule, pods()) is AuditLevel.METADATA
 
 
 @pytest.mark.parametrize(
@@ -57,7 +59,7 @@ def test_a_rule_fits_if_all_its_fields_do(rule: str) -> None:
     ],
 )
 def test_a_rule_does_not_fit_if_one_field_does_not(rule: str) -> None:
-    assert level(rule, pods()) is Level.NONE
+    assert level(rule, pods()) is AuditLevel.NONE
 
 
 @pytest.mark.parametrize(
@@ -66,7 +68,7 @@ def test_a_rule_does_not_fit_if_one_field_does_not(rule: str) -> None:
 )
 def test_subresources_are_named_with_their_resource(pattern: str, fits: bool) -> None:
     rule = f"{{level: Metadata, resources: [{{group: '', resources: ['{pattern}']}}]}}"
-    assert level(rule, pods(subresource="log")) is (Level.METADATA if fits else Level.NONE)
+    assert level(rule, pods(subresource="log")) is (AuditLevel.METADATA if fits else AuditLevel.NONE)
 
 
 @pytest.mark.parametrize(
@@ -74,19 +76,19 @@ def test_subresources_are_named_with_their_resource(pattern: str, fits: bool) ->
 )
 def test_paths_may_end_in_a_star(spec: str, fits: bool) -> None:
     rule = f"{{level: Metadata, nonResourceURLs: ['{spec}']}}"
-    assert level(rule, path("/healthz/etcd")) is (Level.METADATA if fits else Level.NONE)
+    assert level(rule, path("/healthz/etcd")) is (AuditLevel.METADATA if fits else AuditLevel.NONE)
 
 
 def test_user_rules_skip_unauthenticated_requests() -> None:
-    assert level("{level: Metadata, users: [alice]}", pods(), None) is Level.NONE
-    assert level("{level: Metadata, userGroups: [writers]}", pods(), None) is Level.NONE
-    assert level("{level: Metadata, verbs: [get]}", pods(), None) is Level.METADATA
+    assert level("{level: Metadata, users: [alice]}", pods(), None) is AuditLevel.NONE
+    assert level("{level: Metadata, userGroups: [writers]}", pods(), None) is AuditLevel.NONE
+    assert level("{level: Metadata, verbs: [get]}", pods(), None) is AuditLevel.METADATA
 
 
 def test_the_first_rule_that_fits_decides() -> None:
     policy = load(f"{HEAD}rules:\n- {{level: None, verbs: [get]}}\n- {{level: Request}}\n")
-    assert policy.decide(ALICE, pods("get")).level is Level.NONE
-    assert policy.decide(ALICE, pods("create")).level is Level.REQUEST
+    assert policy.decide(ALICE, pods("get")).level is AuditLevel.NONE
+    assert policy.decide(ALICE, pods("create")).level is AuditLevel.REQUEST
 
 
 def test_stages_are_left_out_by_the_policy_and_by_the_rule() -> None:
@@ -127,5 +129,5 @@ def test_policy_errors_are_reported(text: str, said: str) -> None:
 
 
 def test_unknown_fields_are_warned_of_only(caplog: pytest.LogCaptureFixture) -> None:
-    assert level("{level: Metadata, colour: red}", pods()) is Level.METADATA
+    assert level("{level: Metadata, colour: red}", pods()) is AuditLevel.METADATA
     assert "colour" in caplog.text

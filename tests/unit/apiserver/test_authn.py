@@ -23,15 +23,29 @@ from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from apiserver.authn import options as authn
 from apiserver.authn.cache import CachingAuthenticator
-from apiserver.authn.chain import RequestAuthenticator, TokenChain
+from apiserver.authn.chain import RequestAuthenticator, UnionTokenAuthenticator
 from apiserver.authn.impersonation import impersonate
 from apiserver.authz import modes as authz
-from apiserver.interfaces import ANONYMOUS, AccessDecision, Admission, Attributes, Credentials, SubresourceRequest, User
+from apiserver.interfaces import (
+    ANONYMOUS,
+    AccessDecision,
+    Admission,
+    AuthorizationAttributes,
+    Credentials,
+    SubresourceRequest,
+    User,
+)
 from apiserver.tokens import options as tokens
 from component_base import certificate_chains, jwt
 from component_base.clock import Clock
-from component_base.flags import FlagSet, Values
-from component_base.pki import CertificateAuthority, Usage, common_name, generate_signing_key_pair, subject_name
+from component_base.flags import FlagSet, FlagValues
+from component_base.pki import (
+    CertificateAuthority,
+    CertificateUsage,
+    common_name,
+    generate_signing_key_pair,
+    subject_name,
+)
 from component_base.rng import system_rng
 from serving import client_certificates
 from tests.manual_clock import ManualClock
@@ -40,7 +54,7 @@ from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 
 
-def values_of(*arguments: str) -> Values:
+def values_of(*arguments: str) -> FlagValues:
     flags = FlagSet("apiserver", "")
     for package in (authn, authz, tokens):
         package.add_flags(flags)
@@ -173,7 +187,7 @@ class TestCertificates:
     async def test_a_server_certificate_is_none_of_a_client(
         self, chain: RequestAuthenticator, authority: CertificateAuthority
     ) -> None:
-        pair = authority.issue("kubelet", usages=Usage.SERVER)
+        pair = authority.issue("kubelet", usages=CertificateUsage.SERVER)
         assert (await expect_rejection(chain, Credentials({}, der(pair.certificate)))).code == 401
 
     async def test_a_proxy_vouches_for_others(self, chain: RequestAuthenticator, proxies: CertificateAuthority) -> None:
@@ -506,7 +520,7 @@ class Granting:
     def __init__(self, *allowed: tuple[str, str]) -> None:
         self.allowed = allowed
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         is_allowed = (attributes.resource, attributes.name) in self.allowed
         return (AccessDecision.ALLOW if is_allowed else AccessDecision.NO_OPINION), ""
 
@@ -516,14 +530,14 @@ class Verbs:
 
     def __init__(self, *allowed: str) -> None:
         self._allowed = allowed
-        self.asked: list[Attributes] = []
+        self.asked: list[AuthorizationAttributes] = []
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         self.asked.append(attributes)
         return (AccessDecision.ALLOW if attributes.verb in self._allowed else AccessDecision.NO_OPINION), ""
 
 
-LISTING = Attributes(User("admin"), "list", version="v1", resource="pods", namespace="a")
+LISTING = AuthorizationAttributes(User("admin"), "list", version="v1", resource="pods", namespace="a")
 
 
 class TestImpersonation:
@@ -559,7 +573,7 @@ class TestImpersonation:
         user = User("jane", ("dev", "system:authenticated"))
         assert await impersonate(LISTING, headers, permissions) == (user, "impersonate:user-info")
         for refused in (replace(LISTING, verb="delete"), headers | {"impersonate-group": "system:masters"}):
-            request, sent = (refused, headers) if isinstance(refused, Attributes) else (LISTING, refused)
+            request, sent = (refused, headers) if isinstance(refused, AuthorizationAttributes) else (LISTING, refused)
             with pytest.raises(StatusError):
                 await impersonate(request, sent, permissions)
 
@@ -591,7 +605,7 @@ class TestImpersonation:
 
 
 async def test_anonymous_access_is_not_cached_across_paths() -> None:
-    chain = RequestAuthenticator([], TokenChain([]), anonymous_paths=frozenset({"/healthz"}))
+    chain = RequestAuthenticator([], UnionTokenAuthenticator([]), anonymous_paths=frozenset({"/healthz"}))
     remembered = CachingAuthenticator(chain, ManualClock())
     headers = {"authorization": "Basic eDp5"}
     assert await remembered.authenticate(Credentials(headers, path="/healthz")) is ANONYMOUS

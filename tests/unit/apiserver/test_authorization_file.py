@@ -13,8 +13,8 @@ from apimachinery.cel.libraries.authorizer import AuthorizationCheck
 from apiserver import options
 from apiserver.admission.policies.cel_variables import AuthorizerCache
 from apiserver.authz import configuration, modes
-from apiserver.interfaces import AccessDecision, Attributes, AuthorizerError, User, authorize_or_deny
-from component_base.flags import Values
+from apiserver.interfaces import AccessDecision, AuthorizationAttributes, AuthorizerError, User, authorize_or_deny
+from component_base.flags import FlagValues
 from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
@@ -108,7 +108,7 @@ def test_mistakes_of_webhooks(changed: dict[str, Any], expected: str, webhook: C
     assert message(webhook(**changed)).startswith(f"authorizers[0].webhook{expected}")
 
 
-def values(*flags: str) -> Values:
+def values(*flags: str) -> FlagValues:
     needed = ("--etcd-servers=http://127.0.0.1:1", "--tls-cert-file=c", "--tls-private-key-file=k")
     return options.build_flag_set().parse([*needed, *flags])
 
@@ -119,8 +119,8 @@ def authorizer(directory: Path, *entries: dict[str, Any]) -> modes.UnionAuthoriz
     return modes.build(values(f"--authorization-config={path}"), MemoryObjects(), ManualClock())
 
 
-def read(name: str, resource: str = "configmaps") -> Attributes:
-    return Attributes(User("jane"), "get", resource=resource, version="v1", namespace="a", name=name)
+def read(name: str, resource: str = "configmaps") -> AuthorizationAttributes:
+    return AuthorizationAttributes(User("jane"), "get", resource=resource, version="v1", namespace="a", name=name)
 
 
 async def test_first_decision_wins(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) -> None:

@@ -15,12 +15,12 @@ from apiserver.interfaces import (
     ANONYMOUS,
     AccessDecision,
     AdmissionRequest,
-    Attributes,
+    AuthorizationAttributes,
     Operation,
     SubresourceRequest,
     User,
 )
-from apiserver.tokens.reviews import LOCAL, SELF, access_review, check_spec, self_subject_rules_review
+from apiserver.tokens.reviews import LOCAL, SELF, access_review, self_subject_rules_review, validate_access_review_spec
 from component_base.flags import FlagSet
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -64,7 +64,7 @@ def user(name: str) -> dict[str, str]:
 
 
 async def allowed(authorizer: UnionAuthorizer, who: User, verb: str, resource: str = "pods", **more: str) -> bool:
-    verdict, _ = await authorizer.authorize(Attributes(who, verb, resource=resource, **more))
+    verdict, _ = await authorizer.authorize(AuthorizationAttributes(who, verb, resource=resource, **more))
     return verdict is AccessDecision.ALLOW
 
 
@@ -99,7 +99,7 @@ class TestRbac:
         assert not await allowed(authorizer, JANE, "get", "configmaps", namespace="a", name="two")
         assert not await allowed(authorizer, JANE, "list", "configmaps", namespace="a")
         for path, expected in (("/healthz", True), ("/debug/pprof", True), ("/healthz/x", False), ("/", False)):
-            verdict, _ = await authorizer.authorize(Attributes(JANE, "get", path=path))
+            verdict, _ = await authorizer.authorize(AuthorizationAttributes(JANE, "get", path=path))
             assert (verdict is AccessDecision.ALLOW) is expected, path
 
     async def test_deleting_role_or_binding_revokes_access(
@@ -117,13 +117,15 @@ class TestRbac:
     async def test_a_missing_role_is_named(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "reader", user("jane"), rule("get", "pods"))
         await objects.delete(info("clusterroles", RBAC), "", "reader")
-        _, reason = await authorizer.authorize(Attributes(JANE, "get", resource="pods"))
+        _, reason = await authorizer.authorize(AuthorizationAttributes(JANE, "get", resource="pods"))
         assert reason == 'RBAC: clusterrole.rbac.authorization.k8s.io "reader" not found'
 
     async def test_why_something_is_allowed(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "r", {"kind": "ServiceAccount", "name": "app"}, rule("get", "pods"), namespace="web")
         account = User("system:serviceaccount:web:app")
-        _, reason = await authorizer.authorize(Attributes(account, "get", resource="pods", namespace="web"))
+        _, reason = await authorizer.authorize(
+            AuthorizationAttributes(account, "get", resource="pods", namespace="web")
+        )
         assert reason == 'RBAC: allowed by RoleBinding "r/web" of Role "r" to ServiceAccount "app/web"'
 
 
@@ -131,22 +133,25 @@ class TestRbac:
     ("attributes", "message"),
     [
         (
-            Attributes(User("y"), "get", resource="pods", namespace="z", name="x"),
+            AuthorizationAttributes(User("y"), "get", resource="pods", namespace="z", name="x"),
             'pods "x" is forbidden: User "y" cannot get resource "pods" in API group "" in the namespace "z"',
         ),
         (
-            Attributes(User("y"), "list", group="apps", resource="deployments"),
+            AuthorizationAttributes(User("y"), "list", group="apps", resource="deployments"),
             'deployments.apps is forbidden: User "y" cannot list resource "deployments" in API group "apps" '
             "at the cluster scope",
         ),
         (
-            Attributes(User("y"), "create", resource="pods", subresource="exec", namespace="z", name="x"),
+            AuthorizationAttributes(User("y"), "create", resource="pods", subresource="exec", namespace="z", name="x"),
             'pods "x" is forbidden: User "y" cannot create resource "pods/exec" in API group "" in the namespace "z"',
         ),
-        (Attributes(ANONYMOUS, "get", path="/<b>"), 'forbidden: User "system:anonymous" cannot get path "/&lt;b&gt;"'),
+        (
+            AuthorizationAttributes(ANONYMOUS, "get", path="/<b>"),
+            'forbidden: User "system:anonymous" cannot get path "/&lt;b&gt;"',
+        ),
     ],
 )
-def test_denial_messages_match_upstream(attributes: Attributes, message: str) -> None:
+def test_denial_messages_match_upstream(attributes: AuthorizationAttributes, message: str) -> None:
     error = forbidden(attributes)
     assert (error.code, error.reason, error.message) == (403, "Forbidden", message)
 
@@ -194,7 +199,7 @@ class TestNodes:
         assert await allowed(authorizer, NODE, "get", "secrets", namespace="web", name="tls")
         await objects.delete(info("pods"), "web", "mine")
         verdict, reason = await authorizer.authorize(
-            Attributes(NODE, "get", resource="secrets", namespace="web", name="tls")
+            AuthorizationAttributes(NODE, "get", resource="secrets", namespace="web", name="tls")
         )
         assert verdict is AccessDecision.NO_OPINION
         assert reason == "no relationship found between node 'n1' and this object"
@@ -364,7 +369,7 @@ class TestReviews:
         requested = []
 
         class Noting:
-            async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+            async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
                 requested.append(access_review_spec(attributes))
                 return AccessDecision.NO_OPINION, ""
 
@@ -423,7 +428,7 @@ async def test_always_allow(objects: MemoryObjects) -> None:
 
 def test_review_selectors_are_validated() -> None:
     def complaints(**selectors: Any) -> list[str]:
-        return [str(error) for error in check_spec({"resourceAttributes": selectors})]
+        return [str(error) for error in validate_access_review_spec({"resourceAttributes": selectors})]
 
     place = "spec.resourceAttributes"
     newer = {"requirements": [{"key": "a", "operator": "OfTomorrow"}]}

@@ -14,7 +14,7 @@ from apimachinery import protobuf
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
 from apiserver.request.exchange import HttpExchange, as_yaml
-from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, Representation
+from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, ResponseFormat
 from apiserver.storage import encoding
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.listing import ListPage
@@ -112,7 +112,7 @@ async def test_packed_pieces_are_one_stream() -> None:
 @pytest.mark.parametrize("transform", ["Table", "PartialObjectMetadataList"])
 def test_rows_and_bare_metadata(transform: str) -> None:
     page, info = page_of(MANY), info_of("", "v1", "ConfigMap")
-    pieces, size = Renderer(info, Representation(JSON, transform), "", ManualClock()).list_parts(page)
+    pieces, size = Renderer(info, ResponseFormat(JSON, transform), "", ManualClock()).list_parts(page)
     created = list(pieces)
     assert size is None
     assert len(created) > 3

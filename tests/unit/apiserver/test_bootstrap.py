@@ -13,15 +13,15 @@ from apiserver.authz import modes as authz
 from apiserver.authz.rbac import ClusterRoleAggregationController
 from apiserver.authz.roles.cluster import CLUSTER_ROLES
 from apiserver.authz.roles.namespaces import CONTROLLER_ROLES
-from apiserver.interfaces import ANONYMOUS, AccessDecision, Attributes, User
-from component_base.flags import FlagSet, Values
+from apiserver.interfaces import ANONYMOUS, AccessDecision, AuthorizationAttributes, User
+from component_base.flags import FlagSet, FlagValues
 from component_base.pki import CertificateAuthority
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
 RBAC = "rbac.authorization.k8s.io"
 
 
-def values_of(*arguments: str) -> Values:
+def values_of(*arguments: str) -> FlagValues:
     flags = FlagSet("apiserver", "")
     authn.add_flags(flags)
     authz.add_flags(flags)
@@ -135,7 +135,7 @@ async def test_the_roles_do_their_work(
     objects: MemoryObjects, user: User, question: dict[str, str], expected: bool
 ) -> None:
     authorizer = authz.build(values_of(), objects)
-    verdict, _ = await authorizer.authorize(Attributes(user, **question))
+    verdict, _ = await authorizer.authorize(AuthorizationAttributes(user, **question))
     assert (verdict is AccessDecision.ALLOW) is expected
 
 

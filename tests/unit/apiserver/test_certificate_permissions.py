@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj, timestamps
-from apiserver.admission.chain import Chain
+from apiserver.admission.chain import AdmissionChain
 from apiserver.interfaces import AdmissionRequest, Operation
 from tests.manual_clock import ManualClock
 from tests.pod_signer import NAME
@@ -27,11 +27,11 @@ def objects() -> MemoryObjects:
 
 
 @pytest.fixture
-def chain(objects: MemoryObjects) -> Chain:
+def chain(objects: MemoryObjects) -> AdmissionChain:
     return build(objects)
 
 
-async def test_trust_bundle_requires_attest_permission(objects: MemoryObjects, chain: Chain) -> None:
+async def test_trust_bundle_requires_attest_permission(objects: MemoryObjects, chain: AdmissionChain) -> None:
     def bundle(signer: str, old: Any = None, **metadata: Any) -> AdmissionRequest:
         obj = {"metadata": {"name": "b", **metadata}, "spec": {"signerName": signer, "trustBundle": "x"}}
         operation = Operation.UPDATE if old else Operation.CREATE
@@ -48,7 +48,7 @@ async def test_trust_bundle_requires_attest_permission(objects: MemoryObjects, c
     await admit(chain, bundle(NAME))
 
 
-async def test_a_node_requests_certificates_for_its_pods_only(objects: MemoryObjects, chain: Chain) -> None:
+async def test_a_node_requests_certificates_for_its_pods_only(objects: MemoryObjects, chain: AdmissionChain) -> None:
     objects.put("nodes", "n1")
     volume = {"name": "c", "projected": {"sources": [{"podCertificate": {"signerName": NAME}}]}}
     for name, node in (("p", "n1"), ("q", "n2")):
@@ -70,7 +70,7 @@ async def test_a_node_requests_certificates_for_its_pods_only(objects: MemoryObj
     await admit(chain, other)
 
 
-async def test_issuing_requires_sign_permission(objects: MemoryObjects, chain: Chain) -> None:
+async def test_issuing_requires_sign_permission(objects: MemoryObjects, chain: AdmissionChain) -> None:
     def answer(begin: float) -> AdmissionRequest:
         old: Obj = {"metadata": {"name": "r"}, "spec": {"signerName": NAME}}
         new = {**old, "status": {"notBefore": timestamps.format(begin)}}

@@ -10,7 +10,7 @@ import pytest
 
 from apiserver.storage.conversion_cache import BATCH_SIZE, ConvertedCache
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.watch_cache import Change, ResourceCache
+from apiserver.storage.watch_cache import ResourceCache, WatchCacheEvent
 
 
 def value(name: str, version: str = "v1") -> bytes:
@@ -44,7 +44,7 @@ class Given:
     def drop(self, cache: ResourceCache) -> None:
         self.given_up += 1
 
-    def hear(self, change: Change) -> None:
+    def hear(self, change: WatchCacheEvent) -> None:
         self.heard.append((change.type, change.entry.name))
 
 

@@ -19,7 +19,7 @@ from apiserver.extensions.crd_controller import RETRY_SECONDS, CRDController
 from apiserver.extensions.crd_registry import CRDS, CRDRegistry
 from apiserver.registry.deletion import CRD_CLEANUP_FINALIZER
 from apiserver.registry.objects import StoredObjects
-from apiserver.registry.writer import Writer
+from apiserver.registry.writer import ObjectWriter
 from apiserver.storage import encoding
 from apiserver.storage.listing import Lister, ListQuery
 from apiserver.storage.reflector import Reflector
@@ -114,7 +114,7 @@ class Server:
         self.feed = self.store.feed = Reflector(client, self.clock)
         self.feed.cache(CRDS).load([], 1, 0.0)
         self.feed.ready.set()
-        writer = Writer(self.feed, ObjectStore(client, self.clock, self.feed.metrics), self.clock, seeded(1))
+        writer = ObjectWriter(self.feed, ObjectStore(client, self.clock, self.feed.metrics), self.clock, seeded(1))
         self.objects = StoredObjects(self.feed, writer, self.clock)
         #: The calls of the conversion webhook; the test ends each.
         self.calls: list[asyncio.Future[None]] = []

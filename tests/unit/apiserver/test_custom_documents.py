@@ -75,7 +75,9 @@ def test_kinds_that_take_anything_are_described_as_such() -> None:
 def test_no_operation_has_an_empty_list_of_parameters() -> None:
     catalog = Catalog()
     catalog.add(definition({"type": "object"}).resources["v1"])
-    document = documents.v3(catalog.resources_in("a.example.com", "v1"), "a.example.com", "v1", "v1.37.0")
+    document = documents.build_v3_document(
+        catalog.resources_in("a.example.com", "v1"), "a.example.com", "v1", "v1.37.0"
+    )
     operations = [
         operation for item in document["paths"].values() for operation in item.values() if isinstance(operation, dict)
     ]

@@ -23,9 +23,9 @@ from apiserver.encryption.key_manager import (
     EncryptionManager,
     KmsPlugin,
 )
-from apiserver.encryption.store import EncryptedStore, resource_of
+from apiserver.encryption.store import EncryptedStore, resource_for_etcd_key
 from apiserver.storage import compactor
-from component_base.flags import Values
+from component_base.flags import FlagValues
 from component_base.rpc import RpcError
 from kinds.resources import RESOURCES
 from kinds.stored import codec
@@ -101,11 +101,11 @@ async def plugin(tmp_path: Path) -> AsyncIterator[kms_plugin.Plugin]:
 def encryption(path: Path, content: bytes, reloads: bool = False, clock: QuickClock | None = None) -> EncryptionManager:
     path.write_bytes(content)
     flags = {"encryption-provider-config": str(path), "encryption-provider-config-automatic-reload": reloads}
-    return EncryptionManager(Values(flags, frozenset()), clock or QuickClock())
+    return EncryptionManager(FlagValues(flags, frozenset()), clock or QuickClock())
 
 
 async def read(chosen: EncryptionManager, key: str, value: bytes) -> tuple[bytes, bool]:
-    transformer = chosen.rules.for_resource(*resource_of(key))
+    transformer = chosen.rules.for_resource(*resource_for_etcd_key(key))
     assert transformer is not None
     try:
         return transformer.open(value, key.encode())
@@ -130,7 +130,7 @@ async def test_own_values_have_the_same_form(key: str, tmp_path: Path, plugin: k
     await chosen.check()
     theirs = base64.b64decode(WRITTEN_BY_UPSTREAM[key])
     plain, _ = await read(chosen, key, theirs)
-    transformer = chosen.rules.for_resource(*resource_of(key))
+    transformer = chosen.rules.for_resource(*resource_for_etcd_key(key))
     assert transformer is not None
     ours = transformer.seal(plain, key.encode())
     assert len(ours) == len(theirs)
@@ -167,13 +167,13 @@ def test_objects_in_versions_that_are_gone_are_read_in_those_that_remain(
     known = {"apiVersion": now, "metadata": {"name": "x"}, **obj}
     kind, message = str(obj["kind"]), protobuf.encode_message(known)
     info = next(info for info in RESOURCES if info.kind == kind)
-    assert codec.decode(info, protobuf.close_envelope(was, kind, message)) == known
+    assert codec.decode(info, protobuf.wrap_in_envelope(was, kind, message)) == known
     with pytest.raises(codec.StorageDecodeError, match="unknown protobuf field 15"):
-        codec.decode(info, protobuf.close_envelope(was, kind, message + b"\x7a\x01a"))
+        codec.decode(info, protobuf.wrap_in_envelope(was, kind, message + b"\x7a\x01a"))
 
 
 def rules(**entries: list[dict[str, Any]]) -> providers.ProvidersByResource:
-    def no_plugin(_: configuration.Kms) -> providers.EncryptionProvider:
+    def no_plugin(_: configuration.KmsConfiguration) -> providers.EncryptionProvider:
         raise AssertionError
 
     return providers.build(configuration.parse(file(**entries)), no_plugin)
@@ -240,7 +240,7 @@ def test_wildcards() -> None:
     ],
 )
 def test_resources_of_keys(key: str, resource: tuple[str, str]) -> None:
-    assert resource_of(key) == resource
+    assert resource_for_etcd_key(key) == resource
 
 
 async def test_value_with_removed_key_is_rewritten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -314,7 +314,9 @@ async def test_a_followed_file(tmp_path: Path, caplog: pytest.LogCaptureFixture)
 
 async def test_the_plugins_key_changes(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     clock = QuickClock()
-    chosen = KmsPlugin(configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: None)
+    chosen = KmsPlugin(
+        configuration.KmsConfiguration("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: None
+    )
     assert await chosen.check_health() == ""
     value = chosen.envelopes.seal(b"{}", b"")
     assert chosen.envelopes.open(value, b"") == (b"{}", False)
@@ -330,7 +332,9 @@ async def test_a_plugin_that_fails_stops_writes_after_a_while(tmp_path: Path, pl
     clock = ManualClock()
     reported: list[bool] = []
     chosen = KmsPlugin(
-        configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: reported.append(True)
+        configuration.KmsConfiguration("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"),
+        clock,
+        lambda: reported.append(True),
     )
     assert await chosen.check_health() == ""
     value = chosen.envelopes.seal(b"{}", b"")
@@ -357,7 +361,7 @@ async def test_a_plugin_that_fails_stops_writes_after_a_while(tmp_path: Path, pl
 
 async def test_kms_key_failure_is_not_retried_per_value(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     clock = ManualClock()
-    kms = configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock")
+    kms = configuration.KmsConfiguration("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock")
     before, now = KmsPlugin(kms, clock, lambda: None), KmsPlugin(kms, clock, lambda: None)
     assert await before.check_health() == ""
     value = before.envelopes.seal(b"{}", b"")

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from apimachinery.errors import StatusError
-from apiserver.registry.deletion import Options
+from apiserver.registry.deletion import DeleteOptions
 from apiserver.registry.writer import WriteContext
 from apiserver.verbs.eviction import decrement_budget, evict_pod
 from apiserver.verbs.handler_context import HandlerContext
@@ -31,7 +31,7 @@ class Pods:
 
     def __init__(self, read: dict[str, Any], present: dict[str, Any]) -> None:
         self.read, self.present = read, present
-        self.removed: Options | None = None
+        self.removed: DeleteOptions | None = None
 
     async def wait_until_fresh(self) -> None:
         pass
@@ -43,21 +43,21 @@ class Pods:
         await change(self.present)
         return SimpleNamespace(entry=SimpleNamespace(revision=MARKED))
 
-    async def delete(self, info: Any, namespace: str, name: str, options: Options, write: WriteContext) -> None:
+    async def delete(self, info: Any, namespace: str, name: str, options: DeleteOptions, write: WriteContext) -> None:
         self.removed = options
 
 
 @pytest.mark.parametrize(
     ("read", "present", "asked", "removed"),
     [
-        (pod("1", "Pending"), pod("1", "Pending"), Options(), Options(resource_version=str(MARKED))),
-        (pod("1", "Pending"), pod("2", "Running"), Options(), None),
-        (pod("1", "Failed"), pod("2", "Failed"), Options(), Options()),
-        (pod("1", "Failed"), pod("2", "Running", "other"), Options(uid="u"), None),
+        (pod("1", "Pending"), pod("1", "Pending"), DeleteOptions(), DeleteOptions(resource_version=str(MARKED))),
+        (pod("1", "Pending"), pod("2", "Running"), DeleteOptions(), None),
+        (pod("1", "Failed"), pod("2", "Failed"), DeleteOptions(), DeleteOptions()),
+        (pod("1", "Failed"), pod("2", "Running", "other"), DeleteOptions(uid="u"), None),
     ],
 )
 async def test_changed_pod_is_reevaluated(
-    read: dict[str, Any], present: dict[str, Any], asked: Options, removed: Options | None
+    read: dict[str, Any], present: dict[str, Any], asked: DeleteOptions, removed: DeleteOptions | None
 ) -> None:
     pods = Pods(read, present)
     core = cast(HandlerContext, SimpleNamespace(reflector=pods, writer=pods, clock=ManualClock()))
@@ -89,7 +89,7 @@ async def test_pdb_is_checked_before_preconditions(allowed: int, ready: str, cod
     pods = Guarded(running, running)
     core = cast(HandlerContext, SimpleNamespace(reflector=pods, writer=pods, clock=ManualClock()))
     with pytest.raises(StatusError) as refused:
-        await evict_pod(core, require("v1", "pods"), "n", "p", Options(uid="another"), WriteContext())
+        await evict_pod(core, require("v1", "pods"), "n", "p", DeleteOptions(uid="another"), WriteContext())
     assert refused.value.code == code
     assert budget["status"]["disruptionsAllowed"] == allowed - (code == 409)
     assert pods.removed is None

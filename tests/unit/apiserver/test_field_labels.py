@@ -7,7 +7,7 @@ import pytest
 from apimachinery.errors import StatusError
 from apiserver.storage import encoding
 from apiserver.storage.encoding import Indexer
-from apiserver.verbs.handler_context import stored_field
+from apiserver.verbs.handler_context import resolve_selector_field
 from kinds import resources
 
 SAME = {
@@ -34,7 +34,7 @@ ONLY = ' is not a known field selector: only "metadata.name", "metadata.namespac
 
 def stored(version: str, plural: str, name: str) -> str:
     info = resources.require(version, plural)
-    return stored_field(info, Indexer(info.strategy.selectable), name)
+    return resolve_selector_field(info, Indexer(info.strategy.selectable), name)
 
 
 @pytest.mark.parametrize(("version", "plural"), SAME)

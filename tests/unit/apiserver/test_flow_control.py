@@ -12,8 +12,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from apiserver.flowcontrol import allocation, debug_endpoints
-from apiserver.flowcontrol.configuration import Configuration, FlowSchema, matches
+from apiserver.flowcontrol import debug_endpoints, seat_allocation
+from apiserver.flowcontrol.configuration import ApfConfiguration, FlowSchema, rule_matches_request
 from apiserver.flowcontrol.controller import with_dangling_condition
 from apiserver.flowcontrol.limiter import ApfLimiter, InFlightRequests, TooManyRequestsError
 from apiserver.flowcontrol.queues import (
@@ -22,20 +22,23 @@ from apiserver.flowcontrol.queues import (
     PriorityLevel,
     QueuesFullError,
     QueuingConfig,
-    Ticket,
-    deal_hand,
+    RequestTicket,
+    shuffle_shard_queues,
 )
 from apiserver.interfaces import User
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import RequestInfo, parse
-from kinds.flowcontrol.priorities import built_in
-from skiff.cluster.addons import manifests
+from kinds.flowcontrol.priorities import built_in_flowcontrol_objects
+from skiff.cluster.addons import bootstrap_manifests
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
 SHAPE = QueuingConfig(queues=8, hand_size=2, length_limit=4)
-LEVELS = tuple(built_in("PriorityLevelConfiguration").values())
-SCHEMAS = sorted(map(FlowSchema, built_in("FlowSchema").values()), key=lambda schema: (schema.precedence, schema.name))
+LEVELS = tuple(built_in_flowcontrol_objects("PriorityLevelConfiguration").values())
+SCHEMAS = sorted(
+    map(FlowSchema, built_in_flowcontrol_objects("FlowSchema").values()),
+    key=lambda schema: (schema.precedence, schema.name),
+)
 AUTHENTICATED = ("system:authenticated",)
 
 
@@ -78,7 +81,10 @@ def make_request(
 def test_the_first_schema_that_matches_decides(request_: tuple[User, RequestInfo], name: str) -> None:
     user, target = request_
     assert (
-        next(schema for schema in SCHEMAS for rule in schema.rules_for_user(user) if matches(rule, target)).name == name
+        next(
+            schema for schema in SCHEMAS for rule in schema.rules_for_user(user) if rule_matches_request(rule, target)
+        ).name
+        == name
     )
 
 
@@ -93,32 +99,36 @@ def test_scopes_of_rules() -> None:
     schema = FlowSchema({"metadata": {"name": "s"}, "spec": spec})
     user, target = make_request(User("u"), "get", "", "", "pods", "", "a")
     assert schema.rules_for_user(user) == [rule]
-    assert matches(rule, target)
-    assert not matches(rule, replace(target, namespace="b"))
-    assert not matches(rule, replace(target, namespace=""))
-    assert not matches(rule, replace(target, subresource="log"))
-    assert not matches(rule, replace(target, group="apps"))
+    assert rule_matches_request(rule, target)
+    assert not rule_matches_request(rule, replace(target, namespace="b"))
+    assert not rule_matches_request(rule, replace(target, namespace=""))
+    assert not rule_matches_request(rule, replace(target, subresource="log"))
+    assert not rule_matches_request(rule, replace(target, group="apps"))
 
 
 def test_hands_are_dealt_without_repetition_and_always_alike() -> None:
     shape = QueuingConfig(64, 8, 50)
-    hands = [deal_hand("s", f"user-{number}", shape) for number in range(200)]
+    hands = [shuffle_shard_queues("s", f"user-{number}", shape) for number in range(200)]
     assert all(len(set(hand)) == 8 and max(hand) < 64 for hand in hands)
-    assert hands[0] == deal_hand("s", "user-0", shape) != deal_hand("t", "user-0", shape)
+    assert hands[0] == shuffle_shard_queues("s", "user-0", shape) != shuffle_shard_queues("t", "user-0", shape)
     assert len(set(hands)) == 200
     assert set(Counter(index for hand in hands for index in hand)) == set(range(64))
 
 
 def test_excess_requests_are_queued() -> None:
     level = PriorityLevel("l", "", 2, SHAPE)
-    hand = deal_hand("s", "u", SHAPE)
+    hand = shuffle_shard_queues("s", "u", SHAPE)
     first, second, third = (level.arrive(hand, 1, 0.0) for _ in range(3))
-    assert [queued.state for queued in (first, second, third)] == [Ticket.EXECUTING, Ticket.EXECUTING, Ticket.WAITING]
+    assert [queued.state for queued in (first, second, third)] == [
+        RequestTicket.EXECUTING,
+        RequestTicket.EXECUTING,
+        RequestTicket.WAITING,
+    ]
     begun: list[str] = []
     third.start = lambda: begun.append("third")
     level.leave(first, 1.0)
     assert begun == ["third"]
-    assert third.state == Ticket.EXECUTING
+    assert third.state == RequestTicket.EXECUTING
     level.leave(first, 2.0)  # a second time
     assert (level.executing, level.seats_executing, level.waiting) == (2, 2, 0)
 
@@ -134,19 +144,19 @@ def test_rejections() -> None:
     with pytest.raises(QueuesFullError, match=CONCURRENCY_LIMIT):
         rejecting.arrive((), 1, 0.0)
     rejecting.leave(ticket, 1.0)
-    assert rejecting.arrive((), 1, 1.0).state == Ticket.EXECUTING
+    assert rejecting.arrive((), 1, 1.0).state == RequestTicket.EXECUTING
 
 
 def test_a_request_wider_than_the_level_runs_alone() -> None:
     level = PriorityLevel("l", "", 2, SHAPE)
     wide = level.arrive((0, 1), 5, 0.0)
-    assert wide.state == Ticket.EXECUTING
+    assert wide.state == RequestTicket.EXECUTING
     narrow = level.arrive((2, 3), 1, 0.0)
-    assert narrow.state == Ticket.WAITING
+    assert narrow.state == RequestTicket.WAITING
     level.leave(wide, 1.0)
-    assert narrow.state == Ticket.EXECUTING
+    assert narrow.state == RequestTicket.EXECUTING
     exempt = PriorityLevel("e", "", None)
-    assert all(exempt.arrive((), 1, 0.0).state == Ticket.EXECUTING for _ in range(100))
+    assert all(exempt.arrive((), 1, 0.0).state == RequestTicket.EXECUTING for _ in range(100))
 
 
 def test_cancelled_request_leaves_no_state() -> None:
@@ -156,7 +166,7 @@ def test_cancelled_request_leaves_no_state() -> None:
     level.leave(waiting, 1.0)
     assert (level.waiting, level.seats_waiting) == (0, 0)
     level.leave(running, 2.0)
-    assert level.arrive((0,), 1, 3.0).state == Ticket.EXECUTING
+    assert level.arrive((0,), 1, 3.0).state == RequestTicket.EXECUTING
 
 
 def simulate(demands: dict[str, float], seconds: float, seats: int, length: dict[str, float]) -> Counter[str]:
@@ -166,13 +176,13 @@ def simulate(demands: dict[str, float], seconds: float, seats: int, length: dict
     shape = QueuingConfig(len(demands), 1, 1000)
     level = PriorityLevel("l", "", seats, shape)
     queue_of = {name: (index,) for index, name in enumerate(demands)}
-    running: list[tuple[float, str, Ticket]] = []
+    running: list[tuple[float, str, RequestTicket]] = []
     served: Counter[str] = Counter()
     now = 0.0
 
     def ask(name: str) -> None:
         ticket = level.arrive(queue_of[name], 1, now)
-        if ticket.state == Ticket.EXECUTING:
+        if ticket.state == RequestTicket.EXECUTING:
             running.append((now + length[name], name, ticket))
         else:
             ticket.start = lambda: running.append((now + length[name], name, ticket))
@@ -204,7 +214,7 @@ def test_shares_are_of_time_not_of_requests() -> None:
 def test_seats_are_neither_exceeded_nor_wasted(data: st.DataObject) -> None:
     limit = data.draw(st.integers(1, 5))
     level = PriorityLevel("l", "", limit, QueuingConfig(4, 2, 6))
-    present: list[Ticket] = []
+    present: list[RequestTicket] = []
     now = 0.0
     for _ in range(data.draw(st.integers(1, 60))):
         now += data.draw(st.floats(0, 0.1))
@@ -212,13 +222,13 @@ def test_seats_are_neither_exceeded_nor_wasted(data: st.DataObject) -> None:
         if present and leaving:
             level.leave(present.pop(data.draw(st.integers(0, len(present) - 1))), now)
         else:
-            hand = deal_hand("s", data.draw(st.sampled_from("abcdef")), level.queuing)
+            hand = shuffle_shard_queues("s", data.draw(st.sampled_from("abcdef")), level.queuing)
             try:
                 present.append(level.arrive(hand, data.draw(st.integers(1, limit)), now))
             except QueuesFullError:
                 assert level.waiting
-        executing = [queued for queued in present if queued.state == Ticket.EXECUTING]
-        waiting = [queued for queued in present if queued.state == Ticket.WAITING]
+        executing = [queued for queued in present if queued.state == RequestTicket.EXECUTING]
+        waiting = [queued for queued in present if queued.state == RequestTicket.WAITING]
         assert level.seats_executing == sum(queued.seats for queued in executing) <= limit
         assert (level.waiting, level.seats_waiting) == (len(waiting), sum(queued.seats for queued in waiting))
         assert executing or not waiting
@@ -228,8 +238,8 @@ def test_seats_are_neither_exceeded_nor_wasted(data: st.DataObject) -> None:
 
 
 def test_seats_by_configuration_are_upstreams() -> None:
-    levels = [allocation.LevelSettings(obj) for obj in LEVELS]
-    seats = allocation.compute_nominal_limits(600, levels)
+    levels = [seat_allocation.PriorityLevelSettings(obj) for obj in LEVELS]
+    seats = seat_allocation.compute_nominal_limits(600, levels)
     assert {name: one.nominal for name, one in seats.items()} == {
         "exempt": 0,
         "catch-all": 13,
@@ -254,19 +264,19 @@ def test_seats_by_configuration_are_upstreams() -> None:
 
 
 def test_idle_levels_lend_to_busy_ones() -> None:
-    levels = [allocation.LevelSettings(obj) for obj in LEVELS]
-    seats = allocation.compute_nominal_limits(600, levels)
-    demands = {level.name: allocation.SeatDemand() for level in levels}
-    idle = allocation.compute_current_limits(600, levels, seats, demands)
+    levels = [seat_allocation.PriorityLevelSettings(obj) for obj in LEVELS]
+    seats = seat_allocation.compute_nominal_limits(600, levels)
+    demands = {level.name: seat_allocation.SeatDemand() for level in levels}
+    idle = seat_allocation.compute_current_limits(600, levels, seats, demands)
     assert all(idle[name] >= seats[name].minimum for name in idle)
-    demands["global-default"] = allocation.SeatDemand(500, 500.0)
-    busy = allocation.compute_current_limits(600, levels, seats, demands)
+    demands["global-default"] = seat_allocation.SeatDemand(500, 500.0)
+    busy = seat_allocation.compute_current_limits(600, levels, seats, demands)
     assert busy["global-default"] > 4 * seats["global-default"].nominal
     assert sum(busy.values()) == pytest.approx(600, abs=len(busy))
     assert all(seats[name].minimum <= busy[name] <= seats[name].maximum for name in busy)
     # Exempt requests never wait; the seats that they use are missing to the other levels.
-    demands["exempt"] = allocation.SeatDemand(500, 500.0)
-    pressed = allocation.compute_current_limits(600, levels, seats, demands)
+    demands["exempt"] = seat_allocation.SeatDemand(500, 500.0)
+    pressed = seat_allocation.compute_current_limits(600, levels, seats, demands)
     assert pressed == {name: seats[name].minimum for name in pressed}
 
 
@@ -288,7 +298,7 @@ def test_without_priorities_reads_and_writes_are_counted() -> None:
 def gate_and_objects() -> tuple[ApfLimiter, ManualClock]:
     objects, clock = MemoryObjects(), ManualClock()
     stored(objects)
-    return ApfLimiter(Configuration(objects, 600, clock.monotonic), clock, 60.0, lambda exchange: 350_000), clock
+    return ApfLimiter(ApfConfiguration(objects, 600, clock.monotonic), clock, 60.0, lambda exchange: 350_000), clock
 
 
 def exchange_of(path: str, query: bytes = b"") -> HttpExchange:
@@ -327,19 +337,19 @@ async def test_queue_timeout_and_dispatch() -> None:
     assert flow.level.limit is not None
     running = [gate.enter(flow, exchange) for _ in range(flow.level.limit)]
     next_one = gate.enter(flow, exchange)
-    assert next_one.state == Ticket.WAITING
+    assert next_one.state == RequestTicket.WAITING
     waiting = asyncio.ensure_future(gate.wait(flow, next_one))
     await asyncio.sleep(0)
     gate.leave(flow, running[0])
     await waiting
-    assert next_one.state == Ticket.EXECUTING
+    assert next_one.state == RequestTicket.EXECUTING
     given_up = gate.enter(flow, exchange)
     waiting = asyncio.ensure_future(gate.wait(flow, given_up))
     await asyncio.sleep(0)
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
-    assert (given_up.state, flow.level.waiting) == (Ticket.DONE, 0)
+    assert (given_up.state, flow.level.waiting) == (RequestTicket.DONE, 0)
     impatient = ApfLimiter(gate.configuration, clock, 0.04, lambda exchange: 0)
     late = impatient.enter(flow, exchange)
     with pytest.raises(TooManyRequestsError):
@@ -349,14 +359,17 @@ async def test_queue_timeout_and_dispatch() -> None:
 
 def stored(objects: MemoryObjects) -> None:
     group = "flowcontrol.apiserver.k8s.io"
-    for plural, all_of in (("prioritylevelconfigurations", LEVELS), ("flowschemas", built_in("FlowSchema").values())):
+    for plural, all_of in (
+        ("prioritylevelconfigurations", LEVELS),
+        ("flowschemas", built_in_flowcontrol_objects("FlowSchema").values()),
+    ):
         for obj in all_of:
             objects.put(plural, obj["metadata"]["name"], "", group, "v1", spec=obj["spec"])
 
 
 def test_the_configuration_follows_its_objects() -> None:
     objects = MemoryObjects()
-    configuration = Configuration(objects, 600, lambda: 0.0)
+    configuration = ApfConfiguration(objects, 600, lambda: 0.0)
     user = User("u", AUTHENTICATED)
     requested = parse("GET", "/api/v1/namespaces/a/pods/p", {})
     assert configuration.flow(user, requested).schema.name == "catch-all"  # nothing is stored yet
@@ -413,7 +426,7 @@ async def test_disconnected_client_yields_seat() -> None:
     next_one = gate.enter(flow, there)
     with pytest.raises(TooManyRequestsError):
         await waiting
-    assert (next_one.state, flow.counts.rejected) == (Ticket.EXECUTING, {"cancelled": 1})
+    assert (next_one.state, flow.counts.rejected) == (RequestTicket.EXECUTING, {"cancelled": 1})
     header, *rows = debug_endpoints._level_rows(gate, False)
     row = dict(zip(header, next(row for row in rows if row[0] == flow.level.name), strict=True))
     assert (row["RejectedRequests"], row["TimedoutRequests"], row["CancelledRequests"]) == (1, 0, 1)
@@ -422,8 +435,10 @@ async def test_disconnected_client_yields_seat() -> None:
 def test_the_lists_of_all_proxies_are_one_flow_apart_from_users() -> None:
     objects = MemoryObjects()
     stored(objects)
-    (schema,) = (body for _, body in manifests.load_section("nodes") if body["kind"] == "FlowSchema")
+    (schema,) = (body for _, body in bootstrap_manifests.load_section("nodes") if body["kind"] == "FlowSchema")
     objects.put("flowschemas", schema["metadata"]["name"], group="flowcontrol.apiserver.k8s.io", spec=schema["spec"])
-    configuration, requested = Configuration(objects, 600, lambda: 0.0), parse("GET", "/api/v1/nodes", {})
-    one, other = (configuration.flow(User(name, (manifests.NODE_AGENTS, *AUTHENTICATED)), requested) for name in "ab")
+    configuration, requested = ApfConfiguration(objects, 600, lambda: 0.0), parse("GET", "/api/v1/nodes", {})
+    one, other = (
+        configuration.flow(User(name, (bootstrap_manifests.NODE_AGENTS, *AUTHENTICATED)), requested) for name in "ab"
+    )
     assert (one.level.name, one.hand) == ("workload-low", other.hand)

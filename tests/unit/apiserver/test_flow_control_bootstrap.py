@@ -10,12 +10,12 @@ import copy
 import pytest
 
 from apimachinery import Obj
-from apiserver.flowcontrol.configuration import AUTOUPDATE, GROUP, Configuration
+from apiserver.flowcontrol.configuration import AUTOUPDATE, GROUP, ApfConfiguration
 from apiserver.flowcontrol.controller import (
     RESYNC_SECONDS,
     ApfController,
     bootstrap_objects,
-    is_obsolete,
+    is_obsolete_bootstrap_object,
     reconcile_bootstrap_objects,
     with_restored_spec,
 )
@@ -78,10 +78,10 @@ def test_the_exempt_levels_shares_are_the_administrators() -> None:
 
 def test_only_objects_of_other_versions_are_dangling() -> None:
     old, _ = stored("service-accounts")
-    assert not is_obsolete(old, {"service-accounts"})
-    assert is_obsolete(old, {"exempt"})
+    assert not is_obsolete_bootstrap_object(old, {"service-accounts"})
+    assert is_obsolete_bootstrap_object(old, {"exempt"})
     own, _ = stored("service-accounts", None)
-    assert not is_obsolete(own, {"exempt"})
+    assert not is_obsolete_bootstrap_object(own, {"exempt"})
 
 
 async def test_a_deleted_suggestion_comes_back_within_a_minute() -> None:
@@ -91,7 +91,7 @@ async def test_a_deleted_suggestion_comes_back_within_a_minute() -> None:
     writes = objects.writes
     await reconcile_bootstrap_objects(objects)
     assert objects.writes == writes
-    keeper = ApfController(objects, Configuration(objects, 100, clock.monotonic), clock)
+    keeper = ApfController(objects, ApfConfiguration(objects, 100, clock.monotonic), clock)
     await objects.delete(SCHEMAS, "", "service-accounts")
     leftover: Obj = {"metadata": {"annotations": {AUTOUPDATE: "true"}}, "spec": {"type": "Exempt"}}
     objects.put("prioritylevelconfigurations", "of-old", group=GROUP, **leftover)

@@ -10,8 +10,8 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.manifests import configure, parse_manifests
 from apiserver.admission.policies.plugins import ValidatingPolicies
+from apiserver.admission.static_manifests import configure_plugins, parse_manifests
 from apiserver.catalog import Catalog
 from apiserver.interfaces import Operation
 from apiserver.webhooks.matching import RuleAttributes, WebhookIndex
@@ -114,7 +114,7 @@ def test_configuration_names_directories(tmp_path: Path, caplog: pytest.LogCaptu
         plugins = [{"name": ValidatingPolicies.name, "path": "part.json"}, *named]
         whole = {**HEAD, "kind": "AdmissionConfiguration", "plugins": plugins}
         (tmp_path / "whole.json").write_text(json.dumps(whole))
-        return configure([policies()], str(tmp_path / "whole.json"), ManualClock())
+        return configure_plugins([policies()], str(tmp_path / "whole.json"), ManualClock())
 
     own = "ValidatingAdmissionPolicyConfiguration"
     assert chosen(own, tmp_path) == {"ValidatingAdmissionPolicy": str(tmp_path)}

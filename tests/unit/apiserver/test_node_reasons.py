@@ -3,7 +3,7 @@
 import pytest
 
 from apiserver.authz.node_reasons import denial_reason
-from apiserver.interfaces import Attributes, User
+from apiserver.interfaces import AuthorizationAttributes, User
 
 
 @pytest.mark.parametrize(
@@ -25,5 +25,7 @@ from apiserver.interfaces import Attributes, User
     ],
 )
 def test_reasons(verb: str, group: str, resource: str, name: str, reason: str) -> None:
-    request = Attributes(User("system:node:n"), verb, group=group, resource=resource, namespace="web", name=name)
+    request = AuthorizationAttributes(
+        User("system:node:n"), verb, group=group, resource=resource, namespace="web", name=name
+    )
     assert denial_reason("n", request) == reason

@@ -17,7 +17,7 @@ from apiserver.authn.oidc.configuration import parse
 from apiserver.authn.oidc.options import OidcAuthenticator
 from apiserver.authn.options import build, build_oidc
 from apiserver.interfaces import ANONYMOUS, Credentials, User
-from component_base.flags import Values
+from component_base.flags import FlagValues
 from tests.manual_clock import ManualClock
 from tests.token_issuer import Issuer
 from tests.unit.apiserver.memory_objects import MemoryObjects
@@ -83,7 +83,7 @@ def content(*entries: dict[str, Any], **more: Any) -> bytes:
     return json.dumps({**head, "jwt": entries, **more}).encode()
 
 
-def values(*flags: str) -> Values:
+def values(*flags: str) -> FlagValues:
     needed = ("--etcd-servers=http://127.0.0.1:1", "--tls-cert-file=c", "--tls-private-key-file=k")
     return options.build_flag_set().parse([*needed, "--service-account-issuer=https://own", *flags])
 

@@ -78,7 +78,7 @@ def test_discovery_and_the_version_are_described_too() -> None:
     assert paths["/apis/apps/"]["get"]["operationId"] == "getAppsAPIGroup"
     assert paths["/apis/apps/v1/"]["get"]["operationId"] == "getAppsV1APIResources"
     assert set(documents.ROOTS) >= {"api", "apis", "version"}
-    assert list(documents.root_v3("apis/apps", "v1.37.0")["paths"]) == ["/apis/apps/"]
+    assert list(documents.build_root_v3_document("apis/apps", "v1.37.0")["paths"]) == ["/apis/apps/"]
 
 
 def test_shared_parameters_appear_once_per_path() -> None:
@@ -116,7 +116,9 @@ def test_incomplete_aggregated_spec_still_yields_protobuf() -> None:
 
 
 def test_a_group_names_only_its_own_options_and_the_core_ones() -> None:
-    schemas = documents.v3(Catalog().resources_in("apps", "v1"), "apps", "v1", "v1.37.0")["components"]["schemas"]
+    schemas = documents.build_v3_document(Catalog().resources_in("apps", "v1"), "apps", "v1", "v1.37.0")["components"][
+        "schemas"
+    ]
     options = schemas["io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"]["x-kubernetes-group-version-kind"]
     assert [(gvk["group"], gvk["version"]) for gvk in options] == [("", "v1"), ("apps", "v1")]
 
@@ -127,7 +129,9 @@ def test_types_that_are_written_in_several_ways_are_explained(name: str) -> None
 
 
 def test_openapi_v3_has_defaults() -> None:
-    schemas = documents.v3(Catalog().resources_in("apps", "v1"), "apps", "v1", "v1.37.0")["components"]["schemas"]
+    schemas = documents.build_v3_document(Catalog().resources_in("apps", "v1"), "apps", "v1", "v1.37.0")["components"][
+        "schemas"
+    ]
     deployment = schemas["io.k8s.api.apps.v1.Deployment"]["properties"]
     assert deployment["spec"]["default"] == {}
     container = schemas["io.k8s.api.core.v1.Container"]["properties"]

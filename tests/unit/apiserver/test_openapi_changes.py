@@ -19,7 +19,7 @@ from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
-from apiserver.openapi.serve import ExtensionOpenApi, OpenApi
+from apiserver.openapi.serve import ExtensionOpenApi, OpenApiHandler
 from apiserver.openapi.v2_document import BINARY, TEXT, V2Document, deflate_chunk, join_as_gzip
 from apiserver.request.exchange import HttpExchange
 from component_base.free_memory import clear_caches
@@ -34,7 +34,7 @@ def thing(generation: int = 1, **properties: Obj) -> ResourceInfo:
 
 class Client:
     def __init__(self, catalog: Catalog, others: ExtensionOpenApi | None = None) -> None:
-        self._openapi = OpenApi(catalog, "v1.37.0", others)
+        self._openapi = OpenApiHandler(catalog, "v1.37.0", others)
 
     async def get(self, path: str, **headers: str) -> tuple[int, dict[str, str], bytes]:
         sent: list[MutableMapping[str, Any]] = []

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from apiserver import options
-from skiff.cluster.config import plan
+from skiff.cluster.config import component_processes
 from skiff.cluster.config.settings import ClusterSettings, Layout
 
 #: Those of upstream's apiserver 1.36, as its --help lists them.
@@ -59,7 +59,7 @@ SETTINGS = ClusterSettings(node_name="n1", node_ip="192.0.2.1")
 
 def test_the_plan_is_understood(tmp_path: Path) -> None:
     layout = Layout(tmp_path, tmp_path, tmp_path)
-    process = plan.apiserver(SETTINGS, layout)
+    process = component_processes.apiserver(SETTINGS, layout)
     values = options.build_flag_set().parse_or_raise(process.argv[3:])
     assert values["authorization-mode"] == ("Node", "RBAC")
     assert values["service-cluster-ip-range"] == SETTINGS.service_cidr

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from apiserver.request.request_info import Representation
+from apiserver.request.request_info import ResponseFormat
 from apiserver.storage.encoding import CompressedObject, Indexer
 from apiserver.storage.listing import ListQuery, page_from_cache
 from apiserver.storage.reflector import CLEANUP_SECONDS, Reflector
-from apiserver.storage.watch_cache import Change, Item, ResourceCache
+from apiserver.storage.watch_cache import Item, ResourceCache, WatchCacheEvent
 from apiserver.verbs.render import Renderer
 from kinds.resources import require
 from tests.manual_clock import ManualClock
@@ -60,7 +60,7 @@ def test_each_workload_gets_its_own_model(cache: ResourceCache) -> None:
 def test_lists_and_their_lengths_stay_the_same(cache: ResourceCache, transform: str) -> None:
     def listed() -> tuple[bytes, int | None]:
         cache.memo.clear()
-        renderer = Renderer(MAPS, Representation(transform=transform), "Object", ManualClock())
+        renderer = Renderer(MAPS, ResponseFormat(transform=transform), "Object", ManualClock())
         parts, size = renderer.list_parts(page_from_cache(cache, ListQuery(), "", 100))
         return b"".join(parts), size
 
@@ -70,7 +70,7 @@ def test_lists_and_their_lengths_stay_the_same(cache: ResourceCache, transform: 
 
 
 def test_objects_may_change_meanwhile_and_outlive_their_model(cache: ResourceCache) -> None:
-    reported: list[Change] = []
+    reported: list[WatchCacheEvent] = []
     cache.listen(reported.append)
     next(packing := cache.compress_idle())
     for revision, key in enumerate(("a/000", "a/001", "a/032"), 101):

@@ -7,7 +7,7 @@ import pytest
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.admission.policies.param_authorization import PolicyParamAuthorization
-from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, Operation, User
+from apiserver.interfaces import AccessDecision, AdmissionRequest, AuthorizationAttributes, Operation, User
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 from tests.unit.apiserver.test_admission import parts
 
@@ -21,7 +21,7 @@ class DenyingAuthorizer:
     def __init__(self) -> None:
         self.question = ""
 
-    async def authorize(self, asked: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, asked: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         place = f"{asked.namespace or '-'} {asked.group or '-'}/{asked.version}/{asked.resource}/{asked.name or '-'}"
         self.question = f"{asked.verb} {place}"
         return AccessDecision.NO_OPINION, ""

@@ -14,7 +14,7 @@ import pytest
 
 from apiserver import bootstrap
 from apiserver.health import OBJECTS, STEPS, ApiserverHealth, PostStartHooks, check_log, ping
-from component_base.flags import Values
+from component_base.flags import FlagValues
 from component_base.tasks import spawn
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
@@ -89,7 +89,7 @@ async def test_bootstrap_objects_are_restored(tmp_path: Path) -> None:
     more = {"requestheader-extra-headers-prefix": (), "requestheader-allowed-names": ("ours",)}
     files = dict.fromkeys(("client-ca-file", "requestheader-client-ca-file"), str(ca))
     keeping = asyncio.ensure_future(
-        bootstrap.resync_forever(Values({**files, **lists, **more}, frozenset()), objects, clock)
+        bootstrap.resync_forever(FlagValues({**files, **lists, **more}, frozenset()), objects, clock)
     )
 
     async def published() -> Any:

@@ -16,18 +16,18 @@ import httpx
 import pytest
 
 from apimachinery.errors import StatusError
-from apiserver.interfaces import AccessDecision, Admission, Attributes, SubresourceRequest, User
+from apiserver.interfaces import AccessDecision, Admission, AuthorizationAttributes, SubresourceRequest, User
 from apiserver.proxy import options as proxy
 from apiserver.proxy import target as proxy_target
 from apiserver.proxy.connections import proxy_subresource
 from apiserver.proxy.forward import forwardable_headers
 from apiserver.proxy.logs import kubelet_query
-from apiserver.proxy.options import Proxies
-from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, Transport, choose_container
+from apiserver.proxy.options import ProxyHandlers
+from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, ProxyTransport, choose_container
 from apiserver.request.exchange import HttpExchange
 from apiserver.verbs.connect import connect
 from component_base.flags import FlagSet
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rng import seeded
 from component_base.server_trust import VerifyingContext
 from serving.http_server import HttpServer, HttpsServer
@@ -76,7 +76,7 @@ class Cluster:
 
     async def start(self) -> None:
         directory = self.directory
-        self.authority.issue("kubelet", ips=["127.0.0.1"], usages=Usage.SERVER).write(
+        self.authority.issue("kubelet", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(
             directory / "k.crt", directory / "k.key"
         )
         self.authority.issue("apiserver").write(directory / "c.crt", directory / "c.key")
@@ -98,7 +98,7 @@ class Cluster:
         self.objects.put("pods", "p", "web", spec={"nodeName": "n1", "containers": [{"name": "c"}]})
         self.proxies = self.build()
 
-    def build(self, *arguments: str) -> Proxies:
+    def build(self, *arguments: str) -> ProxyHandlers:
         flags = FlagSet("apiserver", "")
         proxy.add_flags(flags)
         values = flags.parse_or_raise(
@@ -296,7 +296,7 @@ class TestStreams:
 async def test_reading_alone_runs_no_commands(subresource: str) -> None:
     permissions, reached = {"get"}, []
 
-    async def authorize(asked: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(asked: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         assert (asked.resource, asked.subresource, asked.namespace, asked.name) == ("pods", subresource, "web", "p")
         return (AccessDecision.ALLOW if asked.verb in permissions else AccessDecision.NO_OPINION), ""
 
@@ -511,7 +511,7 @@ async def application(cluster: Cluster, pod: Any) -> AsyncIterator[None]:
 def test_contexts_check_kubelets_by_default(tmp_path: Path) -> None:
     ca = CertificateAuthority.create("ca")
     (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
-    transport = Transport(ca_file=str(tmp_path / "ca.crt"))
+    transport = ProxyTransport(ca_file=str(tmp_path / "ca.crt"))
     context = transport._context(is_kubelet=True, verify=True)
     assert isinstance(context, VerifyingContext)
     assert context.trusted_cas == [ca.certificate]

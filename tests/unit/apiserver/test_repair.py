@@ -15,7 +15,7 @@ from apimachinery import Obj, names
 from apiserver.registry.cluster_ips import ip_address
 from apiserver.registry.services import ServiceAllocators
 from apiserver.repair import allocation_checks
-from apiserver.repair.controller import RepairController
+from apiserver.repair.controller import ServiceAllocationRepairer
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
@@ -45,7 +45,9 @@ def recorded_events(objects: MemoryObjects) -> list[tuple[str, str]]:
 @asynccontextmanager
 async def running(objects: MemoryObjects, clock: ManualClock) -> AsyncIterator[None]:
     services = SimpleNamespace(addresses=SimpleNamespace(networks=NETWORKS))
-    task = asyncio.ensure_future(RepairController(objects, cast(ServiceAllocators, services), clock, "vm").run())
+    task = asyncio.ensure_future(
+        ServiceAllocationRepairer(objects, cast(ServiceAllocators, services), clock, "vm").run()
+    )
     await after(clock, 1)
     yield
     task.cancel()
@@ -125,7 +127,7 @@ async def test_duplicate_cluster_ip_is_reported() -> None:
 
 async def test_the_second_of_them_has_the_address_when_the_first_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise it would be given to a third one."""
-    monkeypatch.setattr(RepairController, "repair_ports", lambda self: asyncio.sleep(0))
+    monkeypatch.setattr(ServiceAllocationRepairer, "repair_ports", lambda self: asyncio.sleep(0))
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
     put_service(objects, "web", IP)

@@ -16,10 +16,10 @@ from apiserver.catalog import Catalog
 from apiserver.flowcontrol.limiter import InFlightRequests
 from apiserver.request import metrics
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.metrics import Series, key_of
+from apiserver.request.metrics import RequestMetricSeries, metric_labels_key
 from apiserver.request.request_info import RequestHead
 from apiserver.storage.store import EtcdMetrics
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.metrics_text import MetricFamily
 from tests.manual_clock import ManualClock
 
@@ -48,11 +48,11 @@ def scope_of(request: str, media_type: str = "") -> dict[str, Any]:
     ],
 )
 def test_labels_are_those_that_upstream_gives(request_line: str, media_type: str, labels: str) -> None:
-    assert "|".join(key_of(RequestHead(scope_of(request_line, media_type)))) == labels
+    assert "|".join(metric_labels_key(RequestHead(scope_of(request_line, media_type)))) == labels
 
 
 def test_waiting_for_others_does_not_count_for_service_levels() -> None:
-    series = Series()
+    series = RequestMetricSeries()
     for seconds, waited in ((0.01, 0.0), (0.3, 0.0), (7.0, 6.96)):
         series.latency.observe(seconds)
         if waited:
@@ -122,7 +122,9 @@ async def test_credentials_are_counted_whether_they_are_remembered_or_not(monkey
     # Other tests authenticate without a request: what is counted for the whole process does not add up there.
     monkeypatch.setattr(authn_metrics._users, "counts", {})
     monkeypatch.setattr(
-        authn_metrics, "_durations", {result: Distribution(authn_metrics.BUCKETS) for result in ("success", "error")}
+        authn_metrics,
+        "_durations",
+        {result: HistogramBuckets(authn_metrics.BUCKETS) for result in ("success", "error")},
     )
     authn_metrics._durations["success"].observe(0.5)
     for name in ("admin", "admin", "a@example.com", "somebody"):

@@ -19,15 +19,15 @@ from apiserver.request.request_info import (
     PLAIN,
     PROTOBUF,
     YAML,
-    Representation,
     RequestInfo,
+    ResponseFormat,
     negotiate,
     parse,
     takes_gzip,
     websocket_token,
 )
 from apiserver.verbs.binding import assign_pod
-from apiserver.verbs.scale import scale_of
+from apiserver.verbs.scale import build_scale_object
 from kinds.resources import require
 
 PODS, CONFIG_MAPS, NAMESPACES = require("v1", "pods"), require("v1", "configmaps"), require("v1", "namespaces")
@@ -97,7 +97,7 @@ def test_accept_headers() -> None:
     assert negotiate("application/vnd.kubernetes.protobuf,application/json") == PLAIN
     assert negotiate("application/json;as=Unknown;v=v1;g=meta.k8s.io,application/json") == PLAIN
     partial = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
-    assert negotiate(partial) == Representation(PROTOBUF, "PartialObjectMetadata", "v1")
+    assert negotiate(partial) == ResponseFormat(PROTOBUF, "PartialObjectMetadata", "v1")
     assert negotiate(f"{partial},application/json") == PLAIN
     for refused in ("text/html", "application/json;g=meta.k8s.io;v=v1"):
         with pytest.raises(StatusError) as error:
@@ -161,7 +161,7 @@ def pod(node: str = "n1", **metadata: Any) -> dict[str, Any]:
 
 
 def decide(obj: dict[str, Any], now: float = 1000.0, **options: Any) -> deletion.DeletionDecision:
-    return deletion.decide(PODS, obj, deletion.Options(**options), now)
+    return deletion.decide(PODS, obj, deletion.DeleteOptions(**options), now)
 
 
 def test_pods_wait_for_their_kubelet() -> None:
@@ -182,7 +182,7 @@ def test_immediate_pod_deletion_returns_grace_period() -> None:
         metadata = decision.changed["metadata"]
         assert (metadata["deletionGracePeriodSeconds"], metadata["generation"]) == (0, 2)
         assert metadata["deletionTimestamp"] == "1970-01-01T00:16:40Z"
-    assert deletion.decide(CONFIG_MAPS, pod(), deletion.Options(), 5.0) == deletion.DeletionDecision(True)
+    assert deletion.decide(CONFIG_MAPS, pod(), deletion.DeleteOptions(), 5.0) == deletion.DeletionDecision(True)
 
 
 def test_grace_periods_only_shrink() -> None:
@@ -225,10 +225,12 @@ def test_terminating_pod_keeps_deletion_policy(policy: str) -> None:
 
 def test_finalizers_hold_objects() -> None:
     obj = {"metadata": {"name": "c", "finalizers": ["x/y"]}}
-    marked = deletion.decide(CONFIG_MAPS, obj, deletion.Options(), 5.0)
+    marked = deletion.decide(CONFIG_MAPS, obj, deletion.DeleteOptions(), 5.0)
     assert marked.changed is not None
     assert marked.changed["metadata"]["deletionGracePeriodSeconds"] == 0
-    assert deletion.decide(CONFIG_MAPS, marked.changed, deletion.Options(), 6.0) == deletion.DeletionDecision(False)
+    assert deletion.decide(CONFIG_MAPS, marked.changed, deletion.DeleteOptions(), 6.0) == deletion.DeletionDecision(
+        False
+    )
     marked.changed["metadata"].pop("finalizers")
     assert deletion.should_delete_during_update(CONFIG_MAPS, marked.changed)
     assert not deletion.should_delete_during_update(CONFIG_MAPS, {"metadata": {"name": "c"}})
@@ -236,7 +238,7 @@ def test_finalizers_hold_objects() -> None:
 
 def test_namespace_deletion_waits_for_content() -> None:
     obj = {"metadata": {"name": "n"}, "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}}
-    marked = deletion.decide(NAMESPACES, obj, deletion.Options(), 5.0).changed
+    marked = deletion.decide(NAMESPACES, obj, deletion.DeleteOptions(), 5.0).changed
     assert marked is not None
     assert marked["status"]["phase"] == "Terminating"
     assert not deletion.should_delete_during_update(NAMESPACES, marked)
@@ -246,12 +248,12 @@ def test_namespace_deletion_waits_for_content() -> None:
 def test_policies_become_finalizers() -> None:
     obj = {"metadata": {"name": "c"}}
     for policy, finalizer in (("Orphan", "orphan"), ("Foreground", "foregroundDeletion")):
-        changed = deletion.decide(CONFIG_MAPS, obj, deletion.Options(policy=policy), 5.0).changed
+        changed = deletion.decide(CONFIG_MAPS, obj, deletion.DeleteOptions(policy=policy), 5.0).changed
         assert changed is not None
         assert changed["metadata"]["finalizers"] == [finalizer]
-    assert deletion.decide(CONFIG_MAPS, obj, deletion.Options(policy="Background"), 5.0).remove
+    assert deletion.decide(CONFIG_MAPS, obj, deletion.DeleteOptions(policy="Background"), 5.0).remove
     controllers = require("v1", "replicationcontrollers")
-    updated = deletion.decide(controllers, obj, deletion.Options(), 5.0).changed
+    updated = deletion.decide(controllers, obj, deletion.DeleteOptions(), 5.0).changed
     assert updated is not None
     assert updated["metadata"]["finalizers"] == ["orphan"]
     with pytest.raises(StatusError):
@@ -278,10 +280,10 @@ def test_the_policy_holds_while_a_grace_period_runs() -> None:
 
 def test_empty_namespace_enters_terminating() -> None:
     empty = {"metadata": {"name": "n"}, "spec": {}, "status": {"phase": "Active"}}
-    first = deletion.decide(NAMESPACES, empty, deletion.Options(), 5.0)
+    first = deletion.decide(NAMESPACES, empty, deletion.DeleteOptions(), 5.0)
     assert first.changed is not None
     assert (first.remove, first.changed["status"]["phase"]) == (False, "Terminating")
-    assert deletion.decide(NAMESPACES, first.changed, deletion.Options(), 6.0).remove
+    assert deletion.decide(NAMESPACES, first.changed, deletion.DeleteOptions(), 6.0).remove
 
 
 def test_a_binding_is_checked_against_the_pod() -> None:
@@ -303,15 +305,18 @@ def test_a_binding_is_checked_against_the_pod() -> None:
 
 def test_scale_of_old_and_new_selectors() -> None:
     old = {"metadata": {"name": "r"}, "spec": {"replicas": 2, "selector": {"b": "1", "a": "2"}}, "status": {}}
-    assert scale_of(require("apps/v1", "deployments"), old)["status"] == {"replicas": 0, "selector": "a=2,b=1"}
+    assert build_scale_object(require("apps/v1", "deployments"), old)["status"] == {
+        "replicas": 0,
+        "selector": "a=2,b=1",
+    }
     new = {"metadata": {"name": "r"}, "spec": {"selector": {"matchLabels": {"a": "1"}}}, "status": {"replicas": 3}}
-    assert scale_of(require("apps/v1", "deployments"), new)["status"] == {"replicas": 3, "selector": "a=1"}
-    assert scale_of(require("apps/v1", "deployments"), new)["spec"] == {}
+    assert build_scale_object(require("apps/v1", "deployments"), new)["status"] == {"replicas": 3, "selector": "a=1"}
+    assert build_scale_object(require("apps/v1", "deployments"), new)["spec"] == {}
 
 
 def test_openapi_has_fields_clients_need() -> None:
     catalog = Catalog()
-    apps = openapi.v3(catalog.resources_in("apps", "v1"), "apps", "v1", "v1")
+    apps = openapi.build_v3_document(catalog.resources_in("apps", "v1"), "apps", "v1", "v1")
     patch = apps["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"]
     assert "fieldValidation" in {param["name"] for param in patch["parameters"]}
     assert patch["x-kubernetes-group-version-kind"] == {"group": "apps", "kind": "Deployment", "version": "v1"}
@@ -320,7 +325,7 @@ def test_openapi_has_fields_clients_need() -> None:
     references = {ref for ref in _references(apps) if ref.startswith("#/components/schemas/")}
     assert {ref.rpartition("/")[2] for ref in references} <= set(schemas)
     group = ("apiextensions.k8s.io", "v1")
-    crds = openapi.v3(catalog.resources_in(*group), *group, "v1")  # one of its properties is called $ref
+    crds = openapi.build_v3_document(catalog.resources_in(*group), *group, "v1")  # one of its properties is called $ref
     assert any(name.endswith(".JSONSchemaProps") for name in crds["components"]["schemas"])
     definitions = openapi.builtin_fragment(catalog).definitions
     assert "null" not in str(definitions["io.k8s.api.core.v1.PodSpec"].get("type"))

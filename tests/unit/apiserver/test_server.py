@@ -12,7 +12,7 @@ import orjson
 import pytest
 
 from apiserver.health import ApiserverHealth, PostStartHooks, ping
-from apiserver.interfaces import AccessDecision, Attributes, Credentials, User
+from apiserver.interfaces import AccessDecision, AuthorizationAttributes, Credentials, User
 from apiserver.request.exchange import HttpExchange
 from apiserver.server import MASTERS, ApiServer, RequestLimits
 from component_base.clock import SystemClock
@@ -30,7 +30,7 @@ class Somebody:
     async def authenticate(self, credentials: Credentials) -> User:
         return User("somebody")
 
-    async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+    async def authorize(self, attributes: AuthorizationAttributes) -> tuple[AccessDecision, str]:
         return AccessDecision.ALLOW, ""
 
 

@@ -12,7 +12,7 @@ import pytest
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
-from apiserver.kubernetes_service import DefaultServiceCIDRController, KubernetesService
+from apiserver.kubernetes_service import DefaultServiceCIDRController, KubernetesServiceReconciler
 from apiserver.registry.cluster_ips import ClusterIPAllocator, IPAllocationError
 from apiserver.registry.services import ServiceAllocators
 from apiserver.storage.store import ObjectStore
@@ -124,7 +124,7 @@ async def test_the_range_of_the_flag_gets_its_second_family_and_is_created_again
         service_cidrs=ranges,
         values={"endpoint-reconciler-type": "none", "etcd-follow-members": False},
     )
-    reconciler = KubernetesService(cast(Any, objects), cast(Any, None), cast(Any, chosen), objects.clock)
+    reconciler = KubernetesServiceReconciler(cast(Any, objects), cast(Any, None), cast(Any, chosen), objects.clock)
     await reconciler.publish(6443)
 
     def stored() -> tuple[list[str], str]:
@@ -177,7 +177,7 @@ async def test_apiserver_registers_despite_service_create_failure(monkeypatch: p
 
     values = {"endpoint-reconciler-type": "lease", "etcd-follow-members": False}
     chosen = SimpleNamespace(address="192.0.2.1", service_cidrs=FLAG, values=values)
-    reconciler = KubernetesService(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
+    reconciler = KubernetesServiceReconciler(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
     monkeypatch.setattr(objects, "ensure", ensure)
     with pytest.raises(StatusError):
         await reconciler.publish(1)
@@ -199,7 +199,7 @@ async def test_failed_apiserver_address_write_is_retried() -> None:
     objects, addresses = MemoryObjects(ManualClock()), Restless()
     values = {"endpoint-reconciler-type": "lease", "etcd-follow-members": False}
     chosen = SimpleNamespace(address="192.0.2.1", service_cidrs=FLAG, values=values)
-    reconciler = KubernetesService(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
+    reconciler = KubernetesServiceReconciler(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
     with pytest.raises(RpcError):
         await reconciler.publish(1)
     addresses.fails = False
@@ -212,7 +212,9 @@ async def test_an_apiserver_of_the_other_ip_family_replaces_the_endpoints() -> N
     for address in ("192.0.2.1", "2001:db8::1"):
         values = {"endpoint-reconciler-type": "lease", "etcd-follow-members": False}
         chosen = SimpleNamespace(address=address, service_cidrs=FLAG, values=values)
-        await KubernetesService(cast(Any, objects), cast(Any, Addresses()), cast(Any, chosen), objects.clock).publish(1)
+        await KubernetesServiceReconciler(
+            cast(Any, objects), cast(Any, Addresses()), cast(Any, chosen), objects.clock
+        ).publish(1)
         endpoint_slice = objects.get(slices, "default", "kubernetes")
         assert endpoint_slice is not None
         assert endpoint_slice["endpoints"][0]["addresses"] == [address]

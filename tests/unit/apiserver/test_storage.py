@@ -14,16 +14,16 @@ import pytest
 from apimachinery import errors
 from apiserver.encryption.store import UNREADABLE
 from apiserver.interfaces import Admission, AdmissionRequest
-from apiserver.registry.deletion import Options
+from apiserver.registry.deletion import DeleteOptions
 from apiserver.registry.objects import StoredObjects
-from apiserver.registry.writer import WriteContext, Writer
+from apiserver.registry.writer import ObjectWriter, WriteContext
 from apiserver.storage import encoding
 from apiserver.storage import watch_cache as caching
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.listing import EXACT, ContinueToken, Lister, ListQuery, page_from_cache, parse_token
+from apiserver.storage.listing import EXACT, ContinueToken, Lister, ListQuery, page_from_cache, parse_continue_token
 from apiserver.storage.reflector import Reflector
-from apiserver.storage.watch_cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, ResourceCache
-from apiserver.storage.watchers import Watcher, WatchGroup, WatchHub
+from apiserver.storage.watch_cache import ADDED, DELETED, MODIFIED, CacheEntry, ResourceCache, WatchCacheEvent
+from apiserver.storage.watchers import WatchDispatcher, Watcher, WatchGroup
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
 from kinds.resources import require
@@ -104,7 +104,7 @@ def test_changes_while_a_collection_is_read_again_are_kept() -> None:
 
 def test_a_cache_follows_events() -> None:
     created = loaded("x")
-    received: list[Change] = []
+    received: list[WatchCacheEvent] = []
     created.listen(received.append)
     created.apply("a/y", value("y"), 11, 0, 0.0)
     created.apply("a/y", value("y", l="1"), 12, 0, 0.0)
@@ -184,9 +184,9 @@ def test_events_before_the_load_wait_for_it() -> None:
 
 def test_reload_emits_differences_and_closes_watches() -> None:
     created = loaded("x", "y")
-    hub, watcher = WatchHub(created), Watcher()
+    hub, watcher = WatchDispatcher(created), Watcher()
     hub.join("all", lambda: WatchGroup(lambda entry: True, render), watcher)
-    received: list[Change] = []
+    received: list[WatchCacheEvent] = []
     created.listen(received.append)
     created.load([("a/x", value("x"), 1, 0), ("a/z", value("z"), 20, 0)], 21, 0.0)
     assert [(change.type, change.entry.name) for change in received] == [(ADDED, "z"), (DELETED, "y")]
@@ -219,7 +219,7 @@ def test_pages_continue_behind_the_last_key() -> None:
     assert [entry.name for entry in first.entries] == ["v", "w"]
     assert first.remaining == 3
     assert first.token is not None
-    assert parse_token(first.token.text()) == ContinueToken(10, "w\0")
+    assert parse_continue_token(first.token.text()) == ContinueToken(10, "w\0")
     second = page_from_cache(created, ListQuery("a", limit=9), "a/w", 10)
     assert [entry.name for entry in second.entries] == ["x", "y", "z"]
     assert second.token is None
@@ -230,13 +230,13 @@ def test_pages_continue_behind_the_last_key() -> None:
 @pytest.mark.parametrize("text", ["", "!", "e30", ContinueToken(5, "../x\0").text(), ContinueToken(0, "x").text()])
 def test_invalid_continue_tokens_are_rejected(text: str) -> None:
     with pytest.raises(errors.StatusError) as refused:
-        parse_token(text)
+        parse_continue_token(text)
     assert refused.value.code == 400
 
 
 def test_a_view_is_rendered_once_for_all_its_watchers() -> None:
     created = loaded()
-    hub = WatchHub(created)
+    hub = WatchDispatcher(created)
     calls: list[str] = []
 
     def counting(kind: str, entry: CacheEntry, first: bool) -> bytes:
@@ -260,7 +260,7 @@ def test_a_view_is_rendered_once_for_all_its_watchers() -> None:
 
 def test_objects_enter_and_leave_selection() -> None:
     created = loaded()
-    hub, watcher = WatchHub(created), Watcher()
+    hub, watcher = WatchDispatcher(created), Watcher()
     hub.join("l", lambda: WatchGroup(lambda entry: entry.labels.get("l") == "1", render), watcher)
     steps: list[dict[str, Any]] = [{}, {"l": "1"}, {"l": "1", "m": "2"}, {"l": "2"}]
     for number, labels in enumerate(steps):
@@ -272,7 +272,7 @@ def test_objects_enter_and_leave_selection() -> None:
 def test_slow_watchers_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("apiserver.storage.watchers.MAXIMUM_BACKLOG_EVENTS", 3)
     created = loaded()
-    hub, watcher = WatchHub(created), Watcher()
+    hub, watcher = WatchDispatcher(created), Watcher()
     hub.join("all", lambda: WatchGroup(lambda entry: True, render), watcher)
     for number in range(5):
         created.apply("a/x", value("x", n=str(number)), 11 + number, 0, 0.0)
@@ -407,7 +407,7 @@ def test_reloaded_page_reuses_unchanged_objects() -> None:
 
 def test_rollback_may_change_object_at_same_revision() -> None:
     created = loaded("x")
-    received: list[Change] = []
+    received: list[WatchCacheEvent] = []
     created.listen(received.append)
     created.load(created.read([("a/x", value("x", l="other"), 1, 0)]), 12, 0.0)
     assert created.entries["a/x"].labels == {"l": "other"}
@@ -507,7 +507,7 @@ def test_objects_do_not_stay_decoded() -> None:
     created = loaded("x", "y")
     one, other = created.entries["a/x"], created.entries["a/y"]
     assert one.shared() is one.shared(), "decoded once"
-    caching.forget_decoded()
+    caching.drop_decoded_objects()
     assert one._object is None
     assert other.shared()["metadata"]["name"] == "y"
     assert [entry._object is None for entry in (one, other)] == [True, False]
@@ -528,7 +528,7 @@ async def test_a_taken_name_is_that_of_the_stored_object(dry_run: bool) -> None:
 
     unused: Any = None
     store: Any = SimpleNamespace(latest=latest, raw=latest, create=create)
-    writer = Writer(Reflector(unused, ManualClock()), store, ManualClock(), seeded(1))
+    writer = ObjectWriter(Reflector(unused, ManualClock()), store, ManualClock(), seeded(1))
     with pytest.raises(errors.StatusError, match='object is being deleted: configmaps "x" already exists'):
         await writer.create(require("v1", "configmaps"), body, WriteContext(dry_run=dry_run))
 
@@ -545,7 +545,7 @@ async def test_rejected_update_leaves_no_garbage() -> None:
     cache, info = loaded("x"), require("v1", "configmaps")
     feed: Any = SimpleNamespace(cache=lambda _: cache)
     store: Any = SimpleNamespace(latest=latest)
-    writer = Writer(feed, store, ManualClock(), seeded(1))
+    writer = ObjectWriter(feed, store, ManualClock(), seeded(1))
     gc.collect()
     with suppress(errors.StatusError):
         await writer.update(info, "a", "x", change, WriteContext())
@@ -573,8 +573,8 @@ async def test_noop_update_returns_latest_state() -> None:
 
     store: Any = SimpleNamespace(latest=latest)
     feed: Any = SimpleNamespace(cache=lambda _: cache, wait_until_fresh=fresh, is_current=lambda _: True)
-    writer = Writer(feed, store, ManualClock(), seeded(1))
-    written = await writer.delete(info, "a", "p", Options(grace=50), WriteContext())
+    writer = ObjectWriter(feed, store, ManualClock(), seeded(1))
+    written = await writer.delete(info, "a", "p", DeleteOptions(grace=50), WriteContext())
     assert written.entry.shared()["metadata"]["deletionGracePeriodSeconds"] == 5
 
 
@@ -597,7 +597,7 @@ async def test_admission_sees_latest_object_on_delete() -> None:
     cache = loaded("x")
     feed: Any = SimpleNamespace(cache=lambda _: cache)
     store: Any = SimpleNamespace(latest=latest, remove=remove)
-    writer = Writer(feed, store, ManualClock(), seeded(1))
+    writer = ObjectWriter(feed, store, ManualClock(), seeded(1))
     writer.admission = Guard()
     with pytest.raises(errors.StatusError, match="it is protected"):
-        await writer.delete(require("v1", "configmaps"), "a", "x", Options(), WriteContext())
+        await writer.delete(require("v1", "configmaps"), "a", "x", DeleteOptions(), WriteContext())

@@ -14,12 +14,12 @@ from apimachinery.errors import StatusError
 from apimachinery.fields import Path, required
 from apimachinery.resources import ResourceInfo
 from apiserver.registry import versions
-from apiserver.registry.writer import WriteContext, Writer
+from apiserver.registry.writer import ObjectWriter, WriteContext
 from apiserver.storage.reflector import Reflector
 from apiserver.thread_offload import OFFLOAD_BYTES, offload
 from component_base.rng import seeded
 from kinds import validation
-from kinds.custom.version import CustomVersion
+from kinds.custom.crd_version import CustomResourceVersion
 from kinds.resources import require
 from tests.manual_clock import ManualClock
 
@@ -64,7 +64,7 @@ async def test_selectors_of_devices_are_checked_there(kind: str, moves: bool, mo
 
     monkeypatch.setattr(validation, "validate_create", check)
     nothing: Any = None
-    writer = Writer(Reflector(nothing, ManualClock()), nothing, ManualClock(), seeded(1))
+    writer = ObjectWriter(Reflector(nothing, ManualClock()), nothing, ManualClock(), seeded(1))
     obj = {"metadata": {"name": "a", "namespace": "default"}, "spec": {}}
     with pytest.raises(StatusError, match="Required value"):
         await writer.create(require(*kind.split()), obj, WriteContext(size=OFFLOAD_BYTES // 8))
@@ -79,7 +79,7 @@ async def test_a_silent_conversion_webhook_delays_no_other_kind() -> None:
         return list(objs)
 
     def kind(plural: str) -> ResourceInfo:
-        version = CustomVersion("example.com", "Thing", {"name": "v1"}, lambda: None, "")
+        version = CustomResourceVersion("example.com", "Thing", {"name": "v1"}, lambda: None, "")
         version.convert = convert
         prefix = f"/registry/example.com/{plural}"
         return ResourceInfo("example.com", "v1", "Thing", plural, etcd_prefix=prefix, custom=version)

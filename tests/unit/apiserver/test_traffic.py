@@ -9,7 +9,7 @@ import pytest
 from apimachinery.errors import StatusError
 from apiserver.interfaces import User
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.traffic import MAXIMUM_CLIENTS, RECORDING_SECONDS, TrafficRecorder
+from apiserver.request.traffic_recorder import MAXIMUM_CLIENTS, RECORDING_SECONDS, TrafficRecorder
 from apiserver.storage.store import EtcdMetrics
 from apiserver.storage.watchers import Watcher
 from tests.manual_clock import ManualClock

@@ -5,7 +5,7 @@ from __future__ import annotations
 from apiserver.storage import encoding
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.watch_cache import CacheEntry, IndexHint, ResourceCache
-from apiserver.storage.watchers import Watcher, WatchGroup, WatchHub
+from apiserver.storage.watchers import WatchDispatcher, Watcher, WatchGroup
 
 MANY = 1000
 
@@ -24,7 +24,7 @@ class WatchHarness:
     def __init__(self) -> None:
         self.cache = ResourceCache("/registry/configmaps/", Indexer())
         self.cache.load([], 1, 0.0)
-        self.hub = WatchHub(self.cache)
+        self.hub = WatchDispatcher(self.cache)
         self.tried = 0
         self._revision = 1
 

@@ -17,9 +17,9 @@ from apiserver.storage.watchers import (
     TICK_SECONDS,
     FlushThrottle,
     FlushTimer,
+    WatchDispatcher,
     Watcher,
     WatchGroup,
-    WatchHub,
 )
 from tests.unit.apiserver.test_storage import loaded, value
 
@@ -175,7 +175,7 @@ async def test_broken_connection_closes_only_its_watch() -> None:
 @pytest.mark.looptime(True)
 async def test_a_crowd_takes_turns_and_others_do_not_wait_for_it() -> None:
     cache, beat, lone, crowd = loaded(), FlushTimer(), Connection(), [Connection() for _ in range(10 * FANOUT_BATCH)]
-    hub, waiting = WatchHub(cache), []
+    hub, waiting = WatchDispatcher(cache), []
     for conn in (*crowd, lone):
         watcher = Watcher(beat, conn)
         hub.join(conn is lone, lambda: WatchGroup(bool, lambda _, entry, first: b"%d;" % entry.revision), watcher)

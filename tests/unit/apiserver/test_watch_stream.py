@@ -11,9 +11,9 @@ import pytest
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.request_info import Representation
-from apiserver.request.traffic import TrafficRecorder
-from apiserver.storage.reflector import Reflector, too_large
+from apiserver.request.request_info import ResponseFormat
+from apiserver.request.traffic_recorder import TrafficRecorder
+from apiserver.storage.reflector import Reflector, resource_version_too_large
 from apiserver.storage.watchers import Watcher
 from apiserver.verbs.render import Renderer
 from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since, watch
@@ -97,7 +97,7 @@ async def test_changes_can_be_waited_for_and_a_state_to_come_cannot(initial: boo
     info, cache = RESOURCES[0], SimpleNamespace(changes_since=lambda revision: [])
 
     async def reached(revision: int, _: Any) -> None:
-        raise too_large(revision, 7)
+        raise resource_version_too_large(revision, 7)
 
     core: Any = SimpleNamespace(reflector=SimpleNamespace(revision=7, wait_for_revision=reached, cache=lambda _: cache))
     requested = changes_since(core, info, cache, 1000, initial)  # type: ignore[arg-type]
@@ -174,7 +174,7 @@ async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
     "info", [resource for resource in RESOURCES if resource.is_stored], ids=lambda resource: resource.group_resource
 )
 def test_a_bookmark_is_a_row_in_tables_of_every_kind(info: ResourceInfo) -> None:
-    renderer = Renderer(info, Representation(transform="Table"), "", ManualClock())
+    renderer = Renderer(info, ResponseFormat(transform="Table"), "", ManualClock())
     event = orjson.loads(renderer.bookmark(5, initial_end=True, first=False))
     (row,) = event["object"]["rows"]
     assert len(row["cells"]) >= len(table.columns(info))

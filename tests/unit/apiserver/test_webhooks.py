@@ -14,7 +14,7 @@ from apiserver.catalog import Catalog
 from apiserver.interfaces import AdmissionRequest, Operation, User
 from apiserver.webhooks import admission_review
 from apiserver.webhooks.credentials import WebhookCredentials
-from apiserver.webhooks.matching import Invocation, RuleAttributes, Webhook, WebhookIndex, matches
+from apiserver.webhooks.matching import RuleAttributes, Webhook, WebhookIndex, WebhookInvocation, admission_rule_matches
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -52,7 +52,7 @@ def make_attributes(
     ],
 )
 def test_rules(parts: Obj, about: RuleAttributes, expected: bool) -> None:
-    assert matches(rule(**parts), about, about.info) is expected
+    assert admission_rule_matches(rule(**parts), about, about.info) is expected
 
 
 def put(objects: MemoryObjects, name: str, *hooks: Obj) -> None:
@@ -117,12 +117,12 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
             WebhookCredentials(str(tmp_path / "file"), ManualClock())
 
 
-def question(version: str = "v1") -> admission_review.Review:
+def question(version: str = "v1") -> admission_review.AdmissionReview:
     hook = Webhook("c", 0, {"name": "w", "clientConfig": {}, "admissionReviewVersions": ["v9", version]})
     pods = info("pods")
     user = User("u", ("g",), extra={"k": ("v",)})
     request = AdmissionRequest(Operation.DELETE, pods, "", "ns", "p", None, {"a": 1}, user)
-    return admission_review.build_review(request, Invocation(hook, pods), None, {"a": 1})
+    return admission_review.build_review(request, WebhookInvocation(hook, pods), None, {"a": 1})
 
 
 def test_admission_review_of_delete() -> None:
@@ -189,5 +189,5 @@ def test_the_older_version_is_read_leniently() -> None:
     ],
 )
 def test_denials(result: Obj | None, code: int, text: str) -> None:
-    error = admission_review.denial("w", result)
+    error = admission_review.webhook_denial_error("w", result)
     assert (error.code, error.message) == (code, f'admission webhook "w" denied the request{text}')

@@ -15,8 +15,8 @@ from component_base import processes
 from component_base.linux import create_memfd
 from component_base.listening.listener import listen
 from component_base.tasks import FIRST_DELAY, spawn
-from serving.http_server import HttpServer, simple_app
-from serving.protocol import HttpServerState
+from serving.http1_protocol import HttpServerState
+from serving.http_server import HttpServer, asgi_app_from_handler
 from tests.manual_clock import ManualClock
 from tests.waiting import until
 
@@ -95,7 +95,7 @@ async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
     state = HttpServerState(clock)
     for index, load in enumerate(others, 1):
         workers.Worker(index, loads=file).publish_load(load)
-    balancing = spawn(workers.balance(workers.Worker(loads=file), state), "balance")
+    balancing = spawn(workers.balance_connections(workers.Worker(loads=file), state), "balance")
     for state.peak_in_flight in peaks:
         clock.advance(workers.SAMPLE_SECONDS)
         for _ in range(5):
@@ -117,7 +117,7 @@ async def test_a_worker_leaves_new_connections_to_one_that_has_fewer(monkeypatch
     file, listener = create_memfd(), listen("127.0.0.1", 0)
     async with AsyncExitStack() as stack:
         stack.callback(os.close, file)
-        servers = [HttpServer(simple_app(lambda *_: (200, b"", "text/plain")), "", 0) for _ in range(2)]
+        servers = [HttpServer(asgi_app_from_handler(lambda *_: (200, b"", "text/plain")), "", 0) for _ in range(2)]
 
         async def connect() -> None:
             reader, writer = await asyncio.open_connection(*listener.getsockname())
@@ -131,14 +131,16 @@ async def test_a_worker_leaves_new_connections_to_one_that_has_fewer(monkeypatch
         await servers[1].start(listener.dup())
         for index, server in enumerate(servers):
             stack.push_async_callback(server.stop)
-            stack.callback(spawn(workers.balance(workers.Worker(index, loads=file), server.state), "balance").cancel)
+            stack.callback(
+                spawn(workers.balance_connections(workers.Worker(index, loads=file), server.state), "balance").cancel
+            )
         for _ in range(5):
             await connect()
         assert [len(server.state.connections) for server in servers] == [5, 5]
 
 
 async def test_a_long_queue_does_not_pay_the_delay_for_each_connection() -> None:
-    server = HttpServer(simple_app(lambda *_: (200, b"", "text/plain")), "127.0.0.1", 0)
+    server = HttpServer(asgi_app_from_handler(lambda *_: (200, b"", "text/plain")), "127.0.0.1", 0)
     server.state.accept_delay = delay = Mock(return_value=0.001)
     await server.start()
     async with AsyncExitStack() as stack:

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from cluster_dns.config import Forward
+from cluster_dns.config import ForwardRule
 from cluster_dns.forward import FALLBACK_TTL_SECONDS, Forwarder
 from cluster_dns.records import NOERROR, A, Answer, Question, address_record
 from cluster_dns.upstream import Upstream
@@ -24,7 +24,7 @@ class Network:
         self.delays = delays
         upstreams = tuple(map(Upstream, delays))
         self._forwarder = Forwarder(lambda: upstreams, system_rng(), self)
-        monkeypatch.setattr("cluster_dns.forward.exchange", self._exchange)
+        monkeypatch.setattr("cluster_dns.forward.query_upstream", self._exchange)
 
     def monotonic(self) -> float:
         return asyncio.get_running_loop().time()
@@ -41,7 +41,7 @@ class Network:
     async def resolve(self, name: str) -> tuple[str, float]:
         """Returns the resolver that responded or "SERVFAIL", and the seconds that it took."""
         start = self.monotonic()
-        answer = await self._forwarder.fetch(self._forwarder.request_for(Question(name, A), Forward()))
+        answer = await self._forwarder.fetch(self._forwarder.request_for(Question(name, A), ForwardRule()))
         source = "SERVFAIL" if answer.is_error else socket.inet_ntoa(answer.records[0].data)
         return source, round(self.monotonic() - start, 1)
 

@@ -24,7 +24,7 @@ def made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.delenv("SKIFF_COMPILED", raising=False)
     known = {
         "suffix": EXTENSION_SUFFIXES[0],
-        "sources": {"pure.py": compiled.checksum("pure.py")},
+        "sources": {"pure.py": compiled.source_checksum("pure.py")},
         "modules": {"skiff_test_pure": "pure.so"},
     }
     (tmp_path / "manifest.json").write_text(json.dumps(known))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from component_base.deadlines import Deadlines
+from component_base.deadlines import TimeoutTracker
 
 
 async def test_only_pending_deadlines_expire_oldest_first() -> None:
@@ -16,7 +16,7 @@ async def test_only_pending_deadlines_expire_oldest_first() -> None:
         if one == "last":
             all_reported.set()
 
-    deadlines = Deadlines(0.001, tell)
+    deadlines = TimeoutTracker(0.001, tell)
     for label in ("first", "done", "second", "last"):
         deadlines.begin(label)
     deadlines.end("done")

@@ -7,12 +7,12 @@ import sys
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from component_base.distribution import Distribution
+from component_base.distribution import HistogramBuckets
 from component_base.metrics_text import MetricFamily, format_labels
 
 
 def test_a_distribution_counts_each_value_under_all_bounds_above_it() -> None:
-    distribution = Distribution((0.005, 1, 31_104_000))
+    distribution = HistogramBuckets((0.005, 1, 31_104_000))
     for value in (0.001, 0.005, 0.5, 40_000_000):
         distribution.observe(value)
     family = MetricFamily("took_seconds", "histogram", "How long it took")

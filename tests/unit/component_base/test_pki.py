@@ -11,7 +11,7 @@ from cryptography import x509
 
 from component_base.pki import (
     CertificateAuthority,
-    Usage,
+    CertificateUsage,
     common_name,
     days_until_expiry,
     generate_signing_key_pair,
@@ -30,7 +30,13 @@ def authority() -> CertificateAuthority:
 
 
 def test_certificate_subject_and_usage(authority: CertificateAuthority) -> None:
-    pair = authority.issue("ann", ("admins", "devs"), ("localhost",), ("127.0.0.1", "::1"), Usage.SERVER | Usage.CLIENT)
+    pair = authority.issue(
+        "ann",
+        ("admins", "devs"),
+        ("localhost",),
+        ("127.0.0.1", "::1"),
+        CertificateUsage.SERVER | CertificateUsage.CLIENT,
+    )
     cert = x509.load_pem_x509_certificate(pair.certificate)
     cert.verify_directly_issued_by(authority.certificate)
     assert cert.subject.rfc4514_string() == "CN=ann,O=devs,O=admins"

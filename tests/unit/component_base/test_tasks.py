@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from component_base.tasks import for_each, restart_on_failure, to_thread_shielded, wait_for_clock_jump
+from component_base.tasks import for_each_concurrently, restart_on_failure, to_thread_shielded, wait_for_clock_jump
 from tests.manual_clock import ManualClock
 
 
@@ -102,5 +102,5 @@ async def test_failure_finishes_started_items_and_starts_no_more() -> None:
         done.append(number)
 
     with pytest.raises(OSError, match="refused"):
-        await for_each(range(10), work, 2)
+        await for_each_concurrently(range(10), work, 2)
     assert done == [1, 2, 0], "a slow one keeps no other waiting"

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.tcp_liveness import ACK_TIMEOUT_SECONDS, is_peer_unreachable
 from tests.unit.kube_proxy.places import Place
 
@@ -52,7 +52,7 @@ def test_aborted_uvloop_connection_has_no_liveness_info(tmp_path: Path, has_tls:
     if has_tls:
         ca = CertificateAuthority.create("ca")
         pair = tmp_path / "server.crt", tmp_path / "server.key"
-        ca.issue("server", usages=Usage.SERVER, ips=["127.0.0.1"]).write(*pair)
+        ca.issue("server", usages=CertificateUsage.SERVER, ips=["127.0.0.1"]).write(*pair)
         accepting = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         accepting.load_cert_chain(*pair)
         trusting = ssl.create_default_context(cadata=ca.certificate_pem.decode())

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from controller_manager import history, views
+from controller_manager import controller_revisions, views
 from controller_manager.certificates import root_ca, signing
 from controller_manager.cronjob.schedule import CronJob
 from controller_manager.daemonset.placement import DaemonSet
@@ -29,7 +29,7 @@ from kubeclient.contracts.volumes import (
     VolumeAttachment,
 )
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import Action, Create, Delete, Event, Patch, Plan, Replace
+from kubeclient.reconcile_plan import Action, Create, Delete, Event, Patch, Plan, Replace
 from kubeclient.rest import WatchEvent
 from kubeclient.views import TrustBundle
 from tests.manual_clock import ManualClock
@@ -46,7 +46,7 @@ VIEWS: dict[str, type[Any]] = {
     "/api/v1/endpoints": views.Endpoints,
     "/api/v1/nodes": views.Node,
     "/api/v1/namespaces": views.Namespace,
-    "/api/v1/serviceaccounts": views.AnyObject,
+    "/api/v1/serviceaccounts": views.MetadataOnlyObject,
     "/api/v1/secrets": views.Secret,
     "/api/v1/configmaps": views.ConfigMap,
     "/apis/apps/v1/deployments": views.Deployment,
@@ -64,7 +64,7 @@ VIEWS: dict[str, type[Any]] = {
     ATTRIBUTES_CLASSES: AttributesClass,
     ATTACHMENTS: VolumeAttachment,
     CSI_DRIVERS: CsiDriver,
-    history.COLLECTION: history.ControllerRevision,
+    controller_revisions.COLLECTION: controller_revisions.ControllerRevision,
     "/apis/discovery.k8s.io/v1/endpointslices": views.EndpointSlice,
     "/apis/coordination.k8s.io/v1/leases": views.Lease,
     root_ca.BUNDLES: TrustBundle,

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from kubeclient.plan import Batches, Create, Delete, Event, Patch, Plan, Replace, collection_and_key
+from kubeclient.reconcile_plan import Batches, Create, Delete, Event, Patch, Plan, Replace, collection_and_key
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, actions
 
 PODS = "/api/v1/pods"

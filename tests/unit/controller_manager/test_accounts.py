@@ -20,7 +20,7 @@ from controller_manager.serviceaccount.tokens import (
     ServiceAccountsController,
     TokensController,
 )
-from kubeclient.plan import Plan
+from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, creates, deletes, patches
 
 NAMESPACES, ACCOUNTS, SECRETS = "/api/v1/namespaces", "/api/v1/serviceaccounts", "/api/v1/secrets"

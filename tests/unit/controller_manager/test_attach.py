@@ -16,7 +16,7 @@ from controller_manager.volumes.attach_detach import (
     AttachDetachController,
 )
 from kubeclient.contracts.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
-from kubeclient.plan import Plan
+from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, creates, pod
 from tests.unit.controller_manager.harness import PODS, ControllerHarness, merge
 

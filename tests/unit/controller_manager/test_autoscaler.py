@@ -26,15 +26,15 @@ from controller_manager.horizontalpodautoscaler.scaling_behavior import (
     ScalingHistory,
     normalize_desired_replicas,
 )
-from controller_manager.horizontalpodautoscaler.views import Autoscaler, Behavior, ScalingPolicy, ScalingRules
+from controller_manager.horizontalpodautoscaler.views import Autoscaler, ScalingBehavior, ScalingPolicy, ScalingRules
 from kinds.autoscaling.horizontal_pod_autoscaler.kind import set_defaults
+from kubeclient.controller_runner import ControllerRunner
 from kubeclient.discovery import DiscoveryCache, Resource
 from kubeclient.events import EventRecorder
-from kubeclient.executor import PlanExecutor
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
+from kubeclient.plan_executor import PlanExecutor
 from kubeclient.rest import RestClient, WatchEvent
-from kubeclient.runner import ControllerRunner
 from tests.manual_clock import ManualClock
 from tests.unit.controller_manager.autoscaler_cases import CASES, NAMESPACE, Case, Pod, cpu, named, objects, served
 
@@ -262,7 +262,7 @@ async def test_recreated_hpa_drops_old_recommendations() -> None:
     assert deployment["spec"]["replicas"] == 2
 
 
-def sizes(wanted: list[int], behavior: Behavior | None, every: float = 15.0, current: int = 1) -> list[int]:
+def sizes(wanted: list[int], behavior: ScalingBehavior | None, every: float = 15.0, current: int = 1) -> list[int]:
     """The size after each sync, when the metrics request these sizes one after the other."""
     history, now, found = ScalingHistory([(NOW, current)]), NOW, []
     for desired in wanted:
@@ -282,15 +282,15 @@ def test_without_a_behavior_it_doubles_and_shrinks_after_five_minutes() -> None:
 
 def test_policies_count_changes_within_period() -> None:
     up = ScalingRules(0, "Max", [ScalingPolicy("Pods", 2, 60)])
-    assert sizes([50] * 9, Behavior(up, ScalingRules())) == [3, 3, 3, 3, 5, 5, 5, 5, 7]
+    assert sizes([50] * 9, ScalingBehavior(up, ScalingRules())) == [3, 3, 3, 3, 5, 5, 5, 5, 7]
     down = ScalingRules(0, "Max", [ScalingPolicy("Percent", 50, 30)])
-    assert sizes([1] * 6, Behavior(ScalingRules(), down), current=16) == [8, 8, 4, 4, 2, 2]
+    assert sizes([1] * 6, ScalingBehavior(ScalingRules(), down), current=16) == [8, 8, 4, 4, 2, 2]
 
 
 def test_windows_take_the_size_that_moves_least() -> None:
     up = ScalingRules(30, "Max", [ScalingPolicy("Pods", 100, 15)])
     down = ScalingRules(30, "Max", [ScalingPolicy("Pods", 100, 15)])
-    assert sizes([5, 9, 7, 9, 2, 3, 4, 1], Behavior(up, down)) == [1, 1, 7, 7, 7, 3, 3, 3]
+    assert sizes([5, 9, 7, 9, 2, 3, 4, 1], ScalingBehavior(up, down)) == [1, 1, 7, 7, 7, 3, 3, 3]
 
 
 def test_without_a_metrics_server_the_reason_is_the_one_that_people_search_for() -> None:

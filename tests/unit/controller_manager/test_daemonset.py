@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from controller_manager.daemonset.controller import DaemonSetController
-from kubeclient.plan import Plan
+from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes
 from tests.unit.controller_manager.harness import PODS, ControllerHarness
 

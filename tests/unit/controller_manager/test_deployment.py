@@ -12,7 +12,7 @@ from controller_manager.deployment.revisions import (
     MAX_REPLICAS_ANNOTATION,
     REVISION_ANNOTATION,
 )
-from kubeclient.plan import Create, Delete, Patch, Plan
+from kubeclient.reconcile_plan import Create, Delete, Patch, Plan
 from tests.unit.controller_manager.caches import NOW, Caches, actions, events, status_of
 
 DEPLOYMENTS = "/apis/apps/v1/deployments"

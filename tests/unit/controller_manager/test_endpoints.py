@@ -13,7 +13,7 @@ from controller_manager.endpointslice.endpoints import EndpointsController
 from controller_manager.endpointslice.host_endpoints import HostEndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
 from controller_manager.views import Endpoint, EndpointSlice, ObjectReference
-from skiff.cluster.addons import manifests
+from skiff.cluster.addons import bootstrap_manifests
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes, events, pod, replaces
 from tests.unit.controller_manager.harness import ControllerHarness
 
@@ -326,7 +326,7 @@ def test_services_without_selector_or_pods_are_skipped(spec: dict[str, Any]) -> 
 # The nodes' DNS servers
 
 
-DNS_SERVICE = manifests.load_section("dns", dns_ip="10.96.0.10", dns=10053, dns_metrics=9153)[0][1]
+DNS_SERVICE = bootstrap_manifests.load_section("dns", dns_ip="10.96.0.10", dns=10053, dns_metrics=9153)[0][1]
 
 
 def dns_node(name: str, address: str, ready: str = "True") -> dict[str, Any]:

@@ -16,7 +16,7 @@ from controller_manager import options
 from controller_manager.catalog import ControllerManager
 from controller_manager.garbage_collector.controller import RESYNC_SECONDS, WATCH_DELAY_SECONDS, GarbageCollector
 from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, OwnerGraph
-from controller_manager.views import AnyObject
+from controller_manager.views import MetadataOnlyObject
 from kubeclient.discovery import Resource
 from kubeclient.events import EventRecorder
 from kubeclient.informer import Informer, InformerFactory
@@ -203,7 +203,7 @@ async def test_matching_uid_with_other_coordinates_is_not_owner(
     seen = [(SETS, meta("set")), (collection, dependent)]
     for path, one in seen if owner_first else reversed(seen):
         requested.clear()
-        world.collector._on_change(path, None, AnyObject(one))
+        world.collector._on_change(path, None, MetadataOnlyObject(one))
     assert requested == (["uid-a"] if done or reported else [])
     assert [method for method, _, _ in await world.look_at("uid-a")] == done
     assert world.reported == ([("a", "OwnerRefInvalidNamespace")] if reported else [])
@@ -364,7 +364,7 @@ async def learn(world: World, monkeypatch: pytest.MonkeyPatch, *kinds: Resource)
 
     monkeypatch.setattr("kubeclient.discovery.discover_resources", served)
     for resource in kinds:
-        world.collector._shared.informer_for(resource.collection, AnyObject)
+        world.collector._shared.informer_for(resource.collection, MetadataOnlyObject)
     following = spawn(world.collector._resync_informers(), "follow")
     await asyncio.sleep(0)
     return following
@@ -372,9 +372,9 @@ async def learn(world: World, monkeypatch: pytest.MonkeyPatch, *kinds: Resource)
 
 def show(world: World, collection: str, *found: Meta) -> None:
     """Sends the first list of a kind."""
-    informer = world.collector._shared.informer_for(collection, AnyObject)
+    informer = world.collector._shared.informer_for(collection, MetadataOnlyObject)
     for resource in found:
-        informer.apply(WatchEvent("ADDED", msgspec.json.encode(AnyObject(resource))))
+        informer.apply(WatchEvent("ADDED", msgspec.json.encode(MetadataOnlyObject(resource))))
     informer.synced.set()
 
 
@@ -496,4 +496,4 @@ async def test_gc_uses_shared_informers(monkeypatch: pytest.MonkeyPatch) -> None
 def test_last_applied_of_secrets_is_not_cached() -> None:
     notes = {"kubectl.kubernetes.io/last-applied-configuration": '{"stringData":{"password":"example"}}'}
     sent = msgspec.json.encode({"metadata": {"name": "a", "finalizers": ["b"], "annotations": notes}})
-    assert msgspec.json.decode(sent, type=AnyObject).metadata == Meta("a", finalizers=("b",))
+    assert msgspec.json.decode(sent, type=MetadataOnlyObject).metadata == Meta("a", finalizers=("b",))

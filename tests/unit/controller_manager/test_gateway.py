@@ -19,17 +19,17 @@ from controller_manager.gateway import addresses, statuses
 from controller_manager.gateway.controller import APPLIED_ANNOTATION, DISCOVERY_SECONDS, GatewayController
 from controller_manager.gateway.kinds import API_PATH, Gateway, Route, UntypedResource
 from controller_manager.gateway.listeners import intersect_hostnames
-from controller_manager.gateway.references import PolicyState, ReferenceResolver
+from controller_manager.gateway.references import BackendTlsPolicyState, ReferenceResolver
 from controller_manager.gateway.route_attachment import (
-    ParentState,
     ResolvedGateways,
+    RouteParentState,
     build_routes_document,
     resolve_gateways,
 )
 from controller_manager.ingress.certificates import KeyPairCache
 from controller_manager.ingress.controller import SERVICES
-from controller_manager.views import CRDS, AnyObject, ConfigMap, EndpointSlice, Secret, Service
-from kube_proxy.http.tables import merge_listeners
+from controller_manager.views import CRDS, ConfigMap, EndpointSlice, MetadataOnlyObject, Secret, Service
+from kube_proxy.http.routing_tables import merge_listeners
 from kubeclient.contracts.routes import (
     HTTP_PORT,
     INVALID_BACKEND,
@@ -45,7 +45,7 @@ from kubeclient.contracts.routes import (
     WeightedBackend,
 )
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import Plan
+from kubeclient.reconcile_plan import Plan
 from kubeclient.rest import WatchEvent
 from tests.manual_clock import ManualClock
 from tests.unit.controller_manager.harness import ControllerHarness, merge
@@ -119,7 +119,7 @@ class GatewayHarness:
         (site,) = listener.sites
         return site.rules
 
-    def parent(self, name: str, kind: str = "HTTPRoute") -> ParentState:
+    def parent(self, name: str, kind: str = "HTTPRoute") -> RouteParentState:
         (found,) = self.decide().routes[kind, name if "/" in name else f"x/{name}"]
         return found
 
@@ -275,7 +275,7 @@ def test_the_order_that_another_controller_gave_a_status_stays() -> None:
 
 def test_the_ancestors_of_other_controllers_count_for_the_limit() -> None:
     body = {"metadata": meta("p"), "spec": {}, "status": {"ancestors": [{"controllerName": "example.com/other"}]}}
-    state = PolicyState(msgspec.convert(body, UntypedResource), None)
+    state = BackendTlsPolicyState(msgspec.convert(body, UntypedResource), None)
     assert len(statuses.policy_ancestor_statuses(state, [f"x/{number}" for number in range(20)], NOW)) == 16
 
 
@@ -383,7 +383,7 @@ def test_gateways_share_the_nodes_addresses_or_have_their_own() -> None:
     first = OTHER_PORTS[0]
     assert fronts(site, {}, is_shared=True) == {"ingress": {80: HTTP_PORT}, "gateway-port-8080": {8080: first}}
     apart = fronts(site, {}, is_shared=False)
-    one, other = map(addresses.generated_name, ("x/front", "y/other"))
+    one, other = map(addresses.gateway_resource_name, ("x/front", "y/other"))
     assert apart == {one: {80: first, 8080: first + 1}, other: {80: first + 2, 8080: first + 3}}
     body = {"metadata": {"name": other}, "spec": {"ports": [{"port": 80, "targetPort": first + 2}]}}
     site.gateways.reverse()  # what a Service has, it keeps
@@ -520,7 +520,7 @@ async def test_kinds_that_are_defined_while_discovery_is_read_are_followed_at_on
         if not served:
             served.append({"name": "gatewayclasses"})
             event = WatchEvent("ADDED", msgspec.json.encode({"metadata": {"name": name}}))
-            informers.informer_for(CRDS, AnyObject, name).apply(event)
+            informers.informer_for(CRDS, MetadataOnlyObject, name).apply(event)
         return response
 
     monkeypatch.setattr(client, "get", discovery)
@@ -535,7 +535,7 @@ async def test_kinds_that_are_defined_while_discovery_is_read_are_followed_at_on
 def test_labels_and_annotations_that_a_gateway_no_longer_gives_leave_its_service() -> None:
     world = ControllerHarness()
     controller = GatewayController(world.caches.informers, world.caches.api.client(), ManualClock(), is_shared=False)
-    name = addresses.generated_name("x/front")
+    name = addresses.gateway_resource_name("x/front")
 
     def shown(**infrastructure: Any) -> Any:
         site = GatewayHarness(infrastructure=infrastructure, addresses=[{"value": "192.0.2.1"}])

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from controller_manager.history import template_patch
+from controller_manager.controller_revisions import template_patch
 
 
 def test_the_data_of_a_revision_is_sorted_at_every_level() -> None:

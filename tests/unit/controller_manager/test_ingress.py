@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from component_base.pki import CertificateAuthority
 from controller_manager.ingress import certificates, routing
 from controller_manager.ingress.certificates import dns_names
-from controller_manager.ingress.controller import SECRETS, SYNC_KEY, IngressController, secret_name
-from controller_manager.ingress.published import SHARES_PORTS_ANNOTATION
+from controller_manager.ingress.controller import SECRETS, SYNC_KEY, IngressController, routes_secret_name
+from controller_manager.ingress.published_route_cache import SHARES_PORTS_ANNOTATION
 from controller_manager.ingress.routing import CLASSES, INGRESSES
 from kinds.core.secret import validate_secret
 from kubeclient.contracts.nginx import INVALID, PREFIX
@@ -29,7 +29,7 @@ from kubeclient.contracts.routes import (
     SERVICE,
     ProxyListener,
     RouteBackend,
-    unpack,
+    decode_routes_secret,
 )
 from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.harness import ControllerHarness
@@ -85,7 +85,7 @@ class IngressHarness(ControllerHarness):
     def listener(self, name: str) -> ProxyListener:
         """The only one of an Ingress."""
         self.turn()
-        (found,) = unpack(self.objects[SECRET, f"x.{name}"]["data"]).listeners
+        (found,) = decode_routes_secret(self.objects[SECRET, f"x.{name}"]["data"]).listeners
         return found
 
     def routes(self, name: str) -> dict[str, str]:
@@ -556,8 +556,8 @@ def test_unserved_ingress_class_is_reported() -> None:
 
 
 def test_names_of_published_secrets_are_unique_and_not_too_long() -> None:
-    assert secret_name("x/a.b") == "x.a.b"
-    assert len(secret_name(f"x/{'a' * 253}")) < 253
+    assert routes_secret_name("x/a.b") == "x.a.b"
+    assert len(routes_secret_name(f"x/{'a' * 253}")) < 253
     assert SECRETS.endswith("/skiff-ingress/secrets")
 
 

@@ -6,14 +6,14 @@ from typing import Any
 import pytest
 
 from apimachinery.errors import StatusError
-from controller_manager.job import indexes
+from controller_manager.job import completion_indexes
 from controller_manager.job.controller import JobController, TtlAfterFinishedController
 from controller_manager.job.views import COMPLETION_INDEX, TRACKING_FINALIZER
 from kinds.batch.job import status as job_status
+from kubeclient.controller_runner import ControllerRunner
 from kubeclient.events import EventRecorder
-from kubeclient.executor import PlanExecutor
-from kubeclient.plan import Delete, Patch
-from kubeclient.runner import ControllerRunner
+from kubeclient.plan_executor import PlanExecutor
+from kubeclient.reconcile_plan import Delete, Patch
 from tests.unit.controller_manager.caches import NOW, Caches, actions, creates, deletes
 from tests.unit.controller_manager.harness import PODS, ControllerHarness
 
@@ -398,8 +398,8 @@ def test_finished_job_is_deleted_after_ttl() -> None:
 
 
 def test_indexes_are_written_as_intervals() -> None:
-    assert indexes.format_indexes([]) == ""
-    assert indexes.format_indexes([5, 1, 3, 4, 7, 8]) == "1,3-5,7,8"
+    assert completion_indexes.format_indexes([]) == ""
+    assert completion_indexes.format_indexes([5, 1, 3, 4, 7, 8]) == "1,3-5,7,8"
 
 
 async def test_quota_denial_is_retried_every_minute() -> None:

@@ -16,7 +16,7 @@ from controller_manager.node.taint_eviction import TaintEvictionController
 from controller_manager.views import ConfigMap, Taint
 from kinds.podspec.node_matching import Toleration, tolerates
 from kinds.resources import find_kind
-from kubeclient.plan import Event, Plan
+from kubeclient.reconcile_plan import Event, Plan
 from kubeclient.rest import WatchEvent
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, deletes, events, patches, pod
 from tests.unit.controller_manager.harness import ControllerHarness

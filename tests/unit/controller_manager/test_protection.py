@@ -8,7 +8,7 @@ from controller_manager.storage_protection import (
     PvProtectionController,
 )
 from kubeclient.contracts.volumes import ATTRIBUTES_CLASSES
-from kubeclient.plan import Plan
+from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, owner, patches, pod
 
 CLAIMS = "/api/v1/persistentvolumeclaims"

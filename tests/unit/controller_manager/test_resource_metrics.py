@@ -23,8 +23,8 @@ from controller_manager.resource_metrics.scraper import (
     compute_usage,
     parse_resource_metrics,
 )
-from kubelet.server.stats import StatsSample, Usage, resource_metrics
-from serving.delegated_auth import PathAttributes, ResourceAttributes
+from kubelet.server.stats import ResourceUsageStats, StatsSample, resource_metrics
+from serving.delegated_auth import NonResourceAttributes, ResourceAttributes
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubelet.turns import settled
@@ -34,9 +34,9 @@ START = 1_800_000_000.0
 
 def exposition(at: float, cpu: float, pod: str = "web", memory: int = 64 << 20) -> str:
     """The text that our kubelet writes for one container that has run since `START`."""
-    use = Usage("id", "app", pod, "x", "uid", START, cpu, 0.0, memory, memory, memory, 0, 0)
+    use = ResourceUsageStats("id", "app", pod, "x", "uid", START, cpu, 0.0, memory, memory, memory, 0, 0)
     return resource_metrics(
-        StatsSample(timestamp=at, containers=(use,), node=Usage(cpu_seconds=2 * cpu, memory=1 << 30))
+        StatsSample(timestamp=at, containers=(use,), node=ResourceUsageStats(cpu_seconds=2 * cpu, memory=1 << 30))
     )
 
 
@@ -204,7 +204,7 @@ async def test_metrics_api_responses(kubelets: KubeletScraper, machines: Machine
 def test_required_permissions(kubelets: KubeletScraper) -> None:
     api = ResourceMetricsApi(MemoryApi().client(), kubelets.get_usage)
     base = "/apis/metrics.k8s.io/v1beta1"
-    assert api.attributes("get", base) == PathAttributes("get", base)
+    assert api.attributes("get", base) == NonResourceAttributes("get", base)
     requested = api.attributes("get", base + "/namespaces/x/pods/web")
     assert requested == ResourceAttributes("get", "pods", "", "web", "metrics.k8s.io", "v1beta1", "x")
     requested = api.attributes("get", base + "/nodes")

@@ -15,9 +15,9 @@ from controller_manager.resource_quota import (
     ResourceQuotaController,
     custom_count_limits,
     limited_kinds,
-    usage_of,
+    object_quota_usage,
 )
-from controller_manager.views import AnyObject
+from controller_manager.views import MetadataOnlyObject
 from kinds.core import quota
 from kinds.podspec.resources import ResourceList, add_resources
 from kinds.resources import find
@@ -60,7 +60,7 @@ def counted(
     assert info is not None
     used: ResourceList = dict.fromkeys(hard, quota.ZERO)
     for item in items:
-        add_resources(used, usage_of({"spec": {"hard": hard, **spec}}, info, item, NOW, around))
+        add_resources(used, object_quota_usage({"spec": {"hard": hard, **spec}}, info, item, NOW, around))
     return {name: str(amount) for name, amount in used.items()}
 
 
@@ -215,7 +215,7 @@ async def test_deleting_gc_watched_object_frees_quota() -> None:
     quota_obj = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/configmaps": "1"}}}
     api.put("/api/v1/namespaces/x/resourcequotas/q", quota_obj, new=True)
     caches.put("/api/v1/resourcequotas", quota_obj)
-    maps = Informer(api.client(), "/api/v1/configmaps", AnyObject, ManualClock())
+    maps = Informer(api.client(), "/api/v1/configmaps", MetadataOnlyObject, ManualClock())
     caches.informers.gc_informers[maps.path] = maps
     await controller.sync("x/q", NOW)
     one = json.dumps({"metadata": {"name": "a", "namespace": "x", "resourceVersion": "1"}}).encode()

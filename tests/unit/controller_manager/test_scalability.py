@@ -16,7 +16,7 @@ from controller_manager.load_balancer.controller import SYNC_KEY
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.replicaset.controller import ReplicaSetController
 from controller_manager.statefulset.controller import StatefulSetController
-from controller_manager.volumes.claims import PersistentVolumeBinder
+from controller_manager.volumes.pvc_controllers import PersistentVolumeBinder
 from kubeclient.contracts.volumes import CLAIMS, VOLUMES
 from kubeclient.selector_index import SelectorIndex
 from tests.steps import lines_run

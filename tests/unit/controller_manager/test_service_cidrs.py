@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from controller_manager.service_cidrs import FINALIZER, IP_ADDRESSES, SERVICE_CIDRS, ServiceCidrController
-from kubeclient.plan import Plan
+from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, patches, status_of
 from tests.unit.kubeclient.memory_api import MemoryApi
 

@@ -6,14 +6,14 @@ from collections.abc import Awaitable
 import httpx
 import pytest
 
-from component_base.tasks import first_of
+from component_base.tasks import wait_for_first
 from controller_manager import options
 from controller_manager.catalog import ControllerManager
 from controller_manager.garbage_collector.graph import ORPHAN
 from kubeclient.events import EventRecorder
-from kubeclient.executor import MAX_ACTIONS, MAX_BATCH_CONCURRENCY, PlanExecutor
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import Action, Create, Delete, Plan
+from kubeclient.plan_executor import MAX_ACTIONS, MAX_BATCH_CONCURRENCY, PlanExecutor
+from kubeclient.reconcile_plan import Action, Create, Delete, Plan
 from tests.manual_clock import ManualClock
 from tests.unit.controller_manager import test_garbage as garbage
 from tests.unit.controller_manager.caches import NOW, pod
@@ -37,7 +37,7 @@ class SlowApi(MemoryApi):
         return await super().handle_async_request(request)
 
     async def under_way(self, work: Awaitable[object]) -> list[bytes]:
-        await first_of(work, settle(500))
+        await wait_for_first(work, settle(500))
         return self._writes[self._answers :]
 
     def executor(self) -> PlanExecutor:

@@ -6,7 +6,7 @@ import pytest
 
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.statefulset.rollout import MAX_CREATES_PER_SYNC
-from kubeclient.plan import Plan
+from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, creates, deletes, patches
 from tests.unit.controller_manager.harness import PODS, ControllerHarness
 

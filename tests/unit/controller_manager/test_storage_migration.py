@@ -7,7 +7,7 @@ import pytest
 from msgspec import convert
 
 from apimachinery.errors import StatusError
-from controller_manager.storage_version_migration import MIGRATIONS, Migration, StorageVersionMigrator
+from controller_manager.storage_version_migration import MIGRATIONS, StorageVersionMigration, StorageVersionMigrator
 from kubeclient.discovery import Resource
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
@@ -25,7 +25,9 @@ def test_own_writes_do_not_reset_backoff() -> None:
         keys.clear()
         status = {"resourceVersion": revision, "conditions": [{"type": kind, "status": "True", "message": message}]}
         body = {"metadata": {"name": "m"}, "status": status}
-        informers.informer_for(MIGRATIONS, Migration).apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
+        informers.informer_for(MIGRATIONS, StorageVersionMigration).apply(
+            WatchEvent("MODIFIED", json.dumps(body).encode())
+        )
         return bool(keys)
 
     assert brings_a_round("Running", "", revision="")
@@ -47,7 +49,7 @@ async def test_objects_of_a_version_that_is_switched_off_meanwhile_do_not_pass_f
 
     client, clock = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(answer)), ManualClock()
     migrator = StorageVersionMigrator(InformerFactory(client, clock), client, clock)
-    migration = convert({"metadata": meta, "status": {"resourceVersion": "7"}}, Migration)
+    migration = convert({"metadata": meta, "status": {"resourceVersion": "7"}}, StorageVersionMigration)
     with pytest.raises(StatusError):
         await migrator._migrate_objects(migration, Resource("a.io", "v1", "dbs", "Db", False, ()))
     assert "1/1 not yet migrated" in written[-1]

@@ -7,7 +7,7 @@ import pytest
 from controller_manager.gateway import addresses
 from controller_manager.gateway.kinds import GROUP
 from controller_manager.ingress.routing import INGRESSES
-from controller_manager.load_balancer.assignment import Host, PortOwners, assign_node_ips
+from controller_manager.load_balancer.assignment import CandidateNode, PortOwners, assign_node_ips
 from controller_manager.views import Service, ServicePort, ServiceSpec, ServiceStatus
 from kubeclient.contracts.nginx import PREFIX
 from kubeclient.contracts.routes import SERVICE
@@ -45,7 +45,7 @@ def new_balancers_with_external_addresses(count: int) -> Work:
 
 def a_new_port_on_all_nodes(count: int) -> Work:
     address_request = LoadBalancerHarness().controller._address_request(on_all_nodes(count))
-    return lambda: assign_node_ips(address_request, [Host(ip, ip) for ip in ips(count)], PortOwners())
+    return lambda: assign_node_ips(address_request, [CandidateNode(ip, ip) for ip in ips(count)], PortOwners())
 
 
 def ingresses_of_one_host_that_ask_another(count: int) -> Work:

@@ -4,9 +4,13 @@ from typing import Any
 
 import pytest
 
-from controller_manager.volumes.claims import EphemeralVolumeController, ExpandController, PersistentVolumeBinder
+from controller_manager.volumes.pvc_controllers import (
+    EphemeralVolumeController,
+    ExpandController,
+    PersistentVolumeBinder,
+)
 from kubeclient.contracts.volumes import CLAIMS, CLASSES, VOLUMES
-from kubeclient.plan import Create
+from kubeclient.reconcile_plan import Create
 from tests.unit.controller_manager.caches import THEN, Caches, actions, events, pod
 from tests.unit.controller_manager.harness import PODS, ControllerHarness
 

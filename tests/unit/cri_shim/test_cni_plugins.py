@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from cri_shim.cni import Attachment, CniClient, CniError, NetworkList
+from cri_shim.cni import CniAttachment, CniClient, CniError, CniNetworkConfigList
 
-NETWORK = NetworkList("net", "1.0.0", ({"type": "bridge"}, {"type": "portmap"}, {"type": "bandwidth"}))
+NETWORK = CniNetworkConfigList("net", "1.0.0", ({"type": "bridge"}, {"type": "portmap"}, {"type": "bandwidth"}))
 PORT = {"portMappings": [{"hostPort": 80, "containerPort": 80, "protocol": "tcp", "hostIP": ""}]}
 
 
@@ -35,7 +35,7 @@ async def test_plugins_run_where_they_have_something_to_do(
     tmp_path: Path, capabilities: dict[str, Any], expected: list[str]
 ) -> None:
     client, noted = plugins(tmp_path)
-    attachment = Attachment("c", "/netns", "eth0", {}, capabilities)
+    attachment = CniAttachment("c", "/netns", "eth0", {}, capabilities)
     result = await client.add(NETWORK, attachment)
     await client.delete(NETWORK, attachment, result)
     assert noted.read_text().splitlines() == expected
@@ -44,5 +44,5 @@ async def test_plugins_run_where_they_have_something_to_do(
 async def test_plugin_failure_is_reported_and_rolled_back(tmp_path: Path) -> None:
     client, noted = plugins(tmp_path, '{"code": 11, "msg": "no address is left"}', code=1)
     with pytest.raises(CniError, match="cni plugin bridge ADD failed: no address is left"):
-        await client.add(NETWORK, Attachment("c", "/netns", "eth0", {}, {}))
+        await client.add(NETWORK, CniAttachment("c", "/netns", "eth0", {}, {}))
     assert noted.read_text().splitlines() == ["ADD bridge", "DEL bridge"]

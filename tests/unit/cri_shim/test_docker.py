@@ -14,26 +14,26 @@ import pytest
 
 from component_base.rpc import Code, RpcError
 from cri_shim.cgroups import CgroupReader
-from cri_shim.core import ShimContext
-from cri_shim.docker import output, translation
+from cri_shim.docker import oci_to_docker, output
 from cri_shim.docker.containers import MAX_CACHED_IMAGES, DockerContainers
 from cri_shim.docker.docker_records import OWNER_LABEL, DockerRecords
-from cri_shim.docker.engine_api import Docker
-from cri_shim.docker.exec_attach import FIRST_POLL_SECONDS, SIGKILL_EXIT_CODE, CommandOutput, DockerCommands
+from cri_shim.docker.engine_api import DockerEngineClient
+from cri_shim.docker.exec_attach import FIRST_POLL_SECONDS, SIGKILL_EXIT_CODE, CommandOutput, DockerExecBackend
 from cri_shim.docker.images import DockerImages, image_info, pull_failure
 from cri_shim.docker.maintenance import check_docker
 from cri_shim.docker.output import (
     FRAME_HEADER,
     MAX_PART,
-    DockerOutput,
+    DockerLogCopier,
     StreamDemuxer,
     TtyLogSplitter,
     parse_timestamp_ns,
     split_timestamp,
 )
-from cri_shim.oci.oci_resources import HostTraits
-from cri_shim.oci.oci_spec import ContainerInputs, ResolvedUser, container_spec
+from cri_shim.oci.oci_resources import HostFeatures
+from cri_shim.oci.oci_spec import ContainerSpecInputs, ResolvedUser, container_spec
 from cri_shim.records import ContainerRecord, SandboxRecord
+from cri_shim.shim_context import ShimContext
 from cri_shim.streaming.channels import CommandChannels
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
@@ -43,7 +43,7 @@ STAMP = b"2026-01-02T03:04:05.000000007Z "
 
 
 def body(config: cri.ContainerConfig, **more: Any) -> dict[str, Any]:
-    inputs = ContainerInputs(
+    inputs = ContainerSpecInputs(
         container_id="",
         sandbox=SandboxRecord(id="s", config=b""),
         config=config,
@@ -51,8 +51,8 @@ def body(config: cri.ContainerConfig, **more: Any) -> dict[str, Any]:
         image_config={"Env": ["A=1"], "Entrypoint": ["run"], "Cmd": ["it"]},
         user=ResolvedUser(7, 8, (8, 9)),
     )
-    spec = container_spec(inputs, HostTraits(), lambda _: "{}")
-    return translation.create_body(spec, "/kubepods/pod1", **more)
+    spec = container_spec(inputs, HostFeatures(), lambda _: "{}")
+    return oci_to_docker.docker_create_request_body(spec, "/kubepods/pod1", **more)
 
 
 def test_container_spec_is_translated_for_docker() -> None:
@@ -106,10 +106,10 @@ def test_unsupported_features_are_rejected() -> None:
 def test_containers_join_the_namespaces_of_the_pause_container() -> None:
     sandbox, target = SandboxRecord(id="s", config=b""), ContainerRecord(id="t", sandbox_id="s", config=b"")
     options = cri.NamespaceOption(pid=cri.CONTAINER)
-    joined = translation.namespace_modes(options, sandbox)
+    joined = oci_to_docker.namespace_modes(options, sandbox)
     assert joined == {"NetworkMode": "container:s", "UTSMode": "", "IpcMode": "container:s", "PidMode": ""}
     options = cri.NamespaceOption(pid=cri.TARGET, network=cri.NODE, ipc=cri.NODE)
-    joined = translation.namespace_modes(options, sandbox, target)
+    joined = oci_to_docker.namespace_modes(options, sandbox, target)
     assert joined == {"NetworkMode": "host", "UTSMode": "host", "IpcMode": "host", "PidMode": "container:t"}
 
 
@@ -136,7 +136,7 @@ def test_timestamps() -> None:
 
 
 def test_containers_without_a_group_of_their_pod_are_in_dockers() -> None:
-    reader = CgroupReader(HostTraits(), default_parent="/docker")
+    reader = CgroupReader(HostFeatures(), default_parent="/docker")
     assert (reader.path("", "c"), reader.path("/kubepods/p", "c")) == ("/docker/c", "/kubepods/p/c")
 
 
@@ -167,7 +167,7 @@ async def test_records_survive_and_containers_without_one_are_removed(tmp_path: 
         requested.append((method, path))
         return [{"Id": "known"}, {"Id": "half"}] if method == "GET" else []
 
-    records = DockerRecords(cast(Docker, SimpleNamespace(call=call)), str(tmp_path))
+    records = DockerRecords(cast(DockerEngineClient, SimpleNamespace(call=call)), str(tmp_path))
     assert await records.load() == []
     requested.clear()
     sandbox, container = SandboxRecord(id="known", config=b"c"), ContainerRecord(id="c", sandbox_id="known", config=b"")
@@ -197,7 +197,7 @@ async def test_container_name_conflict(tmp_path: Path, forgotten: bool) -> None:
             there.add(parameters["name"])
         return {"Id": "second"}
 
-    records = DockerRecords(cast(Docker, SimpleNamespace(call=call)), str(tmp_path))
+    records = DockerRecords(cast(DockerEngineClient, SimpleNamespace(call=call)), str(tmp_path))
     (tmp_path / "records").mkdir()
     if not forgotten:
         await records.save(SandboxRecord(id="first", config=b""))
@@ -225,7 +225,7 @@ class Execs:
 async def test_exec_exit_code_is_read_after_exit() -> None:
     docker, clock = Execs(), ManualClock()
     container = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
-    commands = DockerCommands(cast(ShimContext, SimpleNamespace(clock=clock)), cast(Docker, docker))
+    commands = DockerExecBackend(cast(ShimContext, SimpleNamespace(clock=clock)), cast(DockerEngineClient, docker))
 
     def run() -> asyncio.Task[int]:
         return asyncio.create_task(commands.execute(container, ["false"], CommandChannels(), tty=False))
@@ -253,7 +253,7 @@ async def test_lists_of_images_at_the_same_time_do_not_disturb_each_other() -> N
             await reading.wait()
         return {"/images/json": listed, "/containers/json": []}.get(path, {})
 
-    images = DockerImages(cast(Docker, SimpleNamespace(call=call)), "")
+    images = DockerImages(cast(DockerEngineClient, SimpleNamespace(call=call)), "")
     first = asyncio.create_task(images.list())
     await settled()
     listed = []
@@ -266,7 +266,7 @@ async def test_unresponsive_docker_is_reported(tmp_path: Path) -> None:
     """The kubelet puts the message into events of pods."""
     expected = f"Docker is not responding on {tmp_path}/none: No such file or directory"
     with pytest.raises(RpcError) as raised:
-        await Docker(f"{tmp_path}/none").call("GET", "/info")
+        await DockerEngineClient(f"{tmp_path}/none").call("GET", "/info")
     assert raised.value.message == expected
     with pytest.raises(RpcError, match=f"{expected}; start Docker, or set its socket in DOCKER_HOST"):
         await check_docker(f"{tmp_path}/none")
@@ -281,7 +281,7 @@ async def test_images_of_containers_that_are_no_pods_are_kept_when_the_disk_is_f
             return [{"ImageID": image, "Labels": labels} for image, labels in owners.items()]
         return [{"Id": image, "Size": 1} for image in "abcd"] if path == "/images/json" else {}
 
-    images = DockerImages(cast(Docker, SimpleNamespace(call=call)), "", "/ours")
+    images = DockerImages(cast(DockerEngineClient, SimpleNamespace(call=call)), "", "/ours")
     assert [image.id for image in await images.list() if image.pinned] == ["b", "c"]
 
 
@@ -296,10 +296,10 @@ async def test_a_container_that_only_shows_its_files_is_found_again_after_a_kill
     async def raw(*_: object) -> bytes:
         raise RpcError(Code.NOT_FOUND, "no such file")
 
-    docker = cast(Docker, SimpleNamespace(call=call, raw=raw))
+    docker = cast(DockerEngineClient, SimpleNamespace(call=call, raw=raw))
     records = DockerRecords(docker, str(tmp_path))
     containers = DockerContainers(
-        cast(ShimContext, None), docker, records, CgroupReader(HostTraits()), all_capabilities=True
+        cast(ShimContext, None), docker, records, CgroupReader(HostFeatures()), all_capabilities=True
     )
     image = image_info({"Id": "i", "Size": 1}, {}, "")
     assert await containers._read_account_files(image) == (None, None)
@@ -312,7 +312,7 @@ async def test_a_container_that_only_shows_its_files_is_found_again_after_a_kill
 
 
 async def test_records_that_cannot_be_written_are_an_error_that_callers_expect(tmp_path: Path) -> None:
-    records = DockerRecords(cast(Docker, None), str(tmp_path / "absent"))
+    records = DockerRecords(cast(DockerEngineClient, None), str(tmp_path / "absent"))
     with pytest.raises(RpcError, match="cannot be written: No such file"):
         await records.save(SandboxRecord(id="s", config=b""))
 
@@ -332,7 +332,7 @@ async def test_delayed_output_is_not_lost(tmp_path: Path, monkeypatch: pytest.Mo
     config = cri.ContainerConfig(log_path="x.log").SerializeToString()
     log = tmp_path / "pod" / "x.log"
     record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
-    created = DockerOutput(cast(Docker, SimpleNamespace(stream=stream)), record)
+    created = DockerLogCopier(cast(DockerEngineClient, SimpleNamespace(stream=stream)), record)
     created.open()
     os.utime(log, (0, 0))  # the container has begun after its log
     created.follow()
@@ -347,8 +347,8 @@ async def test_attach_skips_output_already_read_from_log(tmp_path: Path) -> None
     lines = (b"stdout F one", b"stderr P oo", b"stdout F two", b"stdout F three")
     log.write_bytes(b"".join(STAMP + line + b"\n" for line in lines))
     config = cri.ContainerConfig(log_path="x.log").SerializeToString()
-    created = DockerOutput(
-        cast(Docker, None), ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
+    created = DockerLogCopier(
+        cast(DockerEngineClient, None), ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
     )
     created.open()
     known = created.stream_offsets(len(b"".join(STAMP + line + b"\n" for line in lines[:3])))
@@ -373,7 +373,7 @@ async def test_final_tty_output_without_newline_is_kept(tmp_path: Path) -> None:
 
     config, log = cri.ContainerConfig(log_path="x.log", tty=True).SerializeToString(), tmp_path / "pod" / "x.log"
     record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
-    created = DockerOutput(cast(Docker, SimpleNamespace(stream=stream)), record)
+    created = DockerLogCopier(cast(DockerEngineClient, SimpleNamespace(stream=stream)), record)
     created.open()
     os.utime(log, (0, 0))  # the container has begun after its log
     created.follow()

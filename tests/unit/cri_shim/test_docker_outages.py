@@ -11,14 +11,14 @@ import pytest
 
 from component_base.rpc import Code, RpcError
 from cri_shim.cgroups import CgroupReader
-from cri_shim.containers.containers import Containers
-from cri_shim.core import ShimContext, Store
+from cri_shim.containers.containers import ContainerLifecycle
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.events import DockerEvents
-from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.records import ContainerRecord
 from cri_shim.settings import ShimSettings
+from cri_shim.shim_context import SandboxContainerStore, ShimContext
 from tests.waiting import until
 
 TIME, NEVER = "2026-01-02T03:04:05Z", "0001-01-01T00:00:00Z"
@@ -45,14 +45,16 @@ class Engine:
         yield b""
 
 
-async def shim_with(record: ContainerRecord, docker: Any, directory: Path) -> tuple[Containers, DockerEvents]:
+async def shim_with(record: ContainerRecord, docker: Any, directory: Path) -> tuple[ContainerLifecycle, DockerEvents]:
     records = DockerRecords(docker, str(directory))
     records.read()
-    core = ShimContext(ShimSettings(root=str(directory), state=str(directory)), HostTraits(), Store(records), docker)
+    core = ShimContext(
+        ShimSettings(root=str(directory), state=str(directory)), HostFeatures(), SandboxContainerStore(records), docker
+    )
     core.store.containers[record.id] = record
     core.store.live_sandboxes.add(record.sandbox_id)
-    backend = DockerContainers(core, docker, records, CgroupReader(HostTraits()), all_capabilities=True)
-    return Containers(core, backend, docker), DockerEvents(core, docker, records, backend)
+    backend = DockerContainers(core, docker, records, CgroupReader(HostFeatures()), all_capabilities=True)
+    return ContainerLifecycle(core, backend, docker), DockerEvents(core, docker, records, backend)
 
 
 async def test_a_start_that_broke_off_counts_when_docker_is_back(tmp_path: Path) -> None:

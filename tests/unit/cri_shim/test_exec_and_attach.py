@@ -13,11 +13,11 @@ import pytest
 
 from component_base.rng import system_rng
 from component_base.rpc import Code, RpcError
-from cri_shim.containerd.exec_attach import ContainerdCommands
-from cri_shim.containers.processes import OutputBuffer, Processes
-from cri_shim.core import Store
-from cri_shim.docker.exec_attach import DockerCommands
+from cri_shim.containerd.exec_attach import ContainerdExecBackend
+from cri_shim.containers.processes import ContainerCommandRunner, OutputBuffer
+from cri_shim.docker.exec_attach import DockerExecBackend
 from cri_shim.records import ContainerRecord
+from cri_shim.shim_context import SandboxContainerStore
 from cri_shim.stdio.container_io import ContainerIO
 from cri_shim.stdio.fifos import ExecStreams
 from cri_shim.stdio.log_file import log_line
@@ -40,7 +40,7 @@ async def test_early_output_waits_until_the_client_listens(tmp_path: Path, monke
     heard, spoken = OutputBuffer(), asyncio.Event()
     ticket = StreamRequest("attach", "c", RequestedStreams(True, True, False, False))
     attach = asyncio.ensure_future(
-        Processes(core, core).attach(ticket, CommandChannels(stdout=heard.write, client_ready=spoken))
+        ContainerCommandRunner(core, core).attach(ticket, CommandChannels(stdout=heard.write, client_ready=spoken))
     )
     await asyncio.sleep(0.01)
     assert not attach.done()
@@ -63,21 +63,25 @@ async def test_container_may_exit_before_stdin_closes() -> None:
     ended: Any = SimpleNamespace(close_stdin=close_stdin)
     io: Any = SimpleNamespace(close_stdin=lambda: None)
     config = cri.ContainerConfig(stdin=True, stdin_once=True)
-    await ContainerdCommands(ended, ended)._attach_stdin("c", io, config, CommandChannels(stdin=at_its_end))
+    await ContainerdExecBackend(ended, ended)._attach_stdin("c", io, config, CommandChannels(stdin=at_its_end))
 
 
-def commands_on(backend: str, directory: Path, said: bytes, *, stays_open: bool) -> ContainerdCommands | DockerCommands:
+def commands_on(
+    backend: str, directory: Path, said: bytes, *, stays_open: bool
+) -> ContainerdExecBackend | DockerExecBackend:
     """Each command says this and ends at once."""
     runtime, reader = AsyncMock(), asyncio.StreamReader()
     settings = SimpleNamespace(state=str(directory))
-    core: Any = SimpleNamespace(store=Store(runtime), rng=system_rng(), settings=settings, clock=ManualClock())
+    core: Any = SimpleNamespace(
+        store=SandboxContainerStore(runtime), rng=system_rng(), settings=settings, clock=ManualClock()
+    )
     if backend == "docker":
         reader.feed_data(said)
         if not stays_open:
             reader.feed_eof()
         runtime.call.return_value = {"Id": "e", "Running": False, "ExitCode": 0}
         runtime.connect.return_value = reader, SimpleNamespace(close=lambda: None)
-        return DockerCommands(core, runtime)
+        return DockerExecBackend(core, runtime)
 
     def run(streams: ExecStreams, _: object) -> None:
         output = os.open(streams.stdout, os.O_RDWR | os.O_NONBLOCK)
@@ -89,7 +93,7 @@ def commands_on(backend: str, directory: Path, said: bytes, *, stays_open: bool)
 
     runtime.spec.return_value, runtime.wait.return_value = {"process": {}}, SimpleNamespace(exit_status=0)
     runtime.exec.side_effect = run
-    return ContainerdCommands(core, runtime)
+    return ContainerdExecBackend(core, runtime)
 
 
 @pytest.mark.parametrize("stays_open", [False, True])
@@ -114,7 +118,7 @@ async def test_slow_client_gets_all_output_after_exit(
 
 def attach_to(directory: Path, containerd: Any, channels: CommandChannels) -> tuple[ContainerIO, asyncio.Task[None]]:
     """As `kubectl run -i` does."""
-    core: Any = SimpleNamespace(store=Store(containerd))
+    core: Any = SimpleNamespace(store=SandboxContainerStore(containerd))
     io = core.store.transient_state("c").io = ContainerIO(
         str(directory), ManualClock(), stdin=True, tty=False, log_path=""
     )
@@ -122,7 +126,7 @@ def attach_to(directory: Path, containerd: Any, channels: CommandChannels) -> tu
     io.open()
     config = cri.ContainerConfig(stdin=True, stdin_once=True).SerializeToString()
     record = ContainerRecord(id="c", sandbox_id="s", config=config)
-    return io, asyncio.create_task(ContainerdCommands(core, containerd).attach(record, channels))
+    return io, asyncio.create_task(ContainerdExecBackend(core, containerd).attach(record, channels))
 
 
 @pytest.mark.parametrize("unread", [0, 1 << 20])

@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager
 from functools import partial
 from unittest.mock import Mock
 
-from cri_shim.containers.processes import Processes
-from cri_shim.core import Store
+from cri_shim.containers.processes import ContainerCommandRunner
+from cri_shim.shim_context import SandboxContainerStore
 from serving.streaming.pipes import ConnectionPipe
 from serving.streaming.port_forward import Connect, serve_spdy
-from serving.streaming.spdy_client import ClientSession
+from serving.streaming.spdy_client import SpdyClientSession
 from serving.streaming.spdy_session import SpdySession, SpdyStream
 from tests.waiting import SECONDS
 
@@ -22,7 +22,7 @@ from tests.waiting import SECONDS
 async def forwarded(connect: Connect) -> AsyncIterator[list[SpdyStream]]:
     """The streams for errors and for data of one connection."""
     near, far = [ConnectionPipe(*await asyncio.open_connection(sock=end)) for end in socket.socketpair()]
-    client = ClientSession(near)
+    client = SpdyClientSession(near)
     async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as group:
         tasks = group.create_task(serve_spdy(SpdySession(far), connect)), group.create_task(client.run())
         yield [await client.open({"streamtype": kind, "port": "80"}) for kind in ("error", "data")]
@@ -44,6 +44,6 @@ async def test_half_closed_client_gets_response() -> None:
 
 
 async def test_client_is_notified_of_pod_removal() -> None:
-    processes = Processes(Mock(store=Store(Mock())), Mock())
+    processes = ContainerCommandRunner(Mock(store=SandboxContainerStore(Mock())), Mock())
     async with forwarded(partial(processes.connect, "removed")) as (error, _):
         assert await error.read() == b"error forwarding port 80: sandbox removed is not running"

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from cri_shim.streaming.channels import STDIN, RequestedStreams, websocket_channels
-from serving.streaming.spdy_client import ClientConnection
+from serving.streaming.spdy_client import SpdyClientConnection
 from serving.streaming.spdy_session import SpdySession
 
 #: As many as may wait.
@@ -33,7 +33,7 @@ async def all_of(read: Callable[[], Awaitable[bytes]]) -> list[bytes]:
 
 @pytest.mark.parametrize("resets", [False, True])
 async def test_no_stdin_is_lost_over_spdy(resets: bool) -> None:
-    client = ClientConnection()
+    client = SpdyClientConnection()
     number = client.open_stream({"streamtype": "stdin"})
     for part in PARTS:
         client.send(number, part)

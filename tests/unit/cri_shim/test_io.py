@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cri_shim.stdio.container_io import BACKLOG, MAX_REPLAY_CHUNKS, ContainerIO, Subscriber
+from cri_shim.stdio.container_io import BACKLOG, MAX_REPLAY_CHUNKS, AttachedClientQueue, ContainerIO
 from cri_shim.stdio.fifos import FifoReader, FifoWriter, make_fifo
 from cri_shim.stdio.log_file import LogFile, log_line
 from tests.manual_clock import ManualClock
@@ -96,7 +96,7 @@ def greeting(tmp_path: Path) -> Iterator[ContainerIO]:
     created.close(remove=True)
 
 
-def heard(subscriber: Subscriber) -> list[tuple[str, bytes] | None]:
+def heard(subscriber: AttachedClientQueue) -> list[tuple[str, bytes] | None]:
     return [subscriber.queue.get_nowait() for _ in range(subscriber.queue.qsize())]
 
 
@@ -195,7 +195,7 @@ async def test_restart_reuses_fifos(tmp_path: Path) -> None:
 FOLLOWER = """
 import asyncio, sys
 from component_base.clock import SystemClock
-from cri_shim.stdio.container_io import BACKLOG, MAX_REPLAY_CHUNKS, ContainerIO, Subscriber
+from cri_shim.stdio.container_io import BACKLOG, MAX_REPLAY_CHUNKS, ContainerIO, AttachedClientQueue
 
 async def main():
     io = ContainerIO(sys.argv[1], SystemClock(), stdin=False, tty=False, log_path=sys.argv[2])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from cri_shim.orphan_cleanup import remove_leftovers
+from cri_shim.orphan_cleanup import remove_orphaned_runtime_files
 from cri_shim.settings import ShimSettings
 
 
@@ -20,10 +20,12 @@ def test_only_orphans_are_removed(tmp_path: Path) -> None:
     gone = [settings.sandbox_root("lost"), settings.io_dir("other"), settings.container_root("other")]
     for path in (*known, *gone):
         os.makedirs(path)
-    remove_leftovers(settings, {"kept"}, {"container"})
+    remove_orphaned_runtime_files(settings, {"kept"}, {"container"})
     assert all(os.path.exists(path) for path in known)
     assert not any(os.path.exists(path) for path in gone)
 
 
 def test_a_first_start_finds_nothing(tmp_path: Path) -> None:
-    assert remove_leftovers(ShimSettings(root=str(tmp_path / "r"), state=str(tmp_path / "s")), (), ()) == []
+    assert (
+        remove_orphaned_runtime_files(ShimSettings(root=str(tmp_path / "r"), state=str(tmp_path / "s")), (), ()) == []
+    )

@@ -22,15 +22,15 @@ from cri_shim.cgroups import CgroupReader, CgroupUsage
 from cri_shim.containerd import factory
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd.events import LATE_EVENT_SECONDS, ContainerdEvents
-from cri_shim.containers.containers import Containers
-from cri_shim.core import UNKNOWN_EXIT, EventBroadcaster, ShimContext, Store
+from cri_shim.containers.containers import ContainerLifecycle
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.events import DockerEvents
-from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.records import ContainerRecord, SandboxRecord
 from cri_shim.settings import ShimSettings
-from cri_shim.stats import Stats
+from cri_shim.shim_context import UNKNOWN_EXIT, EventBroadcaster, SandboxContainerStore, ShimContext
+from cri_shim.stats import CriStatsCollector
 from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
@@ -54,7 +54,7 @@ class Forgetful:
 
 def events_of(record: ContainerRecord, clock: ManualClock) -> ContainerdEvents:
     containerd: Any = Forgetful()
-    store = Store(containerd)
+    store = SandboxContainerStore(containerd)
     store.containers[record.id] = record
     unused: Any = None
     core = ShimContext(unused, unused, store, unused, clock=clock)
@@ -158,7 +158,7 @@ async def test_interrupted_start_is_killed_after_containerd_returns() -> None:
     core.store.live_sandboxes.add("s")
     containerd.start.side_effect = containerd.signal.side_effect = RpcError(Code.UNAVAILABLE, "connection lost")
     with pytest.raises(RpcError):
-        await Containers(core, containerd, containerd).start("c")
+        await ContainerLifecycle(core, containerd, containerd).start("c")
     back = AsyncMock(**{"tasks.return_value": {"c": pb.Process(status=pb.RUNNING)}})
     await ContainerdEvents(core, back, ContainerdContainers(core, back, back, back), back).reconcile()
     assert back.method_calls[1:] == [call.kill("c", signal.SIGKILL), call.delete_task("c")]
@@ -179,11 +179,11 @@ async def test_cpu_and_memory_do_not_wait_for_the_disk(tmp_path: Path) -> None:
             await asyncio.Event().wait()
         return 7, 1
 
-    core = core_of(tmp_path, Store(cast(Any, None)))
+    core = core_of(tmp_path, SandboxContainerStore(cast(Any, None)))
     for name in ("huge", "small"):
         core.store.containers[name] = ContainerRecord(id=name, sandbox_id="s", config=b"", started_at=1)
     cgroups: Any = SimpleNamespace(path=lambda *_: "", usage=lambda _: CgroupUsage(cpu_ns=5, memory=6))
-    stats = Stats(core, cgroups, cast(Any, SimpleNamespace(disk_usage=disk_usage)), "/images")
+    stats = CriStatsCollector(core, cgroups, cast(Any, SimpleNamespace(disk_usage=disk_usage)), "/images")
     async with asyncio.timeout(10):
         huge, small = await stats.containers(cri.ContainerStatsFilter())
     assert huge.cpu.usage_core_nano_seconds.value == small.cpu.usage_core_nano_seconds.value == 5
@@ -203,7 +203,7 @@ def two_with_logs(directory: Path) -> list[ContainerRecord]:
     ]
 
 
-def core_of(directory: Path, store: Store) -> ShimContext:
+def core_of(directory: Path, store: SandboxContainerStore) -> ShimContext:
     clock = ManualClock()
     settings = ShimSettings(root=str(directory / "root"), state=str(directory / "state"))
     parts = SimpleNamespace(
@@ -218,7 +218,7 @@ async def test_a_log_that_cannot_be_opened_keeps_no_other_container_from_being_f
     known = {record.id: record for record in two_with_logs(tmp_path)}
     containerd: Any = Forgetful()
     containerd.tasks = lambda: asyncio.sleep(0, {name: pb.Process(status=pb.RUNNING) for name in known})
-    store = Store(containerd)
+    store = SandboxContainerStore(containerd)
     store.containers = known
     core = core_of(tmp_path, store)
     containers = ContainerdContainers(core, containerd, cast(Any, None), cast(Any, None))
@@ -259,10 +259,10 @@ async def test_docker_log_failure_does_not_block_other_containers(
 ) -> None:
     docker: Any = Engine()
     records = DockerRecords(docker, str(tmp_path))
-    store = Store(records)
+    store = SandboxContainerStore(records)
     store.containers = {record.id: record for record in two_with_logs(tmp_path)}
     core = core_of(tmp_path, store)
-    containers = DockerContainers(core, docker, records, CgroupReader(HostTraits()), all_capabilities=True)
+    containers = DockerContainers(core, docker, records, CgroupReader(HostFeatures()), all_capabilities=True)
     events = DockerEvents(core, docker, records, containers)
     opened = []
     for _ in range(3):
@@ -280,7 +280,7 @@ async def test_shim_exits_when_container_monitoring_fails(tmp_path: Path, monkey
         raise RuntimeError("a mistake")
 
     events = SimpleNamespace(watch=follow, connected=asyncio.Event())
-    core = core_of(tmp_path, Store(cast(Any, None)))
+    core = core_of(tmp_path, SandboxContainerStore(cast(Any, None)))
     opened = SimpleNamespace(shim=core, events=events)
     monkeypatch.setattr(factory, "open_containerd", lambda *_: asyncio.sleep(0, opened))
     values = __main__.parse_flags([f"--listen=unix://{tmp_path}/cri.sock"])
@@ -296,7 +296,7 @@ async def test_no_signal_meets_a_task_that_is_being_deleted() -> None:
     cast(Any, events)._containerd.delete_task = lambda _: deleted.wait()
     backend = AsyncMock()
     # The signal is sent, but the container does not end of it; then it ends by itself, as the time is over.
-    stop = asyncio.create_task(Containers(events._shim, backend, backend).stop("c", 0.001))
+    stop = asyncio.create_task(ContainerLifecycle(events._shim, backend, backend).stop("c", 0.001))
     await asyncio.sleep(0)
     exited = asyncio.create_task(events.container_exited("c", 0, Timestamp(seconds=7)))
     await asyncio.sleep(0.05)
@@ -317,7 +317,7 @@ async def test_a_start_that_fails_after_its_caller_has_left_is_recorded_and_not_
         raise OSError("no such program")
 
     backend.start = fail
-    start = asyncio.create_task(Containers(core, backend, backend).start("c"))
+    start = asyncio.create_task(ContainerLifecycle(core, backend, backend).start("c"))
     await asyncio.sleep(0)
     start.cancel()
     await asyncio.sleep(0)
@@ -351,5 +351,5 @@ async def test_a_start_that_failed_is_on_record_although_containerd_is_away() ->
     core.store.live_sandboxes.add("s")
     containerd.start.side_effect = containerd.signal.side_effect = RpcError(Code.UNAVAILABLE, "connection lost")
     with pytest.raises(RpcError):
-        await Containers(core, containerd, containerd).start("c")
+        await ContainerLifecycle(core, containerd, containerd).start("c")
     assert (kept.method_calls, record.reason) == ([call.save(record)], "StartError")

@@ -14,7 +14,7 @@ from cri_shim import linux_syscalls
 def test_a_plain_file_is_no_namespace(tmp_path: Path) -> None:
     left = tmp_path / "netns"
     left.touch()
-    assert not linux_syscalls.is_pinned(str(left))
+    assert not linux_syscalls.is_namespace_pinned(str(left))
     linux_syscalls.remove_namespace(str(left))
     assert not left.exists()
     linux_syscalls.remove_namespace(str(left))
@@ -25,11 +25,11 @@ def test_a_plain_file_is_no_namespace(tmp_path: Path) -> None:
 async def test_pinned_namespace_differs_from_unmounted_file(tmp_path: Path) -> None:
     path = str(tmp_path / "netns")
     await linux_syscalls.create_namespaces({"net": path})
-    assert linux_syscalls.is_pinned(path)
+    assert linux_syscalls.is_namespace_pinned(path)
     mounting.unmount(path)
-    assert not linux_syscalls.is_pinned(path)
+    assert not linux_syscalls.is_namespace_pinned(path)
     linux_syscalls.remove_namespace(path)
-    assert not linux_syscalls.is_pinned(path)
+    assert not linux_syscalls.is_namespace_pinned(path)
 
 
 @pytest.mark.root

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_build import sha256_digest
 from cri_shim.images.image_pull import ImagePuller
-from cri_shim.images.image_refs import Reference
+from cri_shim.images.image_refs import ImageReference
 from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.registry_types import Manifest
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -35,7 +35,7 @@ class Registry:
         self.manifest_downloads = 0
         self.images: list[pb.Image] = []
 
-    def __call__(self, reference: Reference, *options: object) -> Registry:
+    def __call__(self, reference: ImageReference, *options: object) -> Registry:
         self.tag = reference.tag
         self.pulls += 1
         return self
@@ -45,8 +45,8 @@ class Registry:
 
     async def resolve(self) -> str:
         body = json.dumps({"config": {"digest": f"sha256:{self.tag}", "size": 1}, "layers": [LAYER]}).encode()
-        self.manifests[digest_of(body)] = body
-        return digest_of(body)
+        self.manifests[sha256_digest(body)] = body
+        return sha256_digest(body)
 
     async def manifest(self, digest: str) -> Manifest:
         self.manifest_downloads += 1
@@ -84,7 +84,7 @@ class Registry:
 
     async def unpack(self, manifest: bytes, lease: str, wait_for_layer: Callable[[int], Awaitable[None]]) -> None:
         await wait_for_layer(0)
-        self.stored.add(digest_of(manifest))
+        self.stored.add(sha256_digest(manifest))
 
     async def names(self) -> list[pb.Image]:
         return self.images

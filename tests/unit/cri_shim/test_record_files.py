@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from component_base.rpc import RpcError
-from cri_shim.records import ContainerRecord, RecordFiles, SandboxRecord
+from cri_shim.records import ContainerRecord, ContainerRecordFiles, SandboxRecord
 
 
 async def test_a_full_disk_leaves_no_half_file(tmp_path: Path) -> None:
-    files, directory = RecordFiles(str(tmp_path)), tmp_path / "records"
+    files, directory = ContainerRecordFiles(str(tmp_path)), tmp_path / "records"
     assert files.read() == []
     (directory / "s.part").symlink_to("/dev/full")
     with pytest.raises(RpcError, match="No space left on device"):
@@ -18,7 +18,7 @@ async def test_a_full_disk_leaves_no_half_file(tmp_path: Path) -> None:
 
 
 async def test_partial_records_are_removed_at_startup(tmp_path: Path) -> None:
-    files, directory = RecordFiles(str(tmp_path)), tmp_path / "records"
+    files, directory = ContainerRecordFiles(str(tmp_path)), tmp_path / "records"
     files.read()
     whole = ContainerRecord(id="whole", sandbox_id="s", config=b"")
     await files.save(whole)

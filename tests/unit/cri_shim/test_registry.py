@@ -12,12 +12,12 @@ from pathlib import Path
 import httpx
 import pytest
 
-from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_build import sha256_digest
 from cri_shim.images.image_documents import BlobDescriptor
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_client import RegistryClient
-from cri_shim.images.registry_hosts import Endpoint, RegistryHosts
-from cri_shim.images.registry_types import Credentials, RegistryError
+from cri_shim.images.registry_hosts import RegistryEndpoint, RegistryHosts
+from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 
 Answer = tuple[int, dict[str, str], bytes]
 Handler = Callable[[str, dict[str, str]], Answer]
@@ -59,9 +59,9 @@ async def server() -> AsyncIterator[SmallServer]:
     await listening.wait_closed()
 
 
-def client_of(server: SmallServer, credentials: Credentials | None = None) -> RegistryClient:
+def client_of(server: SmallServer, credentials: RegistryCredentials | None = None) -> RegistryClient:
     return RegistryClient(
-        parse_reference(f"{server.address}/team/app:1"), credentials, [Endpoint(f"http://{server.address}/v2")]
+        parse_reference(f"{server.address}/team/app:1"), credentials, [RegistryEndpoint(f"http://{server.address}/v2")]
     )
 
 
@@ -75,9 +75,9 @@ async def test_a_token_is_fetched_once_and_used(server: SmallServer) -> None:
         return 200, {"Content-Type": "application/vnd.oci.image.manifest.v1+json"}, MANIFEST
 
     server.handler = handler
-    client = client_of(server, Credentials("me", "secret"))
+    client = client_of(server, RegistryCredentials("me", "secret"))
     manifest = await client.manifest("1")
-    assert manifest.digest == digest_of(MANIFEST)
+    assert manifest.digest == sha256_digest(MANIFEST)
     await client.manifest("1")
     await client.close()
     tokens = [(path, headers) for path, headers in server.requests if path.startswith("/token")]
@@ -89,7 +89,7 @@ async def test_a_token_is_fetched_once_and_used(server: SmallServer) -> None:
 
 async def test_denied_login_is_not_retried(server: SmallServer) -> None:
     server.handler = lambda path, headers: (401, {"WWW-Authenticate": 'Basic realm="x"'}, b"")
-    client = client_of(server, Credentials("me", "wrong"))
+    client = client_of(server, RegistryCredentials("me", "wrong"))
     with pytest.raises(RegistryError) as refused:
         await client.manifest("1")
     assert refused.value.denied
@@ -110,7 +110,7 @@ async def test_blob_download_resumes(server: SmallServer, heeds_ranges: bool) ->
 
     server.handler = handler
     client = client_of(server)
-    async with client.blob(BlobDescriptor(digest_of(blob), len(blob)), 1000) as chunks:
+    async with client.blob(BlobDescriptor(sha256_digest(blob), len(blob)), 1000) as chunks:
         received = b"".join([chunk async for chunk in chunks])
     assert received == blob[1000:]
     await client.close()
@@ -136,8 +136,8 @@ async def test_credentials_are_not_carried_to_another_host(server: SmallServer) 
         return 307, {"Location": f"http://{elsewhere}/blob"}, b""
 
     server.handler = handler
-    client = client_of(server, Credentials("me", "secret"))
-    async with client.blob(BlobDescriptor(digest_of(b"blob"), 4)) as chunks:
+    client = client_of(server, RegistryCredentials("me", "secret"))
+    async with client.blob(BlobDescriptor(sha256_digest(b"blob"), 4)) as chunks:
         assert b"".join([chunk async for chunk in chunks]) == b"blob"
     assert "authorization" not in other.requests[0][1]
     await client.close()
@@ -152,16 +152,16 @@ async def test_no_proxy_cidr_bypasses_proxy(server: SmallServer, monkeypatch: py
     monkeypatch.setattr(httpx, "AsyncHTTPTransport", transport)
     monkeypatch.setenv("HTTP_PROXY", f"http://{server.address}")
     monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
-    client = RegistryClient(parse_reference("10.1.2.3/team/app:1"), None, [Endpoint("http://10.1.2.3/v2")])
+    client = RegistryClient(parse_reference("10.1.2.3/team/app:1"), None, [RegistryEndpoint("http://10.1.2.3/v2")])
     assert (await client.manifest("1")).body == MANIFEST
     await client.close()
 
 
 def test_packed_credentials() -> None:
     packed = base64.b64encode(b"user:pa:ss\0").decode()
-    assert Credentials.decode("", "", packed, "", "") == Credentials("user", "pa:ss")
+    assert RegistryCredentials.decode("", "", packed, "", "") == RegistryCredentials("user", "pa:ss")
     with pytest.raises(ValueError, match="base64"):
-        Credentials.decode("", "", "***", "", "")
+        RegistryCredentials.decode("", "", "***", "", "")
 
 
 async def test_a_registry_without_tls_or_without_an_address() -> None:
@@ -173,7 +173,7 @@ async def test_a_registry_without_tls_or_without_an_address() -> None:
     listening = await asyncio.start_server(refuse, "127.0.0.1", 0)
     name = f"127.0.0.1:{listening.sockets[0].getsockname()[1]}"
     for place, advice in ((name, f"skiff up --registry-mirror docker.io=http://{name}"), ("x.invalid", "DNS lookup")):
-        client = RegistryClient(parse_reference("app:1"), None, [Endpoint(f"https://{place}/v2")])
+        client = RegistryClient(parse_reference("app:1"), None, [RegistryEndpoint(f"https://{place}/v2")])
         with pytest.raises(RegistryError, match=re.escape(advice)):
             await client.manifest("1")
         await client.close()
@@ -205,8 +205,8 @@ async def test_a_redirect_target_gets_only_its_own_anonymous_token(server: Small
         return 500, {}, b"a private page"
 
     server.handler = handler
-    endpoint = Endpoint(f"http://{server.address}/v2", headers={"Authorization": "Basic configured"})
-    client = RegistryClient(parse_reference("app:1"), Credentials("me", "secret"), [endpoint])
+    endpoint = RegistryEndpoint(f"http://{server.address}/v2", headers={"Authorization": "Basic configured"})
+    client = RegistryClient(parse_reference("app:1"), RegistryCredentials("me", "secret"), [endpoint])
     with pytest.raises(RegistryError, match=r"\(500\)$"):
         await client.manifest("1")
     await client.close()
@@ -225,7 +225,7 @@ async def test_errors_name_each_endpoint_and_its_reason(
     server: SmallServer, code: int, body: bytes, message: str
 ) -> None:
     server.handler = lambda path, headers: (code, {}, body)
-    endpoints = [Endpoint("http://127.0.0.1:1/v2"), Endpoint(f"http://{server.address}/v2")]
+    endpoints = [RegistryEndpoint("http://127.0.0.1:1/v2"), RegistryEndpoint(f"http://{server.address}/v2")]
     client = RegistryClient(parse_reference("app:1"), None, endpoints)
     with pytest.raises(RegistryError, match=f"127.0.0.1:1 .*{server.address}.*{re.escape(message)}"):
         await client.resolve()

@@ -16,27 +16,27 @@ import pytest
 
 from component_base.rpc import RpcError
 from cri_shim import views
-from cri_shim.cgroups import CgroupReader, expand_slice
-from cri_shim.cni import Attachment, CniError, load_network_list, parse_network_list, plugin_input, pod_ips
+from cri_shim.cgroups import CgroupReader, expand_systemd_slice
+from cri_shim.cni import CniAttachment, CniError, load_network_list, parse_network_list, plugin_input, pod_ips
 from cri_shim.containerd_config import containerd_config
-from cri_shim.containers.inputs import image_volumes
-from cri_shim.containers.rootfs import copy_directory, layer_directories, read_file
+from cri_shim.containers.oci_spec_inputs import image_volumes
+from cri_shim.containers.rootfs import copy_directory, layer_directories, read_rootfs_file
 from cri_shim.containers.users import resolve_user
 from cri_shim.image_service import ImageService, to_cri_image
-from cri_shim.images.built_in import pause_binary
+from cri_shim.images.builtin_images import pause_binary
 from cri_shim.images.dockerfile_build import referenced_images, registries_conf
-from cri_shim.images.image_build import FileEntry as File
-from cri_shim.images.image_build import build_image, digest_of, layer_tar, oci_archive
+from cri_shim.images.image_build import LayerFileEntry as File
+from cri_shim.images.image_build import build_image, layer_tar, oci_archive, sha256_digest
 from cri_shim.images.image_catalog import ImageInfo, choose_platform
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.registry_types import RegistryError
-from cri_shim.oci.oci_resources import HostTraits
-from cri_shim.records import ContainerRecord, RecordFiles, SandboxRecord
+from cri_shim.oci.oci_resources import HostFeatures
+from cri_shim.records import ContainerRecord, ContainerRecordFiles, SandboxRecord
 from cri_shim.sandboxes.sandbox_files import render_resolv_conf
 from cri_shim.sandboxes.sandboxes import bandwidth_limits, cni_attachment
-from cri_shim.stats import parse_network
-from cri_shim.stdio.log_file import MAX_LINE, LogFramer, timestamp
+from cri_shim.stats import parse_proc_net_dev
+from cri_shim.stdio.log_file import MAX_LINE, LogFramer, format_rfc3339_nano
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -44,19 +44,19 @@ NOW = 1_767_323_045_000_000_042
 
 
 def test_timestamps_have_nine_digits() -> None:
-    assert timestamp(NOW) == b"2026-01-02T03:04:05.000000042Z"
-    assert timestamp(951_782_400 * 10**9) == b"2000-02-29T00:00:00.000000000Z"
+    assert format_rfc3339_nano(NOW) == b"2026-01-02T03:04:05.000000042Z"
+    assert format_rfc3339_nano(951_782_400 * 10**9) == b"2000-02-29T00:00:00.000000000Z"
 
 
 def test_lines_are_framed_and_cut() -> None:
     framer = LogFramer("stdout")
-    assert framer.feed(b"one\ntw", NOW) == timestamp(NOW) + b" stdout F one\n"
-    assert framer.feed(b"o\n", NOW) == timestamp(NOW) + b" stdout F two\n"
+    assert framer.feed(b"one\ntw", NOW) == format_rfc3339_nano(NOW) + b" stdout F one\n"
+    assert framer.feed(b"o\n", NOW) == format_rfc3339_nano(NOW) + b" stdout F two\n"
     long = framer.feed(b"x" * (MAX_LINE + 1) + b"\n", NOW).splitlines()
     assert [line.split(b" ")[2] for line in long] == [b"P", b"F"]
     assert framer.flush(NOW) == b""
     assert framer.feed(b"rest", NOW) == b""
-    assert framer.flush(NOW) == timestamp(NOW) + b" stdout P rest\n"
+    assert framer.flush(NOW) == format_rfc3339_nano(NOW) + b" stdout P rest\n"
 
 
 @pytest.mark.parametrize(
@@ -159,11 +159,11 @@ def test_files_are_found_through_layers_links_and_deletions(tmp_path: Path) -> N
     os.symlink("../../../../../etc/hostname", high / "etc" / "outside")
     mount = pb.Mount(type="overlay", options=[f"lowerdir={low}", f"upperdir={high}", "workdir=/w"])
     layers = layer_directories([mount])
-    assert read_file(layers, "/etc/passwd") == "low"
-    assert read_file(layers, "/etc/link") == "linked"
-    assert read_file(layers, "/etc/absolute") == "group"
-    assert read_file(layers, "/etc/outside") is None
-    assert read_file(layers, "/etc") is None
+    assert read_rootfs_file(layers, "/etc/passwd") == "low"
+    assert read_rootfs_file(layers, "/etc/link") == "linked"
+    assert read_rootfs_file(layers, "/etc/absolute") == "group"
+    assert read_rootfs_file(layers, "/etc/outside") is None
+    assert read_rootfs_file(layers, "/etc") is None
 
 
 def test_links_in_lower_layers_do_not_lead_out(tmp_path: Path) -> None:
@@ -172,8 +172,8 @@ def test_links_in_lower_layers_do_not_lead_out(tmp_path: Path) -> None:
     low.mkdir()
     os.symlink(host, low / "etc")
     (high / "etc").mkdir(parents=True)
-    assert read_file([str(high), str(low)], "/etc/passwd") is None
-    assert read_file([str(low)], "/etc/passwd") is None
+    assert read_rootfs_file([str(high), str(low)], "/etc/passwd") is None
+    assert read_rootfs_file([str(low)], "/etc/passwd") is None
 
 
 BRIDGE = {
@@ -210,7 +210,7 @@ def test_cni_plugins_get_supported_capabilities() -> None:
     mapping = {"hostPort": 80, "containerPort": 8080, "protocol": "udp", "hostIP": ""}
     assert mapped["runtimeConfig"] == {"portMappings": [mapping]}
     assert mapped["prevResult"] == {"ips": []}
-    assert isinstance(attachment, Attachment)
+    assert isinstance(attachment, CniAttachment)
 
 
 def test_bandwidth_is_read_from_annotations() -> None:
@@ -256,7 +256,7 @@ def test_usage_from_version_1_files(tmp_path: Path) -> None:
             "pids/pod/c1/pids.current": "3\n",
         },
     )
-    reader = CgroupReader(HostTraits(cgroup_version=1), str(tmp_path))
+    reader = CgroupReader(HostFeatures(cgroup_version=1), str(tmp_path))
     usage = reader.usage(reader.path("/pod", "c1"))
     assert usage is not None
     assert (usage.cpu_ns, usage.memory, usage.working_set, usage.rss) == (55, 1000, 900, 300)
@@ -276,7 +276,7 @@ def test_usage_from_version_2_files(tmp_path: Path) -> None:
             "pod/c1/cpu.stat": "usage_usec 5\nuser_usec 3\n",
         },
     )
-    reader = CgroupReader(HostTraits(cgroup_version=2), str(tmp_path))
+    reader = CgroupReader(HostFeatures(cgroup_version=2), str(tmp_path))
     usage = reader.usage("/pod/c1")
     assert usage is not None
     assert (usage.cpu_ns, usage.working_set, usage.rss, usage.limit) == (5000, 900, 300, 0)
@@ -284,8 +284,8 @@ def test_usage_from_version_2_files(tmp_path: Path) -> None:
 
 
 def test_systemd_slices_nest() -> None:
-    assert expand_slice("a-b-c.slice") == "/a.slice/a-b.slice/a-b-c.slice"
-    reader = CgroupReader(HostTraits(cgroup_version=2, systemd_cgroup=True))
+    assert expand_systemd_slice("a-b-c.slice") == "/a.slice/a-b.slice/a-b-c.slice"
+    reader = CgroupReader(HostFeatures(cgroup_version=2, systemd_cgroup=True))
     assert reader.path("/x/kubepods-p1.slice", "c") == "/kubepods.slice/kubepods-p1.slice/cri-skiff-c.scope"
 
 
@@ -323,7 +323,7 @@ def test_states_and_reasons() -> None:
 
 
 async def test_records_survive_encoding(tmp_path: Path) -> None:
-    original, files = record(groups=[1, 2], log_path="/l"), RecordFiles(str(tmp_path))
+    original, files = record(groups=[1, 2], log_path="/l"), ContainerRecordFiles(str(tmp_path))
     assert files.read() == []
     await files.save(original)
     assert files.read() == [original]
@@ -340,7 +340,7 @@ def test_container_filters() -> None:
 
 def test_network_counters() -> None:
     text = "Inter-|\n face |\n  eth0: 10 1 2 0 0 0 0 0 20 1 3 0 0 0 0 0\n"
-    assert parse_network(text) == [("eth0", 10, 2, 20, 3)]
+    assert parse_proc_net_dev(text) == [("eth0", 10, 2, 20, 3)]
 
 
 def test_declared_volumes_are_filled_from_the_image(tmp_path: Path) -> None:
@@ -394,7 +394,7 @@ def test_the_same_files_give_the_same_image() -> None:
     files = [File("/a/b", b"x", 0o755), File("/a/l", link="b")]
     first, second = (build_image("n:1", [list(order)], {}, "amd64") for order in (files, reversed(files)))
     assert first.manifest_digest == second.manifest_digest
-    assert digest_of(layer_tar(files)) in first.blobs
+    assert sha256_digest(layer_tar(files)) in first.blobs
     assert b"oci-layout" in oci_archive(first)
 
 

@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from cri_shim.containerd.sandboxes import namespaces_to_pin, pin_paths, sysctl_files
+from cri_shim.containerd.sandboxes import namespaces_to_pin, pinned_namespace_paths, sysctl_files
 from cri_shim.containers.devices import cdi_edits
 from cri_shim.oci import apparmor_profile
-from cri_shim.oci.oci_resources import HostTraits, cgroups_path, linux_resources, oom_score_adj
+from cri_shim.oci.oci_resources import HostFeatures, cgroups_path, linux_resources, oom_score_adj
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
 from cri_shim.oci.oci_spec import (
     BindMount,
-    ContainerInputs,
+    ContainerSpecInputs,
     ResolvedUser,
     container_spec,
     merge_environment,
@@ -27,7 +27,7 @@ from cri_shim.records import SandboxRecord
 from cri_shim.settings import ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri
 
-V1 = HostTraits(cgroup_version=1, capabilities=frozenset(ALL_CAPABILITIES))
+V1 = HostFeatures(cgroup_version=1, capabilities=frozenset(ALL_CAPABILITIES))
 V2 = replace(V1, cgroup_version=2)
 
 
@@ -42,8 +42,8 @@ def pod_config() -> cri.PodSandboxConfig:
     return config
 
 
-def inputs(config: cri.ContainerConfig, **changes: Any) -> ContainerInputs:
-    container_inputs = ContainerInputs(
+def inputs(config: cri.ContainerConfig, **changes: Any) -> ContainerSpecInputs:
+    container_inputs = ContainerSpecInputs(
         container_id="c1",
         sandbox=SandboxRecord(id="s1", config=b"", pid=42, netns="/run/netns/n1"),
         config=config,
@@ -54,7 +54,7 @@ def inputs(config: cri.ContainerConfig, **changes: Any) -> ContainerInputs:
     return replace(container_inputs, **changes)
 
 
-def spec_of(config: cri.ContainerConfig, traits: HostTraits = V1, **changes: Any) -> dict[str, Any]:
+def spec_of(config: cri.ContainerConfig, traits: HostFeatures = V1, **changes: Any) -> dict[str, Any]:
     return container_spec(inputs(config, **changes), traits, no_profile)
 
 
@@ -325,7 +325,7 @@ def test_without_a_pause_container_a_pods_namespaces_are_files() -> None:
     assert namespaces_to_pin(pod) == (), "a shared process namespace ends with its first process: pause"
     options.pid = cri.CONTAINER
     assert namespaces_to_pin(pod) == ("net", "uts", "ipc")
-    pinned = pin_paths(ShimSettings(state="/run/shim"), "s1", namespaces_to_pin(pod))
+    pinned = pinned_namespace_paths(ShimSettings(state="/run/shim"), "s1", namespaces_to_pin(pod))
     config = cri.ContainerConfig()
     config.linux.security_context.namespace_options.pid = cri.CONTAINER
     sandbox = SandboxRecord(id="s1", config=b"", pinned=pinned, netns="/run/netns/n1")

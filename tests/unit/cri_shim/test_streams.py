@@ -17,14 +17,14 @@ from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
 from component_base.task_groups import background_tasks
-from cri_shim.core import EVENT_QUEUE_SIZE, EventBroadcaster
+from cri_shim.shim_context import EVENT_QUEUE_SIZE, EventBroadcaster
 from cri_shim.streaming.channels import (
     STDOUT,
     CommandChannels,
     RequestedStreams,
+    encode_exec_exit_status,
     put_resize,
     spdy_channels,
-    status_bytes,
 )
 from cri_shim.streaming.server import TOKEN_LIFETIME, StreamingServer, StreamRequest
 from serving.streaming.pipes import ConnectionPipe
@@ -38,7 +38,7 @@ from serving.streaming.spdy import (
     StreamOpened,
     StreamReset,
 )
-from serving.streaming.spdy_client import ClientConnection, ClientSession
+from serving.streaming.spdy_client import SpdyClientConnection, SpdyClientSession
 from serving.streaming.spdy_session import SpdySession
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
@@ -51,8 +51,8 @@ def test_spdy_dictionary_matches_standard() -> None:
     assert len(DICTIONARY) == 1423
 
 
-def pair() -> tuple[ClientConnection, SpdyConnection]:
-    return ClientConnection(), SpdyConnection()
+def pair() -> tuple[SpdyClientConnection, SpdyConnection]:
+    return SpdyClientConnection(), SpdyConnection()
 
 
 def test_streams_carry_headers_and_data() -> None:
@@ -78,7 +78,7 @@ def test_pings_are_acknowledged_and_ids_checked() -> None:
     client.ping(1)
     assert server.receive(client.take_output()) == []
     assert server.take_output() == struct.pack(">HHII", 0x8003, 6, 4, 1)
-    odd = ClientConnection()
+    odd = SpdyClientConnection()
     odd._next_id = 2
     odd.open_stream({})
     assert server.receive(odd.take_output()) == []
@@ -122,10 +122,10 @@ class QueuePipe:
         await self._outgoing.put(b"")
 
 
-def sessions() -> tuple[ClientSession, SpdySession]:
+def sessions() -> tuple[SpdyClientSession, SpdySession]:
     there: asyncio.Queue[bytes] = asyncio.Queue()
     back: asyncio.Queue[bytes] = asyncio.Queue()
-    return ClientSession(QueuePipe(back, there)), SpdySession(QueuePipe(there, back))
+    return SpdyClientSession(QueuePipe(back, there)), SpdySession(QueuePipe(there, back))
 
 
 async def test_a_commands_channels_over_spdy() -> None:
@@ -256,13 +256,13 @@ async def test_a_forwarded_connection_that_its_client_resets_is_closed_in_the_po
 
 
 def test_exit_status_per_protocol_version() -> None:
-    assert json.loads(status_bytes(0, None, "v4.channel.k8s.io"))["status"] == "Success"
-    failed = json.loads(status_bytes(3, None, "v5.channel.k8s.io"))
+    assert json.loads(encode_exec_exit_status(0, None, "v4.channel.k8s.io"))["status"] == "Success"
+    failed = json.loads(encode_exec_exit_status(3, None, "v5.channel.k8s.io"))
     assert failed["message"] == "command terminated with non-zero exit code: exit status 3"
     assert failed["details"]["causes"][0] == {"reason": "ExitCode", "message": "3"}
-    assert status_bytes(0, None, "v3.channel.k8s.io") == b""
-    assert status_bytes(3, None, "channel.k8s.io").endswith(b"exit status 3")
-    broken = json.loads(status_bytes(0, "broken", "v4.channel.k8s.io"))
+    assert encode_exec_exit_status(0, None, "v3.channel.k8s.io") == b""
+    assert encode_exec_exit_status(3, None, "channel.k8s.io").endswith(b"exit status 3")
+    broken = json.loads(encode_exec_exit_status(0, "broken", "v4.channel.k8s.io"))
     assert (broken["reason"], broken["code"]) == ("InternalError", 500)
     assert broken["message"] == "Internal error occurred: broken"
 
@@ -425,7 +425,7 @@ def test_endless_command_stops_on_disconnect(protocol: str, caplog: pytest.LogCa
             reader, writer = await asyncio.open_connection(*host.split(":"))
             writer.write(f"POST /{path} HTTP/1.1\r\nUpgrade: SPDY/3.1\r\n\r\n".encode())
             await reader.readuntil(b"\r\n\r\n")
-            session = ClientSession(ConnectionPipe(reader, writer))
+            session = SpdyClientSession(ConnectionPipe(reader, writer))
             reading = asyncio.ensure_future(session.run())
             _, output = [await session.open({"streamtype": kind}) for kind in ("error", "stdout")]
             assert await output.read()

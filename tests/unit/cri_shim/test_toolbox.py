@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cri_shim.images.built_in import WGET, toolbox_entries
+from cri_shim.images.builtin_images import WGET, toolbox_entries
 
 
 @pytest.mark.parametrize(

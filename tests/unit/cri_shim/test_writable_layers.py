@@ -9,10 +9,10 @@ import pytest
 
 from component_base import mounting
 from cri_shim.containerd.image_mounts import volatile_mounts
-from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.oci.oci_resources import HostFeatures
 from skiff_pb.containerd.containerd_pb2 import Mount
 
-ABLE = HostTraits(volatile_layers=True)
+ABLE = HostFeatures(volatile_layers=True)
 
 
 def test_only_overlays_that_are_written_to_get_the_option() -> None:
@@ -24,7 +24,7 @@ def test_only_overlays_that_are_written_to_get_the_option() -> None:
     first, *rest = volatile_mounts([written, *others], ABLE)
     assert list(first.options) == [*written.options, "volatile"]
     assert rest == others
-    assert volatile_mounts([written], HostTraits()) == [written]
+    assert volatile_mounts([written], HostFeatures()) == [written]
 
 
 @pytest.mark.root

@@ -11,10 +11,10 @@ from etcd_raft.interfaces import AppliedEntry, Member
 from etcd_raft.member.node import NodeOptions, RaftNode
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.snapshotting import SnapshotPolicy
-from etcd_raft.member.storage import Storage
+from etcd_raft.member.storage import RaftStorage
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, Ready
-from etcd_raft.wal.records import Identity
+from etcd_raft.wal.records import MemberIdentity
 from tests.manual_clock import ManualClock
 from tests.sim.disk import SimulatedDisk
 
@@ -109,11 +109,11 @@ class MemberGroup:
 
     def start(self, member: int, join: bool = False) -> RaftNode:
         disk = self.disks.setdefault(member, SimulatedDisk())
-        storage = Storage(disk, "/data", 64 * 1024)
+        storage = RaftStorage(disk, "/data", 64 * 1024)
         if storage.exists():
             restart = storage.open()
         else:
-            restart = storage.create(Identity(CLUSTER, member), () if join else self.founders)
+            restart = storage.create(MemberIdentity(CLUSTER, member), () if join else self.founders)
         machine = self.machines[member] = Journal()
         rng = seeded(member * 1000 + len(self.tasks))
         replica = Replica(RaftConfig(member_id=member, catch_up_entries=5), rng, storage, restart, machine)

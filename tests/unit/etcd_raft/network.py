@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from component_base.rng import seeded
 from etcd_raft.raft.core import RaftConfig
-from etcd_raft.raft.membership import Change, Configuration, decode_change
+from etcd_raft.raft.membership import ConfChange, MembershipConfig, decode_change
 from etcd_raft.raft.messages import EntryKind, HardState, LogEntry, Message, MessageType, ReadState, Role, SnapshotMeta
 from etcd_raft.raft.rawnode import RawNode
 
@@ -20,7 +20,7 @@ def founded(
     config: RaftConfig | None = None,
 ) -> RawNode:
     """A member that starts from a snapshot at index 1, term 1 with these voters; `entries` follow from index 2."""
-    meta = SnapshotMeta(1, 1, Configuration(frozenset(voters), frozenset(learners)))
+    meta = SnapshotMeta(1, 1, MembershipConfig(frozenset(voters), frozenset(learners)))
     config = config or RaftConfig(member_id=member)
     return RawNode(config, seeded(member), meta, hard_state or HardState(1, 0, 1), tuple(entries))
 
@@ -85,7 +85,7 @@ class Network:
         self.settle()
         return accepted
 
-    def change(self, member: int, change: Change) -> bool:
+    def change(self, member: int, change: ConfChange) -> bool:
         accepted = self.nodes[member].propose_change(change)
         self.settle()
         return accepted

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from etcd_raft.__main__ import main
-from etcd_raft.backup.bolt import PAGE, DatabaseError, Reader, Writer
-from etcd_raft.backup.contents import DatabaseImage, load
+from etcd_raft.backup.bolt import PAGE, BoltDatabaseError, BoltReader, BoltWriter
+from etcd_raft.backup.etcd_buckets import EtcdDatabaseExport, load_store_from_database
 from etcd_raft.interfaces import AppliedEntry
-from etcd_raft.member.storage import Storage
+from etcd_raft.member.storage import RaftStorage
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.hashing import hash_steps
@@ -27,7 +27,7 @@ CASES = [
 ]
 
 
-def written(writer: Writer) -> bytes:
+def written(writer: BoltWriter) -> bytes:
     for _ in writer.measure():
         pass
     return b"".join(writer.chunks())
@@ -35,29 +35,29 @@ def written(writer: Writer) -> bytes:
 
 @pytest.mark.parametrize("items", CASES, ids=["empty", "one", "leaves", "branches", "large"])
 def test_backup_round_trip(items: list[tuple[bytes, bytes]]) -> None:
-    writer = Writer({b"z": lambda: items, b"a": lambda: [(b"1", b"2")]})
+    writer = BoltWriter({b"z": lambda: items, b"a": lambda: [(b"1", b"2")]})
     data = written(writer)
     assert len(data) == writer.size
     assert len(data) % PAGE == 0
-    reader = Reader(data)
+    reader = BoltReader(data)
     assert reader.buckets() == [b"a", b"z"]
     assert [(key, bytes(value)) for key, value in reader.items(b"z")] == items
-    assert [(key, bytes(value)) for key, value in Reader(data).items(b"a")] == [(b"1", b"2")]
+    assert [(key, bytes(value)) for key, value in BoltReader(data).items(b"a")] == [(b"1", b"2")]
 
 
 def test_damage_is_an_error_and_never_a_crash() -> None:
-    data = written(Writer({b"k": lambda: [(b"%04d" % n, bytes(100)) for n in range(2000)]}))
+    data = written(BoltWriter({b"k": lambda: [(b"%04d" % n, bytes(100)) for n in range(2000)]}))
     errors = 0
     for place in range(0, len(data), 997):
         bad = data[:place] + bytes([data[place] ^ 0xFF]) + data[place + 1 :]
         try:
-            for _ in Reader(bad).items(b"k"):
+            for _ in BoltReader(bad).items(b"k"):
                 pass
-        except DatabaseError:
+        except BoltDatabaseError:
             errors += 1
     assert errors > 2, "damaged trees are noticed; damaged values are for the checksum"
-    with pytest.raises(DatabaseError, match="meta"):
-        Reader(bytes(3 * PAGE))
+    with pytest.raises(BoltDatabaseError, match="meta"):
+        BoltReader(bytes(3 * PAGE))
 
 
 class Store:
@@ -81,7 +81,7 @@ class Store:
 
 
 def saved(machine: StoreMachine) -> bytes:
-    image = DatabaseImage(machine)
+    image = EtcdDatabaseExport(machine)
     for _ in image.prepare():
         pass
     data = b"".join(image.chunks())
@@ -112,7 +112,7 @@ def test_the_state_comes_back_whole(compacted: int) -> None:
     if compacted:
         store.compact(compacted)
     machine = store.machine
-    loaded = load(Reader(saved(machine)[:-32]), 9)
+    loaded = load_store_from_database(BoltReader(saved(machine)[:-32]), 9)
     assert (loaded.keyspace.revision, loaded.keyspace.compacted) == (machine.keyspace.revision, compacted)
     assert loaded.keyspace.records(b"", b"") == machine.keyspace.records(b"", b"")
     for revision in range(max(2, compacted), machine.keyspace.revision + 1):
@@ -129,7 +129,7 @@ def test_the_state_comes_back_whole(compacted: int) -> None:
 def test_writes_and_compaction_meanwhile_are_not_in_it() -> None:
     store = filled()
     store.compact(20)
-    image = DatabaseImage(store.machine)
+    image = EtcdDatabaseExport(store.machine)
     revision, records = store.machine.keyspace.revision, store.machine.keyspace.records(b"", b"")
     for number in range(50):
         store.put(b"k%02d" % number, b"later")
@@ -141,7 +141,7 @@ def test_writes_and_compaction_meanwhile_are_not_in_it() -> None:
     store.delete(b"k", b"l")
     data = first + b"".join(chunks)
     image.close()
-    loaded = load(Reader(data), 1)
+    loaded = load_store_from_database(BoltReader(data), 1)
     assert (loaded.keyspace.revision, loaded.keyspace.compacted) == (revision, 20)
     assert loaded.keyspace.records(b"", b"") == records
     store.put(b"k", b"v")
@@ -160,7 +160,7 @@ def test_bumped_revision_is_compacted_and_advances(compacted: int) -> None:
     assert (space.revision, space.compacted) == (revision + 1000, revision + 1000)
     assert space.records(b"", b"") == records
     bumped.put(b"new")
-    again = load(Reader(saved(bumped.machine)[:-32]), 1).keyspace
+    again = load_store_from_database(BoltReader(saved(bumped.machine)[:-32]), 1).keyspace
     assert (again.revision, again.compacted, again.live[b"new"].mod) == (
         revision + 1001,
         revision + 1000,
@@ -190,7 +190,7 @@ def test_restore_creates_data_directory(
     own = ["--name=m1", "--initial-advertise-peer-urls=http://localhost:1", cluster]
     run("restore", str(file), f"--data-dir={directory}", *own, monkeypatch=monkeypatch)
     assert "restored revision 34 with 9 keys" in capsys.readouterr().out
-    storage = Storage(DiskFileSystem(), str(directory))
+    storage = RaftStorage(DiskFileSystem(), str(directory))
     restart = storage.open()
     assert restart.snapshot is not None
     assert len(restart.meta.configuration.voters) == 2
@@ -249,7 +249,10 @@ def test_a_permission_of_an_unknown_type_is_saved_too() -> None:
     store = filled()
     grant = rpc_pb2.AuthRoleGrantPermissionRequest(name="r", perm=rpc_pb2.Permission(permType=3, key=b"k"))  # type: ignore[arg-type]
     store.do(requests.encode_request(requests.AuthChange("RoleGrantPermission", grant.SerializeToString())))
-    assert load(Reader(saved(store.machine)[:-32]), 9).accounts.dump() == store.machine.accounts.dump()
+    assert (
+        load_store_from_database(BoltReader(saved(store.machine)[:-32]), 9).accounts.dump()
+        == store.machine.accounts.dump()
+    )
 
 
 def test_the_alarms_of_several_members_are_sorted_by_their_bytes() -> None:
@@ -257,6 +260,6 @@ def test_the_alarms_of_several_members_are_sorted_by_their_bytes() -> None:
     store = Store()
     for member in (255, 256):
         store.do(requests.encode_request(requests.Alarm(member, rpc_pb2.NOSPACE, True)))
-    keys = [key for key, _ in Reader(saved(store.machine)[:-32]).items(b"alarm")]
+    keys = [key for key, _ in BoltReader(saved(store.machine)[:-32]).items(b"alarm")]
     assert len(keys) == 2
     assert keys == sorted(keys)

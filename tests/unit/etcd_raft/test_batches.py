@@ -5,14 +5,14 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcd_raft.member.batches import ENTRY_BYTES, Batch, pack_entries, unpack_entry
+from etcd_raft.member.proposal_batching import ENTRY_BYTES, ProposalBatch, pack_entries, unpack_entry
 from etcd_raft.raft.messages import EntryKind, LogEntry
 
 MEMBER = 0xFEDCBA9876543210
 REQUESTS = st.lists(st.tuples(st.integers(1, 2**64 - 1), st.binary(max_size=40)), max_size=12)
 
 
-def found_in(entries: list[tuple[bytes, EntryKind]]) -> list[Batch]:
+def found_in(entries: list[tuple[bytes, EntryKind]]) -> list[ProposalBatch]:
     return [unpack_entry(LogEntry(index, 1, data, kind)) for index, (data, kind) in enumerate(entries, 1)]
 
 

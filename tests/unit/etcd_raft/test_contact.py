@@ -6,7 +6,7 @@ import random
 
 from etcd_raft.member.failure_detector import FailureDetector
 from etcd_raft.raft.core import RaftConfig
-from etcd_raft.raft.membership import Configuration
+from etcd_raft.raft.membership import MembershipConfig
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.raft.rawnode import RawNode
 
@@ -23,10 +23,10 @@ class Network:
 
 def test_a_member_that_joined_a_running_cluster_notices_that_it_is_alone() -> None:
     network = Network()
-    member = RawNode(RaftConfig(3), random.Random(1), SnapshotMeta(1, 1, Configuration()))
+    member = RawNode(RaftConfig(3), random.Random(1), SnapshotMeta(1, 1, MembershipConfig()))
     contact = FailureDetector(member, network)
     contact.tick()
-    member.configuration = Configuration(frozenset({1, 2, 3}))  # as the leader's log says
+    member.configuration = MembershipConfig(frozenset({1, 2, 3}))  # as the leader's log says
     member.step(Message(MessageType.HEARTBEAT, 3, 1, 1))
     contact.tick()
     network.is_up = False

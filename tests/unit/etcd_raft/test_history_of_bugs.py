@@ -8,12 +8,12 @@ from __future__ import annotations
 from component_base.rng import seeded
 from etcd_raft.interfaces import AppliedEntry, Member
 from etcd_raft.member.replica import Replica
-from etcd_raft.member.storage import Storage
+from etcd_raft.member.storage import RaftStorage
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, MessageType
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.wal.records import Identity
+from etcd_raft.wal.records import MemberIdentity
 from skiff_pb.etcd import rpc_pb2
 from tests.sim.disk import SimulatedDisk
 from tests.unit.etcd_raft.members import MemberGroup
@@ -147,18 +147,18 @@ def test_etcd_20221_future_watch_skips_old_events_after_snapshot() -> None:
 def test_pysyncobj_202_term_and_vote_survive_the_restart_of_everybody() -> None:
     """All terms began at 0 again, so an old log seemed newer than entries committed later."""
     disk, founders = SimulatedDisk(), [Member(n, "", (f"http://m{n}:1",), ()) for n in (1, 2, 3)]
-    storage = Storage(disk, "/data", 64 * 1024)
-    replica = _replica(storage, storage.create(Identity(1, 1), founders))
+    storage = RaftStorage(disk, "/data", 64 * 1024)
+    replica = _replica(storage, storage.create(MemberIdentity(1, 1), founders))
     _work(replica)
     replica.raft.step(Message(MessageType.VOTE, 1, 2, term=7, log_term=9, index=9))
     _work(replica)
     disk.crash(seeded(1))
-    storage = Storage(disk, "/data", 64 * 1024)
+    storage = RaftStorage(disk, "/data", 64 * 1024)
     again = _replica(storage, storage.open(founders))
     assert (again.raft.term, again.raft.vote) == (7, 2)
 
 
-def _replica(storage: Storage, restart: object) -> Replica:
+def _replica(storage: RaftStorage, restart: object) -> Replica:
     return Replica(RaftConfig(member_id=1), seeded(1), storage, restart, StoreMachine())  # type: ignore[arg-type]
 
 

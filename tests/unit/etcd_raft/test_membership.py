@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from etcd_raft.raft.membership import (
-    Change,
-    ChangeKind,
-    Configuration,
+    ConfChange,
+    ConfChangeKind,
+    MembershipConfig,
     MembershipError,
     apply_conf_change,
     encode_change,
@@ -20,11 +20,11 @@ def test_a_member_joins_as_learner_catches_up_and_votes() -> None:
     net = Network(founded(1, (1,)), founded(4, (1,)))
     net.elect(1)
     net.propose(1, b"a")
-    assert net.change(1, Change(ChangeKind.ADD_LEARNER, 4))
+    assert net.change(1, ConfChange(ConfChangeKind.ADD_LEARNER, 4))
     net.tick(3)
     assert net.data(4) == [b"a"]
     assert net.nodes[4].role is Role.FOLLOWER
-    assert net.change(1, Change(ChangeKind.ADD_VOTER, 4))
+    assert net.change(1, ConfChange(ConfChangeKind.ADD_VOTER, 4))
     assert net.nodes[1].configuration.voters == {1, 4}
     net.isolate(4)
     net.propose(1, b"b")
@@ -43,11 +43,11 @@ def test_only_one_change_at_a_time() -> None:
     net = trio()
     net.elect(1)
     net.isolate(2, 3)
-    assert net.change(1, Change(ChangeKind.ADD_LEARNER, 4))
-    assert not net.change(1, Change(ChangeKind.ADD_LEARNER, 5))
+    assert net.change(1, ConfChange(ConfChangeKind.ADD_LEARNER, 4))
+    assert not net.change(1, ConfChange(ConfChangeKind.ADD_LEARNER, 5))
     net.heal()
     net.tick(2)
-    assert net.change(1, Change(ChangeKind.ADD_LEARNER, 5))
+    assert net.change(1, ConfChange(ConfChangeKind.ADD_LEARNER, 5))
 
 
 def test_no_change_before_the_terms_first_commit() -> None:
@@ -61,13 +61,13 @@ def test_no_change_before_the_terms_first_commit() -> None:
     fresh.nodes[1].campaign()
     fresh.settle()
     assert fresh.leader() == 1
-    assert not fresh.change(1, Change(ChangeKind.REMOVE, 3))
+    assert not fresh.change(1, ConfChange(ConfChangeKind.REMOVE, 3))
 
 
 def test_self_removed_leader_steps_down() -> None:
     net = trio()
     net.elect(1)
-    assert net.change(1, Change(ChangeKind.REMOVE, 1))
+    assert net.change(1, ConfChange(ConfChangeKind.REMOVE, 1))
     assert net.nodes[1].role is Role.FOLLOWER
     del net.nodes[1]
     net.tick(45)
@@ -79,7 +79,7 @@ def test_removing_dead_member_unblocks_commits() -> None:
     net = Network(*(founded(m, (1, 2)) for m in (1, 2)))
     net.elect(1)
     net.propose(1, b"a")
-    assert net.change(1, Change(ChangeKind.REMOVE, 2))
+    assert net.change(1, ConfChange(ConfChangeKind.REMOVE, 2))
     del net.nodes[2]
     assert net.propose(1, b"b")
     assert net.data(1) == [b"a", b"b"]
@@ -89,7 +89,7 @@ def test_a_change_waits_durably_before_it_is_acted_upon() -> None:
     node = founded(1, (1,))
     net = Network(node)
     net.elect(1)
-    node.propose_change(Change(ChangeKind.ADD_LEARNER, 4))
+    node.propose_change(ConfChange(ConfChangeKind.ADD_LEARNER, 4))
     ready = node.ready()
     assert ready is not None
     node.advance(ready)
@@ -102,16 +102,20 @@ def test_a_change_waits_durably_before_it_is_acted_upon() -> None:
 
 
 def test_invalid_changes_are_rejected() -> None:
-    one = Configuration(frozenset({1}))
-    for change in (Change(ChangeKind.REMOVE, 1), Change(ChangeKind.ADD_LEARNER, 1), Change(ChangeKind.ADD_VOTER, 0)):
+    one = MembershipConfig(frozenset({1}))
+    for change in (
+        ConfChange(ConfChangeKind.REMOVE, 1),
+        ConfChange(ConfChangeKind.ADD_LEARNER, 1),
+        ConfChange(ConfChangeKind.ADD_VOTER, 0),
+    ):
         with pytest.raises(MembershipError):
             apply_conf_change(one, change)
-    assert apply_conf_change(one, Change(ChangeKind.REMOVE, 9)) == one
+    assert apply_conf_change(one, ConfChange(ConfChangeKind.REMOVE, 9)) == one
 
 
 def test_a_change_that_waited_for_the_disk_does_not_undo_a_later_snapshot() -> None:
     """Member 4 was added and removed again while this follower wrote its log."""
-    follower, added = founded(2, (1, 2, 3)), Change(ChangeKind.ADD_VOTER, 4)
+    follower, added = founded(2, (1, 2, 3)), ConfChange(ConfChangeKind.ADD_VOTER, 4)
     net = Network(follower)
     entry = LogEntry(2, 1, encode_change(added), EntryKind.MEMBERSHIP)
     follower.step(Message(MessageType.APPEND, 2, 1, 1, 1, 1, (entry,), commit=1))
@@ -120,7 +124,7 @@ def test_a_change_that_waited_for_the_disk_does_not_undo_a_later_snapshot() -> N
     waiting = follower.ready()
     assert waiting is not None
     assert waiting.committed == (entry,)
-    later = SnapshotMeta(9000, 1, Configuration(frozenset({1, 2, 3})))
+    later = SnapshotMeta(9000, 1, MembershipConfig(frozenset({1, 2, 3})))
     follower.step(Message(MessageType.SNAPSHOT, 2, 1, 1, snapshot=later))
     follower.apply_change(added)
     follower.advance(waiting)

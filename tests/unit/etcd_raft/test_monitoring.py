@@ -9,8 +9,8 @@ from collections.abc import Sequence
 import pytest
 
 from component_base.http2.server import GrpcServer
-from etcd_raft.front.monitoring import HEALTHY, UNHEALTHY, Monitoring
-from etcd_raft.interfaces import unavailable
+from etcd_raft.front.monitoring import HEALTHY, UNHEALTHY, MonitoringEndpoints
+from etcd_raft.interfaces import unavailable_error
 from etcd_raft.store.machine import StoreMachine
 from tests.unit.etcd_raft.server.single_node import SingleNode
 
@@ -28,7 +28,7 @@ class Source(SingleNode):
 
     async def read_index(self) -> None:
         if not self.has_quorum:
-            raise unavailable("request timed out")
+            raise unavailable_error("request timed out")
 
 
 async def get(port: int, request: str) -> tuple[int, str]:
@@ -45,10 +45,10 @@ def source() -> Source:
 
 
 async def served(source: Source, alarms: Sequence[str] = ()) -> tuple[GrpcServer, int]:
-    return await hosted(Monitoring(source, lambda: b"metric 1\n", lambda: alarms))
+    return await hosted(MonitoringEndpoints(source, lambda: b"metric 1\n", lambda: alarms))
 
 
-async def hosted(monitoring: Monitoring) -> tuple[GrpcServer, int]:
+async def hosted(monitoring: MonitoringEndpoints) -> tuple[GrpcServer, int]:
     host = GrpcServer([], http_handler=monitoring.handle)
     port = host.add_listener("127.0.0.1:0")
     await host.start()

@@ -11,10 +11,10 @@ from functools import partial
 import pytest
 
 from etcd_raft.interfaces import EtcdError
-from etcd_raft.member.batches import pack_entries
 from etcd_raft.member.node import RaftNode
+from etcd_raft.member.proposal_batching import pack_entries
 from etcd_raft.member.snapshotting import SnapshotPolicy
-from etcd_raft.member.wal_writer import StoppedError
+from etcd_raft.member.wal_writer import MemberStoppedError
 from etcd_raft.raft.messages import LogEntry, Message, MessageType
 from tests.unit.etcd_raft.members import MemberGroup, Wire
 
@@ -53,7 +53,7 @@ async def test_unpersisted_write_is_never_visible() -> None:
             await node.propose(b"a")
         assert crew.machines[1].lines == [b"a"]
         assert hidden[0] == "hidden"
-        with pytest.raises(StoppedError):
+        with pytest.raises(MemberStoppedError):
             await crew.tasks[1]
 
 
@@ -449,7 +449,7 @@ async def test_stale_data_directory_stops_member() -> None:
         crew.disks[old] = copy
         node = crew.start(old)
         await crew.pass_time(1.0)
-        with pytest.raises(StoppedError, match="an old copy of the data directory was put back") as caught:
+        with pytest.raises(MemberStoppedError, match="an old copy of the data directory was put back") as caught:
             await crew.tasks[old]
         assert "member remove" in str(caught.value)
         assert node.has_failed
@@ -465,7 +465,7 @@ async def test_removed_member_exits_with_error() -> None:
         gone = asyncio.ensure_future(leader.remove_member(leader.member_id))
         await crew.pass_time(1.0)
         await gone
-        with pytest.raises(StoppedError, match="has been removed"):
+        with pytest.raises(MemberStoppedError, match="has been removed"):
             await task
         crew.wires.nodes.pop(leader.member_id)
         await crew.pass_time(3.0)
@@ -508,7 +508,7 @@ async def test_a_disk_that_fails_stops_the_member() -> None:
         crew.disks[1].before = fail
         with pytest.raises(EtcdError, match="write-ahead log failed"):
             await node.propose(b"x")
-        with pytest.raises(StoppedError, match="cannot write the log"):
+        with pytest.raises(MemberStoppedError, match="cannot write the log"):
             await task
         assert node.has_failed
         with pytest.raises(EtcdError):

@@ -14,7 +14,7 @@ from etcd_raft.__main__ import run
 from etcd_raft.front import settings
 from etcd_raft.raft.messages import LogEntry, Message, MessageType, SnapshotMeta
 from etcd_raft.transport import wire
-from etcd_raft.transport.mailbox import Mailbox
+from etcd_raft.transport.mailbox import CrossThreadMailbox
 from etcd_raft.transport.outgoing import OUTBOX_BYTES
 from etcd_raft.transport.thread import INBOX_BYTES
 from tests.integration.etcd_raft.processes import MemberProcess
@@ -55,7 +55,7 @@ async def test_messages_are_coded_on_the_second_thread_and_the_node_stays_on_the
 
 def test_queued_messages_share_wakeup() -> None:
     loop, done = Mock(), list[int]()
-    mailbox = Mailbox(loop, 1 << 20, Mock())
+    mailbox = CrossThreadMailbox(loop, 1 << 20, Mock())
     for number in range(3):
         mailbox.post(partial(done.append, number))
     (woken,) = loop.call_soon_threadsafe.call_args_list

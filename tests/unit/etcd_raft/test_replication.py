@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcd_raft.raft.core import RaftConfig
-from etcd_raft.raft.membership import Configuration
+from etcd_raft.raft.membership import MembershipConfig
 from etcd_raft.raft.messages import EntryKind, HardState, LogEntry, Message, MessageType, SnapshotMeta
 from etcd_raft.raft.progress import ProgressState
 from tests.unit.etcd_raft.network import Network, founded, trio
@@ -206,7 +206,7 @@ def test_a_follower_behind_the_compaction_gets_a_snapshot() -> None:
     for n in range(10):
         net.propose(1, b"%d" % n)
     node = net.nodes[1]
-    meta = SnapshotMeta(node.log.applied, node.term, Configuration(frozenset((1, 2, 3))))
+    meta = SnapshotMeta(node.log.applied, node.term, MembershipConfig(frozenset((1, 2, 3))))
     node.compact(meta)
     assert node.log.first > 2
     net.heal()
@@ -235,7 +235,7 @@ def test_follower_behind_memory_log_waits_for_snapshot() -> None:
     net.heal()
     net.tick(2)
     assert (node.wants_snapshot, net.count(MessageType.SNAPSHOT)) == (True, 0)
-    node.compact(SnapshotMeta(node.log.applied, node.term, Configuration(frozenset((1, 2, 3)))))
+    node.compact(SnapshotMeta(node.log.applied, node.term, MembershipConfig(frozenset((1, 2, 3)))))
     net.tick(2)
     assert (node.wants_snapshot, net.count(MessageType.SNAPSHOT)) == (False, 1)
     assert net.nodes[3].log.committed == node.log.committed
@@ -261,7 +261,7 @@ def test_a_failed_snapshot_is_sent_again() -> None:
     for n in range(10):
         net.propose(1, b"%d" % n)
     node = net.nodes[1]
-    node.compact(SnapshotMeta(node.log.applied, node.term, Configuration(frozenset((1, 2, 3)))))
+    node.compact(SnapshotMeta(node.log.applied, node.term, MembershipConfig(frozenset((1, 2, 3)))))
     net.drop = lambda m: m.kind is MessageType.SNAPSHOT
     net.tick(3)
     assert net.count(MessageType.SNAPSHOT) == 1

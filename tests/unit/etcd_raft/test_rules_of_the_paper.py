@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcd_raft.raft.membership import Change, ChangeKind
+from etcd_raft.raft.membership import ConfChange, ConfChangeKind
 from etcd_raft.raft.messages import HardState, LogEntry, Message, MessageType, Role
 from tests.unit.etcd_raft.network import Network, founded, trio
 
@@ -124,9 +124,9 @@ def test_thesis_3_10_transfer_target_campaigns_immediately() -> None:
 def test_thesis_4_1_a_change_counts_from_when_it_is_applied_and_one_at_a_time() -> None:
     net = trio()
     net.elect(1)
-    assert net.nodes[1].propose_change(Change(ChangeKind.ADD_VOTER, 4))
+    assert net.nodes[1].propose_change(ConfChange(ConfChangeKind.ADD_VOTER, 4))
     assert 4 not in net.nodes[1].configuration.voters
-    net.nodes[1].propose_change(Change(ChangeKind.ADD_VOTER, 5))
+    net.nodes[1].propose_change(ConfChange(ConfChangeKind.ADD_VOTER, 5))
     net.settle()
     assert net.nodes[1].configuration.voters == {1, 2, 3, 4}
 

@@ -10,7 +10,7 @@ import pytest
 
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
-from etcd_raft.wal.records import Identity
+from etcd_raft.wal.records import MemberIdentity
 from etcd_raft.wal.snapshots import SnapshotHeader
 from tests.manual_clock import ManualClock
 from tests.unit.etcd_raft.members import MemberGroup
@@ -26,7 +26,7 @@ async def test_snapshots_to_full_follower_back_off(
     """The leader sends the next one when it has heard of the last."""
     pair, meta = Pair(), SnapshotMeta(50, 3)
     clock = pair.transport.clock = ManualClock()
-    pair.from_files.store.create(SnapshotHeader(Identity(CLUSTER, 1), meta, b"roster")).finish()
+    pair.from_files.store.create(SnapshotHeader(MemberIdentity(CLUSTER, 1), meta, b"roster")).finish()
     pair.to_files.disk.before = no_room
     async with pair:
         pair.transport.send([Message(MessageType.SNAPSHOT, 2, 1, 3, snapshot=meta)])

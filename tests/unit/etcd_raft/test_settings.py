@@ -10,11 +10,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from component_base import pki
 from component_base.http2.certificates import server_context
-from component_base.http2.pings import Keepalive
+from component_base.http2.pings import KeepaliveSettings
 from etcd_raft.cluster_bootstrap import initial_members
 from etcd_raft.front import settings
 from etcd_raft.front.certificates import CertificatePolicy
-from etcd_raft.store.compaction import CompactionSchedule, Retention
+from etcd_raft.store.compaction import CompactionSchedule, HistoryRetention
 from etcd_raft.transport.addresses import parse_url
 from tests.revocations import revocation_list
 
@@ -148,19 +148,19 @@ def test_addresses() -> None:
 
 
 def test_keepalive_has_etcds_defaults_and_a_zero_means_grpcs() -> None:
-    assert settings.parse([]).client_keepalive == Keepalive(7200.0, 20.0, min_ping_seconds=5.0)
+    assert settings.parse([]).client_keepalive == KeepaliveSettings(7200.0, 20.0, min_ping_seconds=5.0)
     keepalive = settings.parse(["--grpc-keepalive-min-time=0s", "--grpc-keepalive-interval=0s"]).client_keepalive
-    assert keepalive == Keepalive(7200.0, 20.0, min_ping_seconds=300.0)
+    assert keepalive == KeepaliveSettings(7200.0, 20.0, min_ping_seconds=300.0)
     keepalive = settings.parse(["--grpc-keepalive-interval=10s", "--grpc-keepalive-timeout=3s"]).client_keepalive
     assert (keepalive.ping_seconds, keepalive.pong_seconds) == (10.0, 3.0)
 
 
 def test_retention_by_revisions_and_by_time() -> None:
-    by_revision = Retention(CompactionSchedule(revisions=100))
+    by_revision = HistoryRetention(CompactionSchedule(revisions=100))
     assert [by_revision.observe(r) for r in (50, 150, 1000)] == [0, 50, 900]
     hourly = CompactionSchedule(seconds=3600.0)
     assert hourly.period == 360.0
-    by_time = Retention(hourly)
+    by_time = HistoryRetention(hourly)
     looks = [by_time.observe(revision) for revision in range(100, 112)]
     assert looks == [0] * 10 + [100, 101]
 
@@ -198,7 +198,7 @@ def test_the_flags_that_kubeadm_gives_to_etcd_3_6() -> None:
 
 
 def test_versions_and_ciphers_of_tls(tmp_path: Path) -> None:
-    pair = pki.CertificateAuthority.create("ca").issue("m", usages=pki.Usage.SERVER, ips=["127.0.0.1"])
+    pair = pki.CertificateAuthority.create("ca").issue("m", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"])
     pair.write(tmp_path / "crt", tmp_path / "key")
     served = [f"--cert-file={tmp_path / 'crt'}", f"--key-file={tmp_path / 'key'}"]
     served.append("--listen-client-urls=https://localhost:2379")
@@ -216,7 +216,7 @@ def test_versions_and_ciphers_of_tls(tmp_path: Path) -> None:
 
 def test_names_that_certificates_must_have() -> None:
     ca = pki.CertificateAuthority.create("ca")
-    pair = ca.issue("etcd-peer", usages=pki.Usage.SERVER, ips=["127.0.0.1"], dns=["*.etcd.example"])
+    pair = ca.issue("etcd-peer", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"], dns=["*.etcd.example"])
     der = ssl.PEM_cert_to_DER_cert(pair.certificate.decode())
     assert CertificatePolicy().allows(None)
     assert CertificatePolicy("etcd-peer").allows(der)

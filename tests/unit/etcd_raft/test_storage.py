@@ -8,33 +8,33 @@ from unittest.mock import patch
 import pytest
 
 from etcd_raft.interfaces import Member
-from etcd_raft.member.storage import Storage
-from etcd_raft.raft.membership import Configuration
+from etcd_raft.member.storage import RaftStorage
+from etcd_raft.raft.membership import MembershipConfig
 from etcd_raft.raft.messages import HardState, LogEntry, Ready, SnapshotMeta
-from etcd_raft.wal.records import CorruptionError, Identity
+from etcd_raft.wal.records import CorruptionError, MemberIdentity
 from etcd_raft.wal.snapshots import SnapshotHeader, SnapshotStore
 from tests.sim.disk import SimulatedDisk
 
-ME = Identity(7, 1)
+ME = MemberIdentity(7, 1)
 FOUNDERS = (Member(1, "a", ("http://a:1",), ()), Member(2, "b", ("http://b:1",), ()))
-VOTERS = Configuration(frozenset({1, 2}))
+VOTERS = MembershipConfig(frozenset({1, 2}))
 
 
-def opened(disk: SimulatedDisk) -> Storage:
-    storage = Storage(disk, "/data", 4096)
+def opened(disk: SimulatedDisk) -> RaftStorage:
+    storage = RaftStorage(disk, "/data", 4096)
     storage.open()
     return storage
 
 
-def filled(disk: SimulatedDisk, last: int) -> Storage:
-    storage = Storage(disk, "/data", 4096)
+def filled(disk: SimulatedDisk, last: int) -> RaftStorage:
+    storage = RaftStorage(disk, "/data", 4096)
     storage.create(ME, FOUNDERS)
     for n in range(3, last + 1):
         storage.wal.append(HardState(1, 0, n), [LogEntry(n, 1, bytes(100))])
     return storage
 
 
-def snap(storage: Storage, index: int, chunks: tuple[bytes, ...] = (b"state",)) -> None:
+def snap(storage: RaftStorage, index: int, chunks: tuple[bytes, ...] = (b"state",)) -> None:
     meta = SnapshotMeta(index, 1, VOTERS)
     writer = storage.create_snapshot(meta, b"roster")
     for chunk in chunks:
@@ -45,11 +45,11 @@ def snap(storage: Storage, index: int, chunks: tuple[bytes, ...] = (b"state",)) 
 
 def test_a_new_cluster_starts_from_its_founders() -> None:
     disk = SimulatedDisk()
-    storage = Storage(disk, "/data")
+    storage = RaftStorage(disk, "/data")
     assert not storage.exists()
     created = storage.create(ME, FOUNDERS)
     assert created.hard_state.commit == 2
-    again = Storage(disk, "/data")
+    again = RaftStorage(disk, "/data")
     assert again.exists()
     assert again.open().entries == created.entries
 
@@ -58,7 +58,7 @@ def test_restart_from_a_snapshot() -> None:
     disk = SimulatedDisk()
     storage = filled(disk, 30)
     snap(storage, 20, (b"one", b"two", bytes(100_000)))
-    restart = Storage(disk, "/data", 4096).open()
+    restart = RaftStorage(disk, "/data", 4096).open()
     assert restart.meta == SnapshotMeta(20, 1, VOTERS)
     assert [e.index for e in restart.entries] == list(range(21, 31))
     assert restart.snapshot is not None
@@ -71,7 +71,7 @@ def test_an_unmarked_snapshot_does_not_count() -> None:
     writer = storage.create_snapshot(SnapshotMeta(25, 1, VOTERS), b"")
     writer.write(b"x")
     writer.finish()
-    assert Storage(disk, "/data", 4096).open().snapshot is None
+    assert RaftStorage(disk, "/data", 4096).open().snapshot is None
 
 
 def test_purge_keeps_two_snapshots() -> None:
@@ -80,12 +80,12 @@ def test_purge_keeps_two_snapshots() -> None:
     for index in (100, 200, 300):
         snap(storage, index)
     assert len(disk.list("/data/member/snap")) == 2
-    restart = Storage(disk, "/data", 4096).open()
+    restart = RaftStorage(disk, "/data", 4096).open()
     assert restart.meta.index == 300
     assert len(disk.list("/data/member/wal")) < 6
 
 
-def receive(storage: Storage, index: int) -> SnapshotMeta:
+def receive(storage: RaftStorage, index: int) -> SnapshotMeta:
     """Receives a snapshot from the leader, and stops just before it is installed."""
     meta = SnapshotMeta(index, 1, VOTERS)
     writer = storage.create_snapshot(meta, b"roster", "received")
@@ -101,7 +101,7 @@ def test_received_snapshots_do_not_pile_up() -> None:
         meta = receive(storage, index)
         storage.persist(Ready((), meta, HardState(1, 0, index), (), True, (), (), ()))
     assert len(disk.list("/data/member/snap")) == 2
-    assert Storage(disk, "/data", 4096).open().meta.index == 400
+    assert RaftStorage(disk, "/data", 4096).open().meta.index == 400
 
 
 def test_snapshots_that_were_received_and_not_installed_push_out_none_that_counts() -> None:
@@ -112,7 +112,7 @@ def test_snapshots_that_were_received_and_not_installed_push_out_none_that_count
         receive(storage, index)
     snap(storage, 100)
     snap(storage, 200)
-    storage = Storage(disk, "/data", 4096)
+    storage = RaftStorage(disk, "/data", 4096)
     assert storage.open().meta.index == 200
     assert len(disk.list("/data/member/snap")) == 2, "they have gone"
 
@@ -124,7 +124,7 @@ def test_corrupt_snapshot_falls_back_to_previous() -> None:
         snap(storage, index)
     newest = "/data/member/snap/" + disk.list("/data/member/snap")[-1]
     disk.names[newest].now[-20] ^= 1
-    restart = Storage(disk, "/data", 4096).open()
+    restart = RaftStorage(disk, "/data", 4096).open()
     assert restart.meta.index == 200
     assert restart.entries[0].index == 201
     assert restart.entries[-1].index == 300
@@ -137,7 +137,7 @@ def test_a_start_reads_no_segment_that_the_newest_snapshot_replaces() -> None:
         snap(storage, index)
     oldest = "/data/member/wal/" + disk.list("/data/member/wal")[0]
     disk.names[oldest].now[40] ^= 1
-    restart = Storage(disk, "/data", 4096).open()
+    restart = RaftStorage(disk, "/data", 4096).open()
     assert (restart.meta.index, restart.entries[0].index, restart.entries[-1].index) == (200, 201, 300)
     assert len(disk.list("/data/member/snap")) == 2, "the older one stays, in case the newest gets damaged"
 
@@ -149,7 +149,7 @@ def test_received_snapshot_replaces_conflicting_entries() -> None:
     meta = SnapshotMeta(index, 2, VOTERS)
     storage.create_snapshot(meta, b"", "received").finish()
     storage.persist(Ready((), meta, HardState(2, 0, index), (), True, (), (), ()))
-    assert Storage(disk, "/data", 4096).open().entries == ()
+    assert RaftStorage(disk, "/data", 4096).open().entries == ()
 
 
 def test_two_corrupt_snapshots_are_reported() -> None:
@@ -160,18 +160,18 @@ def test_two_corrupt_snapshots_are_reported() -> None:
     for name in disk.list("/data/member/snap"):
         disk.names["/data/member/snap/" + name].now[-20] ^= 1
     with pytest.raises(CorruptionError, match="checksum mismatch"):
-        Storage(disk, "/data", 4096).open()
+        RaftStorage(disk, "/data", 4096).open()
 
 
 def test_recovers_from_bootstrap_crash() -> None:
     """The log exists, but its first members were never written: it must be possible to create it again."""
     disk = SimulatedDisk()
-    storage = Storage(disk, "/data", 4096)
+    storage = RaftStorage(disk, "/data", 4096)
     storage.create(ME, ())
-    restart = Storage(disk, "/data", 4096).open(bootstrap=FOUNDERS)
+    restart = RaftStorage(disk, "/data", 4096).open(bootstrap=FOUNDERS)
     assert len(restart.entries) == 2
     assert restart.hard_state.commit == 2
-    assert Storage(disk, "/data", 4096).open().entries == restart.entries
+    assert RaftStorage(disk, "/data", 4096).open().entries == restart.entries
 
 
 def test_truncated_and_foreign_snapshot_files() -> None:
@@ -224,7 +224,7 @@ def test_damage_to_any_file_gives_all_data_or_a_corruption_error(damage: str, sn
                 content[0 if damage == "first bit" else used - 1] ^= 1
         before = {name: disk.read(name) for name in disk.names}
         try:
-            restart = Storage(disk, "/data", 4096).open(FOUNDERS)
+            restart = RaftStorage(disk, "/data", 4096).open(FOUNDERS)
         except CorruptionError:
             assert {name: disk.read(name) for name in disk.names} == before, "a failed start changed the files"
             continue

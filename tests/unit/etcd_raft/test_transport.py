@@ -13,14 +13,14 @@ from component_base.http2.channel import Http2Channel
 from component_base.http2.server import GrpcServer
 from component_base.rpc import RpcError, RpcService
 from etcd_raft.interfaces import Member
-from etcd_raft.raft.membership import Configuration
+from etcd_raft.raft.membership import MembershipConfig
 from etcd_raft.raft.messages import LogEntry, Message, MessageType, SnapshotMeta
 from etcd_raft.transport import wire
-from etcd_raft.transport.addresses import other_hosts
+from etcd_raft.transport.addresses import read_other_peer_hosts
 from etcd_raft.transport.outgoing import PEER, PeerTransport
 from etcd_raft.transport.receiving import PeerHandler
 from etcd_raft.transport.thread import PeerThread
-from etcd_raft.wal.records import Identity
+from etcd_raft.wal.records import MemberIdentity
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotHeader, SnapshotStore, SnapshotWriter
 from skiff_pb.raft import peer_pb2
 from tests.sim.disk import SimulatedDisk
@@ -95,7 +95,7 @@ class Files:
         return self.store.chunks(snapshot)
 
     def create_snapshot(self, meta: SnapshotMeta, roster: bytes, origin: str = "own") -> SnapshotWriter:
-        return self.store.create(SnapshotHeader(Identity(CLUSTER, 2), meta, roster), origin)
+        return self.store.create(SnapshotHeader(MemberIdentity(CLUSTER, 2), meta, roster), origin)
 
 
 class Pair:
@@ -158,11 +158,11 @@ async def test_a_member_that_has_moved_is_found_on_another_host() -> None:
 
 def test_hosts_are_read_leniently(tmp_path: Path) -> None:
     file, own = tmp_path / "hosts", ["https://10.0.0.1:2380"]
-    assert other_hosts(None, own) == other_hosts(file, own) == []
+    assert read_other_peer_hosts(None, own) == read_other_peer_hosts(file, own) == []
     file.write_text("https://10.0.0.1:6443\nhttps://10.0.0.2:6443\nnonsense\nhttps://[fd00::3]:6443\n")
-    assert other_hosts(file, own) == ["10.0.0.2", "fd00::3"]
+    assert read_other_peer_hosts(file, own) == ["10.0.0.2", "fd00::3"]
     file.write_bytes(b"https://[\xff")
-    assert other_hosts(file, own) == []
+    assert read_other_peer_hosts(file, own) == []
 
 
 async def test_messages_arrive_whole_and_in_order() -> None:
@@ -223,8 +223,8 @@ async def test_removed_member_is_notified() -> None:
 
 async def test_snapshot_is_sent_separately_from_stream() -> None:
     async with Pair() as pair:
-        meta = SnapshotMeta(50, 3, Configuration(frozenset({1, 2})))
-        writer = pair.from_files.store.create(SnapshotHeader(Identity(CLUSTER, 1), meta, b"roster"))
+        meta = SnapshotMeta(50, 3, MembershipConfig(frozenset({1, 2})))
+        writer = pair.from_files.store.create(SnapshotHeader(MemberIdentity(CLUSTER, 1), meta, b"roster"))
         chunks = [b"head", bytes(200_000), b"tail"]
         for chunk in chunks:
             writer.write(chunk)
@@ -236,14 +236,14 @@ async def test_snapshot_is_sent_separately_from_stream() -> None:
         assert pair.receiver.received == [message]
         file = pair.to_files.find_snapshot(meta)
         assert file is not None
-        assert file.header == SnapshotHeader(Identity(CLUSTER, 2), meta, b"roster")
+        assert file.header == SnapshotHeader(MemberIdentity(CLUSTER, 2), meta, b"roster")
         assert list(pair.to_files.chunks(file)) == chunks
 
 
 async def test_a_snapshot_whose_sender_has_fallen_silent_does_not_hold_up_the_next_one() -> None:
     """The leader may have lost power: such a connection stays open for a long time."""
     async with Pair() as pair:
-        meta = SnapshotMeta(50, 3, Configuration(frozenset({1, 2})))
+        meta = SnapshotMeta(50, 3, MembershipConfig(frozenset({1, 2})))
         stale = Message(MessageType.SNAPSHOT, 2, 3, 2, snapshot=SnapshotMeta(40, 2))
         begun = asyncio.Event()
 
@@ -257,7 +257,7 @@ async def test_a_snapshot_whose_sender_has_fallen_silent_does_not_hold_up_the_ne
         silent = asyncio.ensure_future(channel.unary(PEER, "InstallSnapshot", parts()))
         await begun.wait()
         await until(lambda: pair.to_files.unfinished)
-        writer = pair.from_files.store.create(SnapshotHeader(Identity(CLUSTER, 1), meta, b"roster"))
+        writer = pair.from_files.store.create(SnapshotHeader(MemberIdentity(CLUSTER, 1), meta, b"roster"))
         writer.write(b"all")
         writer.finish()
         pair.transport.send([Message(MessageType.SNAPSHOT, 2, 1, 3, snapshot=meta)])

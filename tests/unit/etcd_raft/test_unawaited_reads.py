@@ -11,7 +11,7 @@ import pytest
 from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.record import Reply
+from etcd_raft.store.mvcc.record import ApplyResult
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft import members
 from tests.unit.etcd_raft.mvcc.test_transactions import get, nested, put
@@ -37,7 +37,7 @@ async def test_only_receiving_member_executes_read() -> None:
         requested = crew.follower().member_id
         for _ in range(2):
             reply = await crew.wires.nodes[requested].propose(requests.encode_request(request))
-            assert isinstance(reply, Reply)
+            assert isinstance(reply, ApplyResult)
             assert rpc_pb2.TxnResponse.FromString(reply.body).responses[1].response_range.kvs[0].value == b"1"
         await crew.pass_time(0.5)
         assert states(crew) == {member: ([b"a", b"b"], 4 if member == requested else 0) for member in (1, 2, 3)}

@@ -19,11 +19,11 @@ from etcd_raft.raft.messages import EntryKind, HardState, LogEntry, SnapshotMeta
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import DiskFileSystem
 from etcd_raft.wal.log import READ_BYTES, ZERO_FILL_BYTES, WriteAheadLog
-from etcd_raft.wal.records import CorruptionError, Identity, SnapshotMarker
+from etcd_raft.wal.records import CorruptionError, MemberIdentity, SnapshotMarker
 from etcd_raft.wal.snapshots import SnapshotHeader, SnapshotStore
 from tests.sim.disk import SimulatedDisk
 
-ME = Identity(7, 8)
+ME = MemberIdentity(7, 8)
 
 
 @pytest.fixture(autouse=True, scope="module", params=[21, 250, READ_BYTES], ids="reads of {}".format)

@@ -30,5 +30,5 @@ def test_legacy_objects_are_readable_and_writable(stored: dict[str, object]) -> 
     write_strategy.apply_defaults(info, new)
     write_strategy.prepare_update(info, new, old)
     assert validation.validate_update(info, new, old) == []
-    write_strategy.finish(info, new)
+    write_strategy.finalize_for_storage(info, new)
     assert new == old

@@ -154,7 +154,7 @@ def test_cache_size_is_bounded() -> None:
     assert content_key(1 << 70) == b""
 
 
-def decoded(spec: dict[str, Any]) -> decode.Decoded:
+def decoded(spec: dict[str, Any]) -> decode.DecodedObject:
     return decode.decode(PODS, orjson.dumps({"metadata": {"name": "p"}, "spec": spec}))
 
 

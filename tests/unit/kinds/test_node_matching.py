@@ -2,7 +2,13 @@
 
 import pytest
 
-from kinds.podspec.node_matching import NodeSelectorTerm, Requirement, node_matches, requirement_matches, term_matches
+from kinds.podspec.node_matching import (
+    NodeSelectorTerm,
+    SelectorRequirement,
+    node_matches,
+    requirement_matches,
+    term_matches,
+)
 
 LABELS = {"zone": "a", "cores": "8", "odd": "x"}
 
@@ -31,18 +37,18 @@ LABELS = {"zone": "a", "cores": "8", "odd": "x"}
     ],
 )
 def test_a_requirement_holds(key: str, operator: str, values: list[str], expected: bool) -> None:
-    assert requirement_matches(Requirement(key, operator, values), LABELS) is expected
+    assert requirement_matches(SelectorRequirement(key, operator, values), LABELS) is expected
 
 
 def test_every_requirement_of_a_term_must_hold_and_an_empty_term_matches_nothing() -> None:
-    zone, name = Requirement("zone", "In", ["a"]), Requirement("metadata.name", "In", ["n"])
+    zone, name = SelectorRequirement("zone", "In", ["a"]), SelectorRequirement("metadata.name", "In", ["n"])
     assert term_matches(NodeSelectorTerm([zone], [name]), "n", LABELS)
     assert not term_matches(NodeSelectorTerm([zone], [name]), "other", LABELS)
     assert not term_matches(NodeSelectorTerm(), "n", LABELS)
 
 
 def test_a_node_matches_by_selector_and_one_of_the_terms() -> None:
-    here, elsewhere = (NodeSelectorTerm([Requirement("zone", "In", [zone])]) for zone in "ab")
+    here, elsewhere = (NodeSelectorTerm([SelectorRequirement("zone", "In", [zone])]) for zone in "ab")
     assert node_matches({"zone": "a"}, None, "n", LABELS)
     assert node_matches({}, [elsewhere, here], "n", LABELS)
     assert not node_matches({"zone": "b"}, [here], "n", LABELS)

@@ -205,5 +205,5 @@ def test_a_job_keeps_the_labels_of_its_pods_if_only_its_status_is_sent() -> None
     old = new(JOB, {"spec": {"template": TEMPLATE}})
     sent: Obj = {"metadata": {"name": "x"}, "spec": {}, "status": {"active": 1}}
     write_strategy.prepare_subresource_update(JOB, "status", sent, old)
-    write_strategy.finish(JOB, sent)
+    write_strategy.finalize_for_storage(JOB, sent)
     assert sent["metadata"]["labels"] == old["spec"]["template"]["metadata"]["labels"]

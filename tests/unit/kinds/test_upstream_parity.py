@@ -18,7 +18,7 @@ from kinds import validation, write_strategy
 from kinds.custom.prune import prune_unknown_fields
 from kinds.custom.schema import PRESERVE, Schema
 from kinds.parts.metadata import validate_template_meta
-from kinds.parts.webhooks import validate_webhook_service
+from kinds.parts.webhook_validation import validate_webhook_service
 from kinds.resources import require
 from tests.unit.kinds import written
 

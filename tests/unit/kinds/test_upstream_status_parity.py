@@ -170,7 +170,7 @@ def test_allocatable_defaults_to_capacity_after_validation() -> None:
     info = require("v1", "nodes")
     node = written.new(info, decode_value(info, {"status": {"allocatable": {}, "capacity": {"cpu": "-1"}}}).obj)
     assert len(validation.validate_create(info, node)) == 1
-    write_strategy.finish(info, node, is_new=True)
+    write_strategy.finalize_for_storage(info, node, is_new=True)
     assert node["status"]["allocatable"] == {"cpu": "-1"}
 
 

@@ -192,7 +192,7 @@ def test_allocations_name_requests_and_reports_name_allocated_devices() -> None:
 def test_few_long_expressions_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """A compiled one takes 140 times the memory of its text."""
     monkeypatch.setattr(selectors, "MAX_CACHED_CHARACTERS", 100)
-    programs = selectors.ProgramCache()
+    programs = selectors.DeviceSelectorCache()
     first, second = "true".ljust(60), "false".ljust(60)
     for text in (first, second):
         programs.get(text, None)

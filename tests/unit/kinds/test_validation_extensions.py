@@ -139,7 +139,7 @@ def test_allowed_root_keywords_with_status(field: str, value: Any, is_refused: b
         sent = decode_value(CRD, body).obj
         errors = created(CRD, sent)
         assert [error.endswith(_AT_ROOT) for error in errors] == ([True] if is_refused and subresources else [])
-        write_strategy.finish(CRD, sent, is_new=True)
+        write_strategy.finalize_for_storage(CRD, sent, is_new=True)
         assert sent["spec"]["versions"][0]["schema"]["openAPIV3Schema"].get(field) in (
             None,
             value if value == 0 else {},

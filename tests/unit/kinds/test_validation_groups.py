@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from kinds.flowcontrol.priorities import built_in
+from kinds.flowcontrol.priorities import built_in_flowcontrol_objects
 from kinds.resources import require
 from tests.unit.kinds.written import created, updated
 
@@ -345,5 +345,5 @@ def test_flow_control_finalizers_must_be_qualified(plural: str) -> None:
 )
 def test_specs_that_the_server_restores_cannot_change(kind: str, name: str, change: Obj, complaints: int) -> None:
     info = require("flowcontrol.apiserver.k8s.io/v1", f"{kind.lower()}s")
-    errors = updated(info, built_in(kind)[name], {"spec": change})
+    errors = updated(info, built_in_flowcontrol_objects(kind)[name], {"spec": change})
     assert ["must equal the fixed value" in error for error in errors] == [True] * complaints

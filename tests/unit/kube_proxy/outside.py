@@ -30,7 +30,7 @@ from kubeclient.contracts.routes import (
     RoutesDocument,
     VirtualHost,
     WeightedBackend,
-    pack,
+    encode_routes_secret,
 )
 from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
@@ -153,7 +153,7 @@ class Outside:
         self.listen(listener, name=name, event=event)
 
     def listen(self, *listeners: ProxyListener, name: str = "x.web", event: str = "MODIFIED") -> None:
-        data = pack(RoutesDocument(listeners))
+        data = encode_routes_secret(RoutesDocument(listeners))
         self.apply(self.secrets, {"metadata": {"name": name, "namespace": "n"}, "data": data}, event)
 
     def runs(self) -> int:

@@ -11,7 +11,7 @@ from typing import Any
 import httpx
 from msgspec.structs import replace
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from controller_manager.gateway import controller as gateways
 from controller_manager.gateway.kinds import API_PATH
 from controller_manager.ingress.controller import IngressController
@@ -113,7 +113,7 @@ class Tenants(ControllerHarness):
         self.apply(SECRETS, key, data={name: base64.b64encode(value).decode() for name, value in data.items()})
 
     def certificate(self, key: str, *hosts: str) -> None:
-        pair = CA.issue(key, dns=list(hosts), usages=Usage.SERVER)
+        pair = CA.issue(key, dns=list(hosts), usages=CertificateUsage.SERVER)
         self.secret(key, {"tls.crt": pair.certificate, "tls.key": pair.key})
 
     def ingress(self, key: str, url: str, annotations: Annotations = None, **spec: Any) -> None:
@@ -175,7 +175,7 @@ class Tenants(ControllerHarness):
             }
             outside.apply(outside.informers.informer_for(SLICES, EndpointSlice), body)
         for number, secret in enumerate(self.published().values()):
-            document = routes.unpack(secret["data"])
+            document = routes.decode_routes_secret(secret["data"])
             listeners = tuple(
                 replace(
                     listener,
@@ -184,7 +184,7 @@ class Tenants(ControllerHarness):
                 )
                 for listener in document.listeners
             )
-            data = routes.pack(replace(document, listeners=listeners))
+            data = routes.encode_routes_secret(replace(document, listeners=listeners))
             outside.apply(outside.secrets, {"metadata": {"name": f"{number:03}", "namespace": "n"}, "data": data})
         await outside.proxy.sync()
 

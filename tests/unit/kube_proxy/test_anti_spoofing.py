@@ -15,7 +15,7 @@ import pytest
 from kube_proxy import anti_spoofing as senders
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
 from kube_proxy.netlink_messages import Attributes
-from kube_proxy.nft import Nft
+from kube_proxy.nft import NftablesClient
 from tests.unit.kube_proxy.places import Place
 from tests.waiting import eventually
 
@@ -88,7 +88,7 @@ def test_frames_with_addresses_of_others_are_dropped(places: dict[str, Place]) -
     node = places[NODE]
 
     def look() -> None:
-        node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}).sync()))
+        node.do(lambda: asyncio.run(AntiSpoofingFilter(NftablesClient(), "cbr0", {"ip"}).sync()))
 
     frames = {
         "own": datagram(MACS[A], A, b"own"),
@@ -137,7 +137,7 @@ def test_ipv6_spoofing_is_dropped_and_ndp_works(places: dict[str, Place]) -> Non
         "answers for another": frame(own, advert, other),
         "router": frame(link, router),
     }
-    senders = AntiSpoofingFilter(Nft(), "cbr0", {"ip", "ip6"})
+    senders = AntiSpoofingFilter(NftablesClient(), "cbr0", {"ip", "ip6"})
     places[NODE].do(lambda: asyncio.run(senders.sync()))
     assert arriving(places, frames) == {"own", "looks for a free address", "asks", "answers"}
 
@@ -153,6 +153,6 @@ def test_pod_exit_leaves_other_pods_guarded(places: dict[str, Place], monkeypatc
         return links
 
     monkeypatch.setattr(senders, "_bridge_ports", listed_before_the_end)
-    node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}).sync()))
+    node.do(lambda: asyncio.run(AntiSpoofingFilter(NftablesClient(), "cbr0", {"ip"}).sync()))
     table = ["nft", "list", "table", "bridge", "pod-senders"]
     assert f'"veth0" . {A}' in node.do(lambda: subprocess.run(table, capture_output=True, text=True, check=True).stdout)

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kube_proxy.apiservers import ApiServersFile
+from kube_proxy.apiserver_endpoints import ApiServersFile
 from kube_proxy.views import EndpointSlice, SliceEndpoint, SliceMeta
 from kubeclient.informer import FIRST_DELAY, Informer
 from kubeclient.rest import WatchEvent

@@ -7,7 +7,7 @@ import ssl
 
 import pytest
 
-from component_base.pki import Usage
+from component_base.pki import CertificateUsage
 from kubeclient.contracts.nginx import PREFIX, NginxAnnotations
 from kubeclient.contracts.routes import ClientCertValidation, RouteBackend, SiteCertificate, VirtualHost
 from tests.unit.kube_proxy import test_http_tls as tls
@@ -248,7 +248,7 @@ async def test_a_client_is_verified_by_the_ca_of_the_listener_that_serves_it(out
         (ssl.TLSVersion.TLSv1_2, True),
         (ssl.TLSVersion.TLSv1_2, False),
     ):
-        context = tls.identity(client(version), tls.pem("client", tls.STRANGERS, Usage.CLIENT))
+        context = tls.identity(client(version), tls.pem("client", tls.STRANGERS, CertificateUsage.CLIENT))
         if not has_tickets:
             context.options |= ssl.OP_NO_TICKET
         for host, expected in (
@@ -260,7 +260,9 @@ async def test_a_client_is_verified_by_the_ca_of_the_listener_that_serves_it(out
             assert is_served
             assert fetch(outside.https, context, host, session)[:2] == expected, (version, host)
         assert fetch(
-            outside.https, tls.identity(client(version), tls.pem("client", tls.CLIENTS, Usage.CLIENT)), "x.a.test"
+            outside.https,
+            tls.identity(client(version), tls.pem("client", tls.CLIENTS, CertificateUsage.CLIENT)),
+            "x.a.test",
         )[0]
 
 

@@ -17,10 +17,10 @@ import grpc
 import httpx
 import pytest
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from kube_proxy.http import haproxy
-from kube_proxy.http.process import HaproxyProcess, InvalidConfigError, ProxyError, worker_identity
-from kube_proxy.http.tables import safe_token
+from kube_proxy.http.process import HaproxyError, HaproxyProcess, InvalidConfigError, worker_identity
+from kube_proxy.http.routing_tables import safe_token
 from kube_proxy.views import EndpointSlice
 from kubeclient.contracts.routes import (
     MISSING_BACKEND,
@@ -301,7 +301,7 @@ async def test_each_host_has_its_certificate(outside: Outside) -> None:
     ca = CertificateAuthority.create("test")
     certificates = []
     for host in ("foo.com", "bar.com"):
-        pair = ca.issue(host, dns=[host], usages=Usage.SERVER)
+        pair = ca.issue(host, dns=[host], usages=CertificateUsage.SERVER)
         certificates.append(SiteCertificate((pair.certificate + pair.key).decode(), (host,)))
     outside.publish(WEB, certificates=tuple(certificates))
     await outside.proxy.sync()
@@ -443,7 +443,7 @@ async def test_on_a_small_host_each_thread_has_a_core_of_its_own(outside: Outsid
 
 async def test_haproxy_error_is_quoted(outside: Outside) -> None:
     outside.process.write_files({haproxy.CONFIG_FILE: "odd\n"})
-    with pytest.raises(ProxyError, match="unknown keyword 'odd'"):
+    with pytest.raises(HaproxyError, match="unknown keyword 'odd'"):
         await outside.process.validate_config()
 
 
@@ -539,7 +539,7 @@ async def test_no_request_fails_while_endpoints_and_routes_change(
     async def is_told(name: str) -> bool:
         try:
             return f" {outside.servers[name].port} " in await outside.process.command("show servers state")
-        except ProxyError:
+        except HaproxyError:
             return False
 
     browsing = [asyncio.ensure_future(browse()) for _ in range(4)]

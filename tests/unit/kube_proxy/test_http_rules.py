@@ -14,11 +14,11 @@ from kubeclient.contracts.routes import (
     Cors,
     ErrorPages,
     HeaderChanges,
-    Mirror,
     PathRewrite,
     ProxyListener,
     Redirect,
-    Retry,
+    RequestMirror,
+    RetryPolicy,
     RouteBackend,
     RouteFilters,
     RouteRule,
@@ -26,7 +26,7 @@ from kubeclient.contracts.routes import (
     ValueMatch,
     VirtualHost,
     WeightedBackend,
-    pack,
+    encode_routes_secret,
 )
 from tests.unit.kube_proxy.outside import Outside, to
 from tests.waiting import SECONDS
@@ -80,7 +80,7 @@ async def test_the_first_rule_whose_conditions_are_met_serves_a_request(outside:
 async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_changed(outside: Outside) -> None:
     async with httpx.AsyncClient(trust_env=False) as client:
         for seconds in (5, 6):
-            retry = Retry(attempts=1)
+            retry = RetryPolicy(attempts=1)
             await serve(outside, to("web", retry=retry, request_timeout=seconds))
             await outside.get("foo.com")
             assert (await client.get(f"http://127.0.0.1:{outside.http}/")).status_code == 200
@@ -143,7 +143,9 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
 async def test_a_younger_document_takes_no_path_from_an_older_one(outside: Outside) -> None:
     for name, day in (("new", 2), ("old", 1)):
         outside.serve(name, name)
-        data = pack(RoutesDocument((ProxyListener(outside.http, sites=(VirtualHost("", (to(name),)),)),)))
+        data = encode_routes_secret(
+            RoutesDocument((ProxyListener(outside.http, sites=(VirtualHost("", (to(name),)),)),))
+        )
         meta = {"name": name, "namespace": "n", "creationTimestamp": f"2026-01-0{day}T00:00:00Z"}
         outside.apply(outside.secrets, {"metadata": meta, "data": data})
     await outside.proxy.sync()
@@ -211,7 +213,7 @@ async def test_cors_filter(outside: Outside) -> None:
 
 
 async def test_request_mirroring_does_not_block(outside: Outside) -> None:
-    copies = tuple(Mirror(RouteBackend("x", name), share) for name, share in (("one", 100_000), ("two", 50_000)))
+    copies = tuple(RequestMirror(RouteBackend("x", name), share) for name, share in (("one", 100_000), ("two", 50_000)))
     for name in ("one", "two"):
         outside.serve(name, name)
     changes = HeaderChanges(set=(("x-set", "new"),))
@@ -232,7 +234,7 @@ async def test_request_mirroring_does_not_block(outside: Outside) -> None:
 
 
 async def test_timeouts_and_retries(outside: Outside) -> None:
-    error, again = Retry((500,), 9), Retry((), 2)
+    error, again = RetryPolicy((500,), 9), RetryPolicy((), 2)
     short: dict[str, Any] = {"backend_timeout": 0.3}
     cases: tuple[tuple[dict[str, Any], str, int], ...] = (
         ({"request_timeout": 0.3}, "fails=1&delay=1&status=200", 504),
@@ -241,7 +243,7 @@ async def test_timeouts_and_retries(outside: Outside) -> None:
         ({}, "fails=1&status=500", 500),
         ({}, "fails=2&status=0", 200),
         ({"retry": error}, "fails=2&status=500", 200),
-        ({"retry": Retry((500,), 2)}, "fails=4&status=500", 500),
+        ({"retry": RetryPolicy((500,), 2)}, "fails=4&status=500", 500),
         ({"retry": error}, "fails=1&status=503", 503),
         ({"retry": again}, "fails=4&status=0", 503),
         ({"retry": again, **short}, "fails=2&delay=0.5&status=500", 200),

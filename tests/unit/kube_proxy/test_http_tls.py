@@ -15,8 +15,8 @@ from h2.connection import H2Connection
 from h2.events import RequestReceived
 
 from component_base.hosts import is_local_ip
-from component_base.pki import CertificateAuthority, Usage
-from kube_proxy.http.tables import PATH_MAP_FILE, build_routing_tables
+from component_base.pki import CertificateAuthority, CertificateUsage
+from kube_proxy.http.routing_tables import PATH_MAP_FILE, build_routing_tables
 from kube_proxy.http.tls import matches_san
 from kubeclient.contracts.routes import (
     INVALID_BACKEND,
@@ -39,7 +39,9 @@ AUTHORITY = CertificateAuthority.create("test")
 CLIENTS, STRANGERS = CertificateAuthority.create("clients"), CertificateAuthority.create("strangers")
 
 
-def pem(host: str, authority: CertificateAuthority = AUTHORITY, usage: Usage = Usage.SERVER) -> str:
+def pem(
+    host: str, authority: CertificateAuthority = AUTHORITY, usage: CertificateUsage = CertificateUsage.SERVER
+) -> str:
     pair = authority.issue(host, dns=[host], usages=usage)
     return (pair.certificate + pair.key).decode()
 
@@ -111,7 +113,7 @@ async def test_listener_requires_client_certificates(outside: Outside) -> None:
     outside.serve("web", "web")
     check = ClientCertValidation(CLIENTS.certificate_pem.decode())
     open_to_all = ClientCertValidation(CLIENTS.certificate_pem.decode(), required=False)
-    known, strange = (pem("me", ca, Usage.CLIENT) for ca in (CLIENTS, STRANGERS))
+    known, strange = (pem("me", ca, CertificateUsage.CLIENT) for ca in (CLIENTS, STRANGERS))
     strict = listener(outside, "strict.org", clients=check)
     outside.listen(strict, listener(outside, "open.org"))
     await outside.proxy.sync()
@@ -183,7 +185,7 @@ async def test_the_name_in_an_applications_certificate_is_checked(outside: Outsi
     server = Server("own", context)
     outside.endpoint("own", server.port)
     right, wrong = AUTHORITY.certificate_pem.decode(), STRANGERS.certificate_pem.decode()
-    client = pem("proxy", CLIENTS, Usage.CLIENT)
+    client = pem("proxy", CLIENTS, CertificateUsage.CLIENT)
     kinds = {
         "/right": BackendTls("inner.org", right, client),
         "/name": BackendTls("other.org", right, client),

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kube_proxy.nft import Nft, NftError
+from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.rules import transaction
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.desired_table import TableChange, diff_rulesets
@@ -44,7 +44,7 @@ def listed(place: Place, family: str) -> list[str]:
 
 
 def apply(place: Place, change: TableChange, network: NetworkConfig) -> None:
-    place.do(lambda: asyncio.run(Nft().apply(transaction.update_script(change, network))))
+    place.do(lambda: asyncio.run(NftablesClient().apply(transaction.update_script(change, network))))
 
 
 @pytest.mark.parametrize("v6", [False, True])

@@ -17,10 +17,10 @@ import pytest
 from pyroute2 import IPRoute
 
 from component_base.clock import SystemClock
-from component_base.tasks import first_of, wait_at_most
+from component_base.tasks import wait_at_most, wait_for_first
 from kube_proxy import conntrack
 from kube_proxy.load_balancer_ips import ADDRESS_LABEL, LoadBalancerIPs
-from kube_proxy.nft import Nft, TableWriter
+from kube_proxy.nft import NftablesClient, NftablesTableWriter
 from kube_proxy.pod_network.routes import Route, reconcile_routes
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
@@ -115,7 +115,7 @@ def test_clients_keep_their_endpoint_when_the_proxy_starts_again(places: tuple[P
     def start() -> None:
         rules = ServiceRules(NETWORK)
         rules.put("x/web", [web])
-        writer = TableWriter(Nft(), NETWORK, TABLE)
+        writer = NftablesTableWriter(NftablesClient(), NETWORK, TABLE)
         node.do(lambda: asyncio.run(writer.write(writer.take_pending(rules.desired))))
 
     def remembered() -> list[str]:
@@ -310,7 +310,7 @@ def test_a_connection_survives_a_packet_outside_of_its_window(places: tuple[Plac
     web = ServicePort("x", "web", "", "tcp", 80, "10.96.0.5", endpoints=(Endpoint(POD, 7000),))
     node.run("nft", "-f", "-", text=written.whole(written.build([web], NETWORK), NETWORK))
     keeping = wait_at_most(0.1, asyncio.Event(), SystemClock())
-    node.do(lambda: asyncio.run(first_of(conntrack.enforce_sysctls(SystemClock()), keeping)))
+    node.do(lambda: asyncio.run(wait_for_first(conntrack.enforce_sysctls(SystemClock()), keeping)))
     listener = pod.do(lambda: socket.create_server((POD, 7000)))
     wire = pod.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP))
     client = node.do(lambda: socket.create_connection(("10.96.0.5", 80), 30))

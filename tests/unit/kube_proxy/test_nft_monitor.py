@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 
 from component_base.nft_monitor import watch_chain
-from component_base.tasks import first_of, new_loop
-from kube_proxy.nft import Nft
+from component_base.tasks import new_loop, wait_for_first
+from kube_proxy.nft import NftablesClient
 from tests.unit.kube_proxy.places import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
@@ -16,7 +16,7 @@ TABLE = "add table ip ours; add chain ip ours fixed; add rule ip ours fixed acce
 
 
 async def change_rules(notified: asyncio.Event) -> None:
-    nft = Nft()
+    nft = NftablesClient()
     await nft.apply("add table ip other; add set ip other many { type ipv4_addr; }")
     assert not notified.is_set()
     addresses = ", ".join(f"10.0.{number >> 8}.{number & 255}" for number in range(20_000))
@@ -35,7 +35,7 @@ def test_each_way_of_removing_rules_is_reported() -> None:
     def run() -> None:
         notified = asyncio.Event()
         with asyncio.Runner(loop_factory=new_loop) as runner:
-            runner.run(first_of(watch_chain("ours", "fixed", notified.set), change_rules(notified)))
+            runner.run(wait_for_first(watch_chain("ours", "fixed", notified.set), change_rules(notified)))
 
     with closing(Place(f"nft-monitor-{os.getpid()}")) as host:
         host.do(run)

@@ -19,8 +19,8 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from component_base.pki import CertificateAuthority, Usage
-from controller_manager.ingress.routing import Ingress, ObjectLookups, translate_ingresses
+from component_base.pki import CertificateAuthority, CertificateUsage
+from controller_manager.ingress.routing import Ingress, IngressReferenceLookups, translate_ingresses
 from controller_manager.views import Secret, Service
 from kubeclient.contracts.nginx import PREFIX
 from kubeclient.contracts.routes import (
@@ -265,14 +265,14 @@ async def site() -> AsyncIterator[Outside]:
         return msgspec.convert({"metadata": {"name": key}, "data": secrets[key]}, Secret) if key in secrets else None
 
     outcomes = translate_ingresses(
-        ingresses, ObjectLookups(lambda key: None if key == "x/none" else service, secret, lambda data: "")
+        ingresses, IngressReferenceLookups(lambda key: None if key == "x/none" else service, secret, lambda data: "")
     )
     created = Outside(Path(tempfile.mkdtemp(prefix="http-")))
     created.serve("web", "web")
     created.serve("new", "new")
     created.serve("auth", "auth")
     created.serve("pair", "one", "two")
-    pair = CertificateAuthority.create("test").issue("secure", dns=["secure"], usages=Usage.SERVER)
+    pair = CertificateAuthority.create("test").issue("secure", dns=["secure"], usages=CertificateUsage.SERVER)
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), (pair.certificate + pair.key).decode())
     created.servers["secure"] = Server("secure", context)
     created.serve("secure", "secure")

@@ -16,10 +16,10 @@ from kube_proxy.pod_network import dataplane, packet_filter, wireguard
 from kube_proxy.pod_network.controller import RESYNC_SECONDS, ConfigMap, HostConfig, PodNetworkController
 from kube_proxy.pod_network.peers import find_peers
 from kube_proxy.pod_network.plan import NetworkPlan, plan_network
-from kube_proxy.pod_network.wireguard import Liveness, PeerState, WireGuardDevice, peer_configs
+from kube_proxy.pod_network.wireguard import PeerState, TunnelLivenessTracker, WireGuardDevice, peer_configs
 from kube_proxy.rules.service_map import endpoints_by_port
 from kube_proxy.views import EndpointSlice, Node
-from kubeclient.contracts.pod_network import HOST_GW, VXLAN, WIREGUARD, PeerRecord, Status
+from kubeclient.contracts.pod_network import HOST_GW, VXLAN, WIREGUARD, PeerRecord, PodNetworkStatus
 from tests.manual_clock import ManualClock
 from tests.unit.kube_proxy.test_service import NODES, VIEWS, World
 from tests.unit.kubelet.turns import settled, without_threads
@@ -111,7 +111,7 @@ def test_only_unencrypted_traffic_to_public_addresses_gets_a_warning() -> None:
 
 
 def test_a_tunnel_works_while_it_has_both_handshakes_and_traffic() -> None:
-    liveness = Liveness()
+    liveness = TunnelLivenessTracker()
     history = (0, 0, 9, False), (1, 5, 99, True), (40, 5, 99, False), (41, 5, 200, True), (200, 5, 300, False)
     for now, handshake, received, works in history:
         assert bool(liveness.connected({"key": PeerState(handshake=handshake, received=received)}, now)) == works
@@ -138,7 +138,7 @@ async def test_the_controller_waits_for_settings_resyncs_and_reports_lasting_err
     without_threads()
     world, clock, kernel, reporter = World(), ManualClock(), Mock(), Mock()
     kernel.wireguard.connected.return_value = set()
-    kernel.apply.return_value = Status(HOST_GW, 1500, errors=("no route",))
+    kernel.apply.return_value = PodNetworkStatus(HOST_GW, 1500, errors=("no route",))
     nodes, settings = (
         world.informers.informer_for(NODES, Node),
         world.informers.informer_for("/api/v1/configmaps", ConfigMap),

@@ -19,7 +19,15 @@ from kube_proxy.pod_network.dataplane import Dataplane
 from kube_proxy.pod_network.peers import Peer
 from kube_proxy.pod_network.plan import plan_network
 from kube_proxy.pod_network.wireguard import WireGuardDevice
-from kubeclient.contracts.pod_network import HOST_GW, VXLAN, VXLAN_ID, VXLAN_PORT, WIREGUARD, PeerRecord, Status
+from kubeclient.contracts.pod_network import (
+    HOST_GW,
+    VXLAN,
+    VXLAN_ID,
+    VXLAN_PORT,
+    WIREGUARD,
+    PeerRecord,
+    PodNetworkStatus,
+)
 from tests.unit.kube_proxy.places import Place
 
 pytestmark = [
@@ -38,7 +46,7 @@ class Host:
     def sh(self, script: str) -> str:
         return self.netns.do(lambda: subprocess.check_output(["sh", "-ec", script], text=True))
 
-    def apply(self, backend: str, *others: "Host") -> Status:
+    def apply(self, backend: str, *others: "Host") -> PodNetworkStatus:
         assert self.peer.record is not None
         peers = {other.peer.name: other.peer for other in others}
         plan = plan_network(backend, self.peer, self.peer.record, peers, set(), is_outside=False)

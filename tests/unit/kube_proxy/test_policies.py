@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kube_proxy.policies import matches
+from kube_proxy.policies import nft_matches
 from kube_proxy.policies.views import IPBlock, NetworkPolicy, PodAddress
 from kubeclient.views import LabelSelector
 from tests.unit.kube_proxy.policy_world import PORTS, Node, Packet, node_of
@@ -64,7 +64,7 @@ def specified(policies: dict[str, Any], labels: dict[str, dict[str, str]], packe
 
     def is_peer(peer: Any, other: str, home: str) -> bool:
         if "ipBlock" in peer:
-            spans = matches.ip_block_matches([msgspec.convert(peer["ipBlock"], IPBlock)], "ip saddr", v6=False)
+            spans = nft_matches.ip_block_matches([msgspec.convert(peer["ipBlock"], IPBlock)], "ip saddr", v6=False)
             return any(not text or other in text for text in spans)
         space = names[other].partition("/")[0]
         inside = selects(peer["namespaceSelector"], labels[space]) if "namespaceSelector" in peer else space == home
@@ -205,13 +205,13 @@ def test_another_node_cannot_claim_the_address_of_a_pod_here() -> None:
 
 def test_cidrs_of_the_other_family_and_broken_ones_match_nothing() -> None:
     blocks = [IPBlock("fd00::/8"), IPBlock("nonsense")]
-    assert matches.ip_block_matches(blocks, "ip saddr", v6=False) == []
-    assert matches.ip_block_matches(blocks, "ip6 saddr", v6=True) == [
+    assert nft_matches.ip_block_matches(blocks, "ip saddr", v6=False) == []
+    assert nft_matches.ip_block_matches(blocks, "ip6 saddr", v6=True) == [
         "ip6 saddr { fd00::-fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff }"
     ]
-    assert matches.ip_block_matches([IPBlock("0.0.0.0/0")], "ip saddr", v6=False) == [""]
+    assert nft_matches.ip_block_matches([IPBlock("0.0.0.0/0")], "ip saddr", v6=False) == [""]
     beside = IPBlock("10.0.0.0/31", ["10.0.0.2/32", "10.0.0.4/32"])
-    assert matches.ip_block_matches([beside], "ip saddr", v6=False) == ["ip saddr { 10.0.0.0-10.0.0.1 }"]
+    assert nft_matches.ip_block_matches([beside], "ip saddr", v6=False) == ["ip saddr { 10.0.0.0-10.0.0.1 }"]
 
 
 def test_a_direction_that_is_named_twice_leaves_nothing_behind() -> None:

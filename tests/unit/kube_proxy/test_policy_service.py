@@ -13,8 +13,8 @@ import pytest
 
 from apimachinery import errors
 from component_base.tasks import spawn
-from kube_proxy.nft import Nft, NftError
-from kube_proxy.policies import announcements
+from kube_proxy.nft import NftablesClient, NftError
+from kube_proxy.policies import new_pod_notifications
 from kube_proxy.policies.service import (
     NAMESPACES,
     POD_ADDRESSES,
@@ -27,14 +27,14 @@ from kube_proxy.policies.service import (
 from kube_proxy.policies.views import PodAddress
 from kube_proxy.rules.base import NetworkConfig
 from kubelet.pod import Pod
-from kubelet.sync.network_policy_gate import NetworkPolicyGate, PolicyTimeoutError
+from kubelet.sync.network_policy_gate import NetworkPolicyGate, NetworkPolicyTimeoutError
 from tests.manual_clock import ManualClock
 from tests.unit.kube_proxy.reachability import pod, policy
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubelet.turns import settled, without_threads
 
 
-class Kernel(Nft):
+class Kernel(NftablesClient):
     def __init__(self) -> None:
         self.texts: list[str] = []
         self.has_rules = False
@@ -293,7 +293,7 @@ async def test_the_kubelet_and_the_proxy_understand_each_other(tmp_path: Path) -
         return True
 
     path = tmp_path / "socket"
-    server = spawn(announcements.serve(path, announce), "announcements")
+    server = spawn(new_pod_notifications.serve(path, announce), "announcements")
     await settled()
     kubelet = NetworkPolicyGate(path, "n1", ManualClock())
     created = msgspec.convert(POD, Pod)
@@ -313,7 +313,7 @@ async def test_no_container_starts_without_proxy_response(tmp_path: Path) -> Non
     for _ in range(2):
         await settled()
         clock.advance(10)
-    with pytest.raises(PolicyTimeoutError, match="does not confirm the pod's NetworkPolicies"):
+    with pytest.raises(NetworkPolicyTimeoutError, match="does not confirm the pod's NetworkPolicies"):
         await response
     assert not await NetworkPolicyGate(None, "n1", clock).wait_for_policies(msgspec.convert(POD, Pod), "sandbox", [])
 

@@ -9,7 +9,7 @@ import pytest
 
 from component_base.tasks import spawn
 from kube_proxy import conntrack, nft
-from kube_proxy.nft import Nft, NftError
+from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.proxier import SYNC_PERIOD_SECONDS, Proxier
 from kube_proxy.rules.base import NetworkConfig
 from tests.manual_clock import ManualClock
@@ -149,7 +149,7 @@ async def test_tables_that_cannot_be_listed_are_an_error_of_nft(monkeypatch: pyt
 
     monkeypatch.setattr(nft, "connect", refuse)
     with pytest.raises(NftError, match="not permitted"):
-        await Nft().has_table("ip", "kube-proxy")
+        await NftablesClient().has_table("ip", "kube-proxy")
 
 
 async def test_a_port_for_health_checks_is_served_when_it_becomes_free(world: RunningWorld) -> None:

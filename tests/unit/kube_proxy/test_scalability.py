@@ -9,7 +9,7 @@ import pytest
 
 from kube_proxy.http.haproxy import assign_slots
 from kube_proxy.http.process import HaproxyProcess
-from kube_proxy.http.tables import build_routing_tables
+from kube_proxy.http.routing_tables import build_routing_tables
 from kube_proxy.policies.views import NetworkPolicy, PodAddress, PodMeta
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort

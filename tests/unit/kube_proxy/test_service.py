@@ -13,7 +13,7 @@ from apimachinery import timestamps
 from component_base.prometheus import REGISTRY
 from kube_proxy.external_addresses import ReservedAddresses
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
-from kube_proxy.nft import Nft, NftError
+from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network.peers import find_peers
 from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
@@ -31,7 +31,7 @@ RANGES = "/apis/networking.k8s.io/v1/servicecidrs"
 VIEWS: dict[str, type[Any]] = {SERVICES: Service, SLICES: EndpointSlice, NODES: Node, RANGES: ServiceCIDR}
 
 
-class Recorder(Nft):
+class Recorder(NftablesClient):
     def __init__(self) -> None:
         self.texts: list[str] = []
         self.refuse = 0

@@ -17,7 +17,7 @@ import httpx
 import pytest
 
 from apimachinery.errors import StatusError
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from kubeclient import connection
 from kubeclient.connection_pool import ConnectionPool, request_target
 from kubeclient.kubeconfig import KubeConfig
@@ -320,7 +320,7 @@ async def test_abandoned_watch_frees_connection() -> None:
 async def test_server_certificate_is_verified(tmp_path: Path) -> None:
     ca, other = CertificateAuthority.create("ours"), CertificateAuthority.create("theirs")
     pair = tmp_path / "server.crt", tmp_path / "server.key"
-    ca.issue("server", dns=["api.example"], usages=Usage.SERVER).write(*pair)
+    ca.issue("server", dns=["api.example"], usages=CertificateUsage.SERVER).write(*pair)
     for created in (ca, other):
         created.key_pair().write(tmp_path / f"{created is ca}.crt", tmp_path / "ca.key")
     accepting = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
@@ -338,7 +338,7 @@ async def test_server_certificate_is_verified(tmp_path: Path) -> None:
 
 async def test_a_renewed_certificate_is_used_from_the_next_request_on(tmp_path: Path) -> None:
     ca, pair = CertificateAuthority.create("ours"), (tmp_path / "server.crt", tmp_path / "server.key")
-    ca.issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*pair)
+    ca.issue("server", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(*pair)
     ca.key_pair().write(tmp_path / "ca.crt", tmp_path / "ca.key")
     accepting = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(tmp_path / "ca.crt"))
     accepting.load_cert_chain(*pair)
@@ -370,7 +370,7 @@ async def test_a_renewed_certificate_is_used_from_the_next_request_on(tmp_path: 
 
 async def test_a_proxy_leads_to_the_server(tmp_path: Path) -> None:
     ca, pair = CertificateAuthority.create("ours"), (tmp_path / "server.crt", tmp_path / "server.key")
-    ca.issue("server", dns=["api.example"], usages=Usage.SERVER).write(*pair)
+    ca.issue("server", dns=["api.example"], usages=CertificateUsage.SERVER).write(*pair)
     accepting = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     accepting.load_cert_chain(*pair)
     requested: list[bytes] = []

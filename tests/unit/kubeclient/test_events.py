@@ -3,7 +3,7 @@ import asyncio
 import pytest
 
 from apimachinery import names
-from kubeclient.event_series import SeriesRecorder
+from kubeclient.event_series import EventSeriesRecorder
 from kubeclient.events import BURST, COMBINED_PREFIX, SIMILAR_LIMIT, EventCorrelator, EventRecorder
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -136,7 +136,7 @@ async def test_lost_first_series_response_is_no_error(caplog: pytest.LogCaptureF
     api = MemoryApi()
     name = f"web.{int(1000.0 * 1e9):x}"
     api.put(f"/api/v1/namespaces/x/events/{name}", {"metadata": {"name": name}})
-    recorder = SeriesRecorder(api.client(), "scheduler", ManualClock(1000.0))
+    recorder = EventSeriesRecorder(api.client(), "scheduler", ManualClock(1000.0))
     task = asyncio.ensure_future(recorder.run())
     recorder.event(POD, "Normal", "Scheduled", "it has a node")
     for _ in range(50):

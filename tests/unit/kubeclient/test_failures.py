@@ -8,7 +8,7 @@ import sys
 PROGRAM = """
 import sys
 from apimachinery.errors import StatusError, not_found
-from kubeclient.failures import failures
+from kubeclient.request_errors import failures
 import scheduler.service
 
 try:
@@ -64,8 +64,8 @@ def test_idle_disconnect_does_not_import_httpx() -> None:
 
 FIRST_ERROR = """
 from component_base.lazy_httpx import httpx
-from kubeclient.failures import SuppressFailures
-with SuppressFailures():
+from kubeclient.request_errors import SuppressRequestErrors
+with SuppressRequestErrors():
     raise httpx.ConnectError("nobody listens")
 """
 

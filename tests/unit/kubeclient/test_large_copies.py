@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from controller_manager.views import Pod, Service
+from kubeclient.controller_runner import Controller, ControllerRunner
 from kubeclient.events import EventRecorder
-from kubeclient.executor import PlanExecutor
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Plan
+from kubeclient.plan_executor import PlanExecutor
+from kubeclient.reconcile_plan import EMPTY_PLAN, Plan
 from kubeclient.rest import WatchEvent
-from kubeclient.runner import Controller, ControllerRunner
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubeclient.test_informer import PODS, body, until

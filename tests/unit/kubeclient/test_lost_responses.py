@@ -8,11 +8,11 @@ import httpx
 import pytest
 
 from apimachinery import errors
+from kubeclient.controller_runner import Controller, ControllerRunner
 from kubeclient.events import EventRecorder
-from kubeclient.executor import PlanExecutor
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Create, Plan
-from kubeclient.runner import Controller, ControllerRunner
+from kubeclient.plan_executor import PlanExecutor
+from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Plan
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubeclient.test_runner import PODS, Pod, settle

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from typing import Any, cast
 
 from apimachinery import Obj
-from kubeclient.objects import ObjectClient
+from kubeclient.object_client import ObjectClient
 from kubeclient.rest import WatchEvent
 
 

@@ -7,12 +7,12 @@ import msgspec
 import pytest
 
 from apimachinery.errors import StatusError, already_exists, service_unavailable
+from kubeclient.controller_runner import Controller, ControllerRunner
 from kubeclient.events import EventRecorder
-from kubeclient.executor import EXPECTATIONS_TIMEOUT_SECONDS, PlanExecutor
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import EMPTY_PLAN, Create, Delete, OutcomeEvents, Patch, Plan, collection_and_key
+from kubeclient.plan_executor import EXPECTATIONS_TIMEOUT_SECONDS, PlanExecutor
+from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Delete, OutcomeEvents, Patch, Plan, collection_and_key
 from kubeclient.rest import WatchEvent
-from kubeclient.runner import Controller, ControllerRunner
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.containers.cgroups import CgroupManager
-from kubelet.machine import MachineInfo
+from kubelet.machine_info import MachineInfo
 from kubelet.settings import KubeletSettings
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
@@ -26,7 +26,7 @@ class KubeletHarness:
         settings = KubeletSettings(
             "node-1", node_ip=("192.0.2.1",), root=directory / "kubelet", pod_log_dir=directory / "logs"
         )
-        self.agent = Agent(settings, self.api, self.runtime, self.events, self.clock, MACHINE)
+        self.agent = KubeletAgent(settings, self.api, self.runtime, self.events, self.clock, MACHINE)
         self.agent.cgroups = CgroupManager(directory / "cgroup")
 
     async def until(self, condition: Callable[[], Any], seconds: float = 60.0) -> None:

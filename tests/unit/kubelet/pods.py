@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubelet.containers.config import container_hash
-from kubelet.pod import Container, Pod, from_object
+from kubelet.pod import Container, Pod, pod_from_dict
 from kubelet.runtime_state import ContainerState, RuntimeContainer, RuntimePod, RuntimeSandbox
 
 UID = "uid-1"
@@ -28,7 +28,7 @@ def make_pod(
         return {"name": name, "image": f"{name}:1", **more, **extra.get(name, {})}
 
     inits = [build(n, **({"restartPolicy": "Always"} if n in sidecars else {})) for n in init]
-    return from_object(
+    return pod_from_dict(
         {
             "metadata": {"name": "web", "namespace": "default", "uid": UID, "generation": 1},
             "spec": {"containers": [build(n) for n in names], "initContainers": inits, "restartPolicy": policy, **spec},

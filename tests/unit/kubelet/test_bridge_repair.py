@@ -30,8 +30,8 @@ ip -brief address show cbr0
 """
 REPAIR = """
 import asyncio, pathlib, sys
-from kubelet.node.bridge import repair
-asyncio.run(repair(["10.244.0.0/24"], ["10.244.0.0/16"], pathlib.Path(sys.argv[1])))
+from kubelet.node.bridge import repair_pod_bridge
+asyncio.run(repair_pod_bridge(["10.244.0.0/24"], ["10.244.0.0/16"], pathlib.Path(sys.argv[1])))
 """
 
 

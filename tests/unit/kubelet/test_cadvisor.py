@@ -9,10 +9,10 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from kubelet.containers.cgroup_stats import InterfaceStats, read_cgroup_stats, read_network_stats
 from kubelet.containers.cgroups import CgroupManager, pod_cgroup_path
-from kubelet.machine import read_machine_info
+from kubelet.machine_info import read_machine_info
 from kubelet.runtime_state import RuntimePod, RuntimeSandbox
 from kubelet.server.cadvisor import cadvisor_metrics
-from kubelet.server.stats import StatsSample, Usage
+from kubelet.server.stats import ResourceUsageStats, StatsSample
 from kubelet.server.summary import network_stats
 from tests.unit.kubelet.pods import make_pod
 
@@ -116,7 +116,7 @@ def test_metrics_cover_dashboard_queries(tmp_path: Path, monkeypatch: pytest.Mon
     cgroups = lay_out(tmp_path, {**FIRST, "memory/{}/cgroup.procs": "7\n"}, path)
     counts = InterfaceStats(1, 2, 3, 4)
     monkeypatch.setattr("kubelet.server.cadvisor.read_network_stats", lambda process: {"eth0": (counts, counts)})
-    use = Usage("id", "app", pod.metadata.name, "ns", pod.uid, 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
+    use = ResourceUsageStats("id", "app", pod.metadata.name, "ns", pod.uid, 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
     worker: Any = SimpleNamespace(pod=pod, runtime_pod=RuntimePod(sandboxes=(RuntimeSandbox("box", True),)))
     text = cadvisor_metrics(
         StatsSample(timestamp=20.0, containers=(use,)), [worker], cgroups, "kubepods", read_machine_info()

@@ -6,16 +6,16 @@ from typing import Any
 
 import pytest
 
-from kubelet.pod import Pod, from_object
+from kubelet.pod import Pod, pod_from_dict
 from kubelet.sync.admit import active_deadline
-from kubelet.sync.pod_diff import PodDiff, compare
+from kubelet.sync.pod_diff import PodDiff, diff_pods
 from kubelet.sync.pod_setup import MAX_EVENT_INTERVAL, MountEventBackoff
 
 NOTHING = PodDiff(desired_changed=False, status_changed=False, grace_shortened=False)
 
 
 def version(status: dict[str, Any] | None = None, **metadata: Any) -> Pod:
-    return from_object({"metadata": {"name": "web", "uid": "u", **metadata}, "status": status or {}})
+    return pod_from_dict({"metadata": {"name": "web", "uid": "u", **metadata}, "status": status or {}})
 
 
 def deleted(grace: int) -> Pod:
@@ -24,14 +24,14 @@ def deleted(grace: int) -> Pod:
 
 def test_own_status_update_is_ignored() -> None:
     ours = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
-    assert compare(version(resourceVersion="1"), version(ours, resourceVersion="2")) == NOTHING
+    assert diff_pods(version(resourceVersion="1"), version(ours, resourceVersion="2")) == NOTHING
 
 
 @pytest.mark.parametrize(
     "status", [{"phase": "Failed"}, {"conditions": [{"type": "example.com/gate", "status": "True"}]}]
 )
 def test_external_status_update_is_a_change(status: dict[str, Any]) -> None:
-    assert compare(version(), version(status)) == PodDiff(
+    assert diff_pods(version(), version(status)) == PodDiff(
         desired_changed=False, status_changed=True, grace_shortened=False
     )
 
@@ -41,7 +41,7 @@ def test_external_status_update_is_a_change(status: dict[str, Any]) -> None:
     [(version(), deleted(30), True), (deleted(30), deleted(0), True), (deleted(10), deleted(30), False)],
 )
 def test_new_or_shorter_deletion_is_urgent(before: Pod, after: Pod, hurried: bool) -> None:
-    assert compare(before, after) == PodDiff(desired_changed=True, status_changed=False, grace_shortened=hurried)
+    assert diff_pods(before, after) == PodDiff(desired_changed=True, status_changed=False, grace_shortened=hurried)
 
 
 def test_repeated_errors_back_off() -> None:
@@ -67,7 +67,7 @@ def test_transient_wait_emits_event_if_prolonged() -> None:
 
 
 def test_a_deadline_counts_from_the_start() -> None:
-    pod = from_object({"metadata": {"name": "web"}, "spec": {"activeDeadlineSeconds": 20}})
+    pod = pod_from_dict({"metadata": {"name": "web"}, "spec": {"activeDeadlineSeconds": 20}})
     assert active_deadline(pod, {}) is None
     assert active_deadline(pod, {"startTime": "1970-01-01T00:01:00Z"}) == 80.0
     assert active_deadline(version(), {"startTime": "1970-01-01T00:01:00Z"}) is None

@@ -16,7 +16,7 @@ from kubelet.cri.client import CriError
 from kubelet.disk_cleanup import LOG_ROTATION_PERIOD, DiskCleaner, rotate_if_too_large
 from kubelet.runtime_state import RuntimeContainer
 from kubelet.server.logs import FOLLOW_POLL, LogOptions, has_log, read_log
-from kubelet.sync.container_gc import prune, remove_all
+from kubelet.sync.container_gc import prune_stale_containers, remove_pod_containers
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_runtime import FakeRuntime
@@ -195,10 +195,10 @@ async def ended(runtime: FakeRuntime, directory: Path, attempt: int) -> RuntimeC
 async def test_logs_are_removed_only_with_their_container(tmp_path: Path) -> None:
     runtime = FakeRuntime(ManualClock())
     present = seen(POD, *[await ended(runtime, tmp_path, attempt) for attempt in (10, 9, 1, 0)])
-    await prune(runtime, present)
+    await prune_stale_containers(runtime, present)
     assert list(runtime.made) == ["a-10", "a-9"]
     assert names(tmp_path) == sorted(files_of(10) + files_of(9))
-    await remove_all(runtime, present)
+    await remove_pod_containers(runtime, present)
     assert not runtime.made
     assert not names(tmp_path)
 
@@ -213,7 +213,7 @@ async def test_a_file_that_cannot_be_removed_does_not_keep_the_container(
         raise PermissionError(f"{path} is read-only")
 
     monkeypatch.setattr(Path, "unlink", refuse)
-    await remove_all(runtime, present)
+    await remove_pod_containers(runtime, present)
     assert not runtime.made
 
 

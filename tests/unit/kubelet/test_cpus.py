@@ -11,9 +11,15 @@ import pytest
 
 from component_base.flags import FlagError
 from component_base.rpc import CallContext
-from kubelet.devices.cpu_manager import CpuLocation, CpuTopology, SmtAlignmentError, from_flags, take_by_topology
+from kubelet.devices.cpu_manager import (
+    CpuLocation,
+    CpuTopology,
+    SmtAlignmentError,
+    cpu_topology_from_flags,
+    take_cpus_by_topology,
+)
 from kubelet.devices.device_manager import DeviceManager
-from kubelet.devices.pod_resources import PodResources
+from kubelet.devices.pod_resources import PodResourcesServer
 from kubelet.devices.topology import TopologyManager
 from skiff_pb.podresources import v1_pb2 as told
 from tests.unit.kubelet.harness import KubeletHarness
@@ -30,7 +36,7 @@ def test_cpus_are_chosen_as_upstream_does() -> None:
     assert len(CASES) == 60
     for places, free, count, response in CASES:
         cpus = {cpu: CpuLocation(*place) for cpu, place in enumerate(places)}
-        assert sorted(take_by_topology(cpus, free, count)) == response, (places, free, count)
+        assert sorted(take_cpus_by_topology(cpus, free, count)) == response, (places, free, count)
 
 
 def test_topology_and_reserved_cpus(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -41,16 +47,18 @@ def test_topology_and_reserved_cpus(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         (about / "physical_package_id").write_text("0\n")
         (about / "thread_siblings_list").write_text(f"{place.core},{place.core + 4}\n")
         (about.parent / "node0").mkdir()
-    assert from_flags("static", (), "1500m", tmp_path) == CpuTopology(EIGHT, frozenset({0, 4}))
-    assert from_flags("static", [1, 2, 7], "3", tmp_path) == CpuTopology(EIGHT, frozenset({1, 2, 7}))
-    strict = from_flags("static", [1, 2, 7], "3", tmp_path, {"strict-cpu-reservation": True, "full-pcpus-only": True})
+    assert cpu_topology_from_flags("static", (), "1500m", tmp_path) == CpuTopology(EIGHT, frozenset({0, 4}))
+    assert cpu_topology_from_flags("static", [1, 2, 7], "3", tmp_path) == CpuTopology(EIGHT, frozenset({1, 2, 7}))
+    strict = cpu_topology_from_flags(
+        "static", [1, 2, 7], "3", tmp_path, {"strict-cpu-reservation": True, "full-pcpus-only": True}
+    )
     assert (strict.shareable, strict.full_pcpus_only) == ({"0", "3", "4", "5", "6"}, True)
-    assert from_flags("static", (), "1", tmp_path / "no-topology").locations[5] == CpuLocation(0, 0, 5)
+    assert cpu_topology_from_flags("static", (), "1", tmp_path / "no-topology").locations[5] == CpuLocation(0, 0, 5)
     assert settings("--reserved-cpus=1-2,2,7", "--system-reserved=cpu=1,memory=1Gi").reserved["cpu"] == "3"
     with pytest.raises(ValueError, match="static requires reserved CPUs"):
-        from_flags("static", (), "0", tmp_path)
+        cpu_topology_from_flags("static", (), "0", tmp_path)
     with pytest.raises(ValueError, match="--reserved-cpus: this machine only has 0,1,2,3,4,5,6,7"):
-        from_flags("static", [8], "1", tmp_path)
+        cpu_topology_from_flags("static", [8], "1", tmp_path)
     with pytest.raises(FlagError, match="--reserved-cpus: "):
         settings("--reserved-cpus=1-x")
 
@@ -100,7 +108,7 @@ async def test_exclusive_cpus_are_held_until_pod_terminates(static: KubeletHarne
     assert text in static.api.status(large)["message"]
 
     use(static, static.agent.settings.cpus)
-    resources = PodResources(
+    resources = PodResourcesServer(
         static.agent.settings.root,
         static.agent.pod_workers.active_pods,
         static.agent.device_manager,

@@ -11,7 +11,7 @@ import pytest
 from cryptography import x509
 
 from apimachinery.errors import StatusError
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rng import seeded
 from kubeclient import certificate_files
 from kubeclient.certificate_request import (
@@ -86,7 +86,9 @@ def test_a_serving_request_names_the_node() -> None:
 
 def test_stored_certificate_is_used_until_expiry(tmp_path: Path) -> None:
     clock = ManualClock(NOW)
-    pair = CertificateAuthority.create("ca", clock=clock).issue("n", ips=["192.0.2.1"], usages=Usage.SERVER, days=10)
+    pair = CertificateAuthority.create("ca", clock=clock).issue(
+        "n", ips=["192.0.2.1"], usages=CertificateUsage.SERVER, days=10
+    )
     certificate_files.write(tmp_path / "x.pem", pair)
     saved = certificate_files.read(tmp_path / "x.pem", NOW)
     assert saved is not None
@@ -230,7 +232,9 @@ async def test_a_renewed_serving_certificate_that_could_not_be_written_is_not_ta
 ) -> None:
     """The server would show the old one beyond its end."""
     clock = QuickClock(NOW)
-    pair = CertificateAuthority.create("ca", clock=clock).issue("n", ips=["192.0.2.1"], usages=Usage.SERVER, days=10)
+    pair = CertificateAuthority.create("ca", clock=clock).issue(
+        "n", ips=["192.0.2.1"], usages=CertificateUsage.SERVER, days=10
+    )
     serving = ServingCertificate(KubeletSettings("n", cert_dir=tmp_path, rotate_server_certificates=True), clock)
     monkeypatch.setattr("kubelet.credentials.bootstrap.request_certificate", AsyncMock(return_value=pair))
     monkeypatch.setattr(clock, "sleep", AsyncMock(side_effect=EOFError))

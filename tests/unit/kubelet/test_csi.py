@@ -14,14 +14,14 @@ from kubeclient.contracts.volumes import CSI_NODES, CsiVolume
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import Pod
 from kubelet.volumes import mounts, usage
-from kubelet.volumes.csi import driver, records
+from kubelet.volumes.csi import driver, volume_records
 from kubelet.volumes.csi.driver import source_from_inline_volume, source_from_pv
 from kubelet.volumes.csi.mounting import ATTACH_LIMIT_TIMEOUT, REPUBLISH_PERIOD
-from kubelet.volumes.csi.records import CsiVolumeRecord
 from kubelet.volumes.csi.registry import NODE_ID_ANNOTATION, CsiNodeInfoManager, VolumeLimitUpdater
+from kubelet.volumes.csi.volume_records import CsiVolumeRecord
 from kubelet.volumes.disks import VolumeMounter
-from kubelet.volumes.payload import AttachLimitError, NotAttachedError, VolumeError
 from kubelet.volumes.persistent_volumes import ClaimedVolume, mount_claimed_volumes
+from kubelet.volumes.projected_files import AttachLimitError, VolumeError, VolumeNotAttachedError
 from kubelet.volumes.usage import VolumeStats, VolumeStatsCollector
 from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.csi import csi_pb2 as csi
@@ -218,11 +218,11 @@ async def test_a_volume_that_has_to_be_attached_waits_for_it(make: Make) -> None
     await bench.register()
     source = source_from_pv("pv", volume(), read_only=True)
     name = CsiVolume(NAME, "v1").attachment_name("n")
-    with pytest.raises(NotAttachedError, match=f"volume v1 has GET error for volume attachment {name}: "):
+    with pytest.raises(VolumeNotAttachedError, match=f"volume v1 has GET error for volume attachment {name}: "):
         await bench.volumes.mount_volume(pod(), source)
     path = f"/apis/storage.k8s.io/v1/volumeattachments/{name}"
     bench.api.put(path, {"metadata": {"name": name}, "status": {"attached": False}})
-    with pytest.raises(NotAttachedError, match="volume v1 is not attached"):
+    with pytest.raises(VolumeNotAttachedError, match="volume v1 is not attached"):
         await bench.volumes.mount_volume(pod(), source)
     status = {"attached": True, "attachmentMetadata": {"device": "/dev/x"}}
     bench.api.put(path, {"metadata": {"name": name}, "status": status})
@@ -266,7 +266,7 @@ async def test_a_pod_leaves_a_node_that_stays_full(make: Make, zone: str, count:
     }
     bench.api.put(path, {"metadata": {"name": "a"}, "status": failed_status})
     source = source_from_pv("pv", volume(), read_only=False)
-    with pytest.raises(NotAttachedError):
+    with pytest.raises(VolumeNotAttachedError):
         await bench.volumes.mount_volume(pod(), source)
     bench.clock.advance(ATTACH_LIMIT_TIMEOUT)
     bench.driver.most, bench.driver.topology = 4, {"zone": zone}
@@ -375,15 +375,20 @@ async def test_half_of_a_record_is_not_read(make: Make) -> None:
     staged = CsiVolumeRecord(NAME, "v1", "", str(bench.root / "plugins/kubernetes.io/csi/volumeDevices/staging/pv"))
     with pytest.MonkeyPatch.context() as full_disk:
         full_disk.setattr(Path, "replace", lambda *_: None)
-        records.write_staging_record(staged)
-    assert records.load_orphaned(bench.root, {}) == {}
-    records.write_staging_record(staged)
-    assert records.load_orphaned(bench.root, {}) == {staged.staging: staged}
-    damaged = bench.root / "pods/u/volumes" / records.PLUGIN_DIR / "v" / records.RECORD_FILE  # as by a power cut
+        volume_records.write_staging_record(staged)
+    assert volume_records.load_orphaned_staged_volumes(bench.root, {}) == {}
+    volume_records.write_staging_record(staged)
+    assert volume_records.load_orphaned_staged_volumes(bench.root, {}) == {staged.staging: staged}
+    damaged = (
+        bench.root / "pods/u/volumes" / volume_records.PLUGIN_DIR / "v" / volume_records.RECORD_FILE
+    )  # as by a power cut
     for file in (damaged, Path(f"{staged.staging}.json")):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(b"")
-    assert (records.load_published(bench.root), records.load_orphaned(bench.root, {})) == ({}, {})
+    assert (
+        volume_records.load_published_volumes(bench.root),
+        volume_records.load_orphaned_staged_volumes(bench.root, {}),
+    ) == ({}, {})
 
 
 async def test_a_block_volume_is_a_device(make: Make) -> None:

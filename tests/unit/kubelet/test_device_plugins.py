@@ -20,8 +20,8 @@ from component_base.rpc import RpcError
 from kubelet.devices.cpu_manager import CpuTopology
 from kubelet.devices.device_manager import CHECKPOINT_FILE, DeviceManager
 from kubelet.devices.dra_manager import DraDriverRegistry, DraManager, PreparedClaim, PreparedDevice
-from kubelet.devices.plugins import DeviceError, TopologyError
-from kubelet.devices.pod_resources import SERVICES, PodResources
+from kubelet.devices.plugins import DeviceError, TopologyAffinityError
+from kubelet.devices.pod_resources import SERVICES, PodResourcesServer
 from kubelet.devices.topology import TopologyManager
 from kubelet.pod import Pod, Resources
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
@@ -130,7 +130,7 @@ async def test_topology_aligned_devices(bench: DevicePluginHarness, by_pod: bool
     large = user("q", 2)
     await bench.devices.allocate(large)
     assert bench.ids(large) == ["2", "3"]
-    with pytest.raises(TopologyError, match="Resources cannot be allocated with Topology locality"):
+    with pytest.raises(TopologyAffinityError, match="Resources cannot be allocated with Topology locality"):
         await bench.devices.allocate(user("r", 2))
 
 
@@ -289,7 +289,7 @@ async def test_pod_resources_api_lists_devices(bench: DevicePluginHarness, tmp_p
     claims = DraManager(tmp_path, FakeApi(), DraDriverRegistry(FakeApi(), "n", SystemClock(), lambda: None))
     prepared = "claim:c", PreparedClaim("c", "default", "u", []), [PreparedDevice([], ["x=1"], "x.dev", "n", "d")]
     claims.container_claims = lambda *_: iter([prepared])  # type: ignore[method-assign]
-    server = asyncio.create_task(PodResources(tmp_path, lambda: [pod], bench.devices, claims).run())
+    server = asyncio.create_task(PodResourcesServer(tmp_path, lambda: [pod], bench.devices, claims).run())
     await bench.until(lambda: (tmp_path / "pod-resources/kubelet.sock").exists())
     channel = Http2Channel(f"unix://{tmp_path}/pod-resources/kubelet.sock")
 

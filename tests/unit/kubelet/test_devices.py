@@ -21,9 +21,9 @@ from kubelet.devices.dra_manager import (
     CHECKPOINT_FILE,
     DRIVER_GRACE_SECONDS,
     SERVICES,
-    ClaimError,
     DraDriverRegistry,
     DraManager,
+    ResourceClaimError,
 )
 from kubelet.devices.health import SERVICES as HEALTH
 from kubelet.pod import Pod
@@ -183,7 +183,7 @@ async def test_the_last_pod_gives_the_devices_back(bench: DraHarness) -> None:
     await bench.claims.release("uid-p")
     assert bench.driver.prepared == {"c"}
     bench.driver.refusal = "busy"
-    with pytest.raises(ClaimError, match="NodeUnprepareResources failed for ResourceClaim c: busy"):
+    with pytest.raises(ResourceClaimError, match="NodeUnprepareResources failed for ResourceClaim c: busy"):
         await bench.claims.release("uid-q")
     bench.driver.refusal = ""
     await bench.restarted().release_orphaned(["uid-other"])
@@ -208,7 +208,7 @@ async def test_a_driver_that_is_gone_keeps_no_others_devices(bench: DraHarness) 
         bench.allocate(f"c{number}", f"p{number}")
         await bench.claims.prepare(user(f"p{number}", claim=f"c{number}"))
     bench.claims._checkpoint.entries["default", "c3"].drivers = ["gone.dev"]
-    with pytest.raises(ClaimError, match=r"DRA driver gone\.dev is not registered"):
+    with pytest.raises(ResourceClaimError, match=r"DRA driver gone\.dev is not registered"):
         await bench.claims.release_orphaned([])
     assert bench.driver.prepared == {"c3"}
 
@@ -226,7 +226,7 @@ async def test_devices_being_released_are_prepared_again(bench: DraHarness) -> N
     await bench.claims.prepare(user("p"))
     releasing = asyncio.ensure_future(bench.claims.release("uid-p"))
     await asyncio.sleep(0)
-    with pytest.raises(ClaimError, match="still being unprepared"):
+    with pytest.raises(ResourceClaimError, match="still being unprepared"):
         await bench.claims.prepare(user("q"))
     await releasing
     await bench.claims.prepare(user("q"))
@@ -241,14 +241,14 @@ async def test_corrupt_checkpoint_does_not_block_termination(bench: DraHarness) 
 async def test_device_preparation_errors(bench: DraHarness) -> None:
     assert "none of services supported" in bench.register("v7.DRAPlugin")
     bench.allocate("c", "p")
-    with pytest.raises(ClaimError, match=r"DRA driver x\.dev is not registered"):
+    with pytest.raises(ResourceClaimError, match=r"DRA driver x\.dev is not registered"):
         await bench.claims.prepare(user("p"))
     bench.register("v1beta1.DRAPlugin")
     bench.driver.refusal = "no more"
-    with pytest.raises(ClaimError, match="NodePrepareResources failed for ResourceClaim c: no more"):
+    with pytest.raises(ResourceClaimError, match="NodePrepareResources failed for ResourceClaim c: no more"):
         await bench.claims.prepare(user("p"))
     bench.allocate("c", "p", uid="another")
-    with pytest.raises(ClaimError, match="different UID uid-c still exists"):
+    with pytest.raises(ResourceClaimError, match="different UID uid-c still exists"):
         await bench.claims.prepare(user("p"))
 
 

@@ -16,7 +16,7 @@ from msgspec import structs
 from component_base import mount_table
 from kubelet.pod import Pod
 from kubelet.volumes import disks, mounts
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.pods import make_pod

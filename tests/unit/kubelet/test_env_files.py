@@ -10,7 +10,7 @@ import pytest
 
 from kubelet.containers.env import EnvFileError, read_env_file_variable
 from kubelet.volumes.mounts import read_file
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 from tests.unit.kubelet.harness import KubeletHarness
 
 FILE = """# made by init

@@ -10,8 +10,8 @@ from component_base.clock import SystemClock
 from component_base.rpc import Code
 from kubelet.volumes.csi.driver import source_from_pv
 from kubelet.volumes.expansion import NODE_EXPANSION_NOT_REQUIRED, VolumeExpander
-from kubelet.volumes.payload import VolumeError
 from kubelet.volumes.persistent_volumes import ClaimedVolume
+from kubelet.volumes.projected_files import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 from tests.unit.kubelet.csi_harness import Make, pod, volume
 from tests.unit.kubelet.fake_api import RecordedEvents

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import msgspec
 import pytest
 
-from component_base.listeners import find_listening_process
+from component_base.port_owners import find_listening_process
 from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, PREFIX
 from kubelet.node.host_ports import RESTART_SECONDS, HostPortChecker
 from kubelet.pod import Pod

@@ -12,10 +12,10 @@ import httpx
 import pytest
 
 from component_base.clock import SystemClock
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rpc import Code
 from kubeclient.kubeconfig import build_kubeconfig
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.cri.client import CriError
 from kubelet.server.middleware import LazyApiApp
 from kubelet.server.stats import StatsProvider
@@ -29,20 +29,20 @@ from tests.unit.kubelet.harness import MACHINE, KubeletHarness
 
 
 @pytest.fixture
-def agent(tmp_path: Path) -> Agent:
+def agent(tmp_path: Path) -> KubeletAgent:
     clock = ManualClock(1_800_000_000.0)
     settings = KubeletSettings("node-1", node_ip=("192.0.2.1",), root=tmp_path / "kubelet", node_logs=tmp_path)
-    return Agent(settings, FakeApi(), FakeRuntime(clock), RecordedEvents(), clock, MACHINE)
+    return KubeletAgent(settings, FakeApi(), FakeRuntime(clock), RecordedEvents(), clock, MACHINE)
 
 
-async def send_request(agent: Agent, path: str, method: str = "GET") -> httpx.Response:
+async def send_request(agent: KubeletAgent, path: str, method: str = "GET") -> httpx.Response:
     stats = StatsProvider(agent)
     transport = httpx.ASGITransport(LazyApiApp(agent, stats))
     async with httpx.AsyncClient(transport=transport, base_url="http://x") as client:
         return await client.request(method, path)
 
 
-async def test_the_nodes_log_files_are_shown(agent: Agent, tmp_path: Path) -> None:
+async def test_the_nodes_log_files_are_shown(agent: KubeletAgent, tmp_path: Path) -> None:
     (tmp_path / "boot.log").write_text("it began")
     assert '<a href="boot.log">boot.log</a>' in (await send_request(agent, "/logs/")).text
     assert (await send_request(agent, "/logs/boot.log")).text == "it began"
@@ -59,20 +59,20 @@ async def test_the_nodes_log_files_are_shown(agent: Agent, tmp_path: Path) -> No
         ("GET", "/docs", 404, "404 page not found\n"),
     ],
 )
-async def test_errors_are_plain_text(agent: Agent, method: str, path: str, code: int, text: str) -> None:
+async def test_errors_are_plain_text(agent: KubeletAgent, method: str, path: str, code: int, text: str) -> None:
     response = await send_request(agent, path, method)
     assert (response.status_code, response.text) == (code, text)
     assert response.headers["content-type"].startswith("text/plain")
 
 
-async def test_configz_matches_upstream(agent: Agent) -> None:
+async def test_configz_matches_upstream(agent: KubeletAgent) -> None:
     """Upstream's own tests read them."""
     shown = (await send_request(agent, "/configz")).json()["kubeletconfig"]
     assert (shown["kind"], shown["maxPods"], shown["nodeStatusUpdateFrequency"]) == ("KubeletConfiguration", 110, "10s")
     assert shown["podLogsDir"] == "/var/log/pods"
 
 
-async def test_trailing_slash_is_ignored(agent: Agent) -> None:
+async def test_trailing_slash_is_ignored(agent: KubeletAgent) -> None:
     assert (await send_request(agent, "/pods/")).json()["kind"] == "PodList"
 
 
@@ -129,10 +129,10 @@ async def test_metrics_cover_dashboard_queries(bench: KubeletHarness) -> None:
     )
 
 
-async def test_certificate_expiry_metrics(agent: Agent, tmp_path: Path) -> None:
+async def test_certificate_expiry_metrics(agent: KubeletAgent, tmp_path: Path) -> None:
     """Control plane nodes have theirs from `skiff`, in other files than workers."""
     ca = CertificateAuthority.create("ca", days=30, clock=agent.clock)
-    pair = ca.issue("node", usages=Usage.SERVER | Usage.CLIENT, days=10)
+    pair = ca.issue("node", usages=CertificateUsage.SERVER | CertificateUsage.CLIENT, days=10)
     pair.write(tmp_path / "a.crt", tmp_path / "a.key")
     user = {"client-certificate": str(tmp_path / "a.crt"), "client-key": str(tmp_path / "a.key")}
     (tmp_path / "conf").write_text(json.dumps(build_kubeconfig({"server": "https://192.0.2.1"}, user, "x")))
@@ -143,7 +143,7 @@ async def test_certificate_expiry_metrics(agent: Agent, tmp_path: Path) -> None:
         assert float(left) == pytest.approx(10 * 86400, rel=0.01)
 
 
-async def test_concurrent_requests_share_measurement(agent: Agent, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_requests_share_measurement(agent: KubeletAgent, monkeypatch: pytest.MonkeyPatch) -> None:
     begun, may_end = [0], asyncio.Event()
 
     async def slowly() -> list[cri.ContainerStats]:
@@ -170,7 +170,7 @@ async def test_concurrent_requests_share_measurement(agent: Agent, monkeypatch: 
     assert begun == [3]
 
 
-async def test_the_kubelet_and_its_runtime_are_measured(agent: Agent, tmp_path: Path) -> None:
+async def test_the_kubelet_and_its_runtime_are_measured(agent: KubeletAgent, tmp_path: Path) -> None:
     runtime = str(tmp_path / "cri.sock")
     async with await asyncio.start_unix_server(lambda _, writer: writer.close(), runtime):
         agent.clock, agent.settings = (

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from kubelet.pod import ExecAction, HTTPGetAction, LifecycleHandler, Probe
 from kubelet.prober.probes import ProbeOutcome, ProbeTarget, check_http
 from kubelet.prober.workers import ProbeManager
-from kubelet.sync.stop import HookError, PodStopper
+from kubelet.sync.stop import LifecycleHookError, PodStopper
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
@@ -150,7 +150,7 @@ async def test_hook_reports_command_failure() -> None:
     pod, clock = make_pod("a"), ManualClock(0.0)
     stopper = PodStopper(FakeRuntime(clock, exec_code=3), RecordedEvents(), clock)
     handler = LifecycleHandler(exec=ExecAction(command=["say", "no"]))
-    with pytest.raises(HookError) as raised:
+    with pytest.raises(LifecycleHookError) as raised:
         await stopper.run_hook(pod, pod.spec.containers[0], handler, "a-0", "127.0.0.1")
     assert str(raised.value) == (
         f'Exec lifecycle hook ([say no]) for Container "a" in Pod "{pod.full_name}" failed - '
@@ -163,7 +163,7 @@ async def test_http_hook_accepts_any_status(server: Server) -> None:
     await hook(server, events, path="/nowhere")
     assert "User-Agent: kube-lifecycle/" in server.heads[0]
     assert not events.seen
-    with pytest.raises(HookError, match="connection refused"):
+    with pytest.raises(LifecycleHookError, match="connection refused"):
         await hook(server, events, host="127.0.0.2")
 
 
@@ -188,7 +188,9 @@ async def test_a_hook_for_https_reaches_a_server_without_it() -> None:
 
 async def test_a_server_that_wants_a_certificate_fails_the_probe(tmp_path: Path) -> None:
     """With TLS 1.3 it says so after the handshake. An error would end the probe's task for good."""
-    CertificateAuthority.create("ca").issue("pod", usages=Usage.SERVER).write(tmp_path / "crt", tmp_path / "key")
+    CertificateAuthority.create("ca").issue("pod", usages=CertificateUsage.SERVER).write(
+        tmp_path / "crt", tmp_path / "key"
+    )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "crt", tmp_path / "key")
     context.verify_mode = ssl.CERT_REQUIRED

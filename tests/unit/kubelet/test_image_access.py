@@ -14,7 +14,7 @@ from component_base.rpc import Code
 from kubelet.config_object_cache import FetchedSecret
 from kubelet.cri.client import CriError
 from kubelet.images.credentials import DOCKER_CONFIG, matching_credentials
-from kubelet.images.pull import ImagePuller, LaunchError
+from kubelet.images.pull import ContainerStartError, ImagePuller
 from kubelet.images.pull_manager import ImagePullManager
 from kubelet.images.pull_records import (
     ALWAYS,
@@ -22,12 +22,12 @@ from kubelet.images.pull_records import (
     NEVER,
     NEVER_ALLOWLISTED,
     NEVER_PRELOADED,
+    CredentialVerificationPolicy,
     ImagePullCredentials,
     PullRecords,
     PullSecretRef,
-    VerificationPolicy,
+    image_repository,
     matching_secret,
-    repository,
 )
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
@@ -68,7 +68,7 @@ class Node:
         self.restart(policy)
 
     def restart(self, policy: str = NEVER_PRELOADED) -> None:
-        self.access = ImagePullManager(PullRecords(self.directory), VerificationPolicy(policy), self.clock)
+        self.access = ImagePullManager(PullRecords(self.directory), CredentialVerificationPolicy(policy), self.clock)
         own = Mock(lookup=AsyncMock(return_value=[]))
         self.puller = ImagePuller(self.runtime, self.access, self.events, self.clock, own, max_parallel_pulls=1)
 
@@ -82,7 +82,7 @@ class Node:
         self.puller.forget(pod.uid)
         try:
             await self.puller.ensure_image(pod, pod.spec.containers[0], ask, None)
-        except LaunchError as error:
+        except ContainerStartError as error:
             return error.reason
         return ""
 
@@ -214,20 +214,20 @@ def test_the_number_of_secrets_learned_is_bounded() -> None:
 
 
 def test_the_allowlist() -> None:
-    chosen = VerificationPolicy(NEVER_ALLOWLISTED, ("localhost:5000/base", "registry.example.com/open/*"))
+    chosen = CredentialVerificationPolicy(NEVER_ALLOWLISTED, ("localhost:5000/base", "registry.example.com/open/*"))
     images = ("localhost:5000/base:2", "localhost:5000/base2", "registry.example.com/open/a/b@sha256:" + "0" * 64, "x")
     assert [chosen.requires_verification(image, pulled_by_us=False) for image in images] == [False, True, False, True]
     for pattern in ("a:1", "a*", "*", "/*", " a", "a/*/b"):
         with pytest.raises(ValueError, match="--preloaded-images-verification-allowlist"):
-            VerificationPolicy(NEVER_ALLOWLISTED, (pattern,))
+            CredentialVerificationPolicy(NEVER_ALLOWLISTED, (pattern,))
     with pytest.raises(ValueError, match="needs --image-pull-credentials-verification-policy"):
-        VerificationPolicy(NEVER_PRELOADED, ("a",))
+        CredentialVerificationPolicy(NEVER_PRELOADED, ("a",))
 
 
 def test_names_without_tag_and_digest() -> None:
     digest = "@sha256:" + "0" * 64
     names = ("busybox", "busybox:1.36", f"busybox{digest}", f"h:5000/a/b:1{digest}", "h:5000/a")
-    assert [repository(name) for name in names] == ["busybox", "busybox", "busybox", "h:5000/a/b", "h:5000/a"]
+    assert [image_repository(name) for name in names] == ["busybox", "busybox", "busybox", "h:5000/a/b", "h:5000/a"]
 
 
 async def test_a_long_pull_reports_progress_at_growing_intervals(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from kubelet.images.credential_providers import NodeCredentials, from_flags
+from kubelet.images.credential_providers import NodeRegistryCredentials, load_credential_providers
 from kubelet.images.credentials import matches_image
 from kubelet.images.pull_records import ServiceAccountRef
 from kubelet.pod import Pod
@@ -41,8 +41,8 @@ class Node:
         one = {"defaultCacheDuration": "1h", "env": [{"name": "ANSWER", "value": "answer"}], **one}
         config = {"apiVersion": "kubelet.config.k8s.io/v1", "kind": "CredentialProviderConfig", "providers": [one]}
         (self.directory / "config.yaml").write_text(json.dumps(config))
-        configured = from_flags(str(self.directory / "config.yaml"), str(self.directory))
-        self.own = NodeCredentials(self.directory, configured, self.api, self.clock)
+        configured = load_credential_providers(str(self.directory / "config.yaml"), str(self.directory))
+        self.own = NodeRegistryCredentials(self.directory, configured, self.api, self.clock)
 
     async def passwords(self, image: str = IMAGE, pod: Pod | None = None) -> list[str]:
         self.found = await self.own.lookup(image, pod or make_pod("a"))
@@ -129,7 +129,7 @@ def test_invalid_configuration_is_rejected(node: Node, change: dict[str, Any], w
     with pytest.raises(ValueError, match=f"^--image-credential-provider-config: .*config.yaml: .*{why}"):
         node.configure(**change)
     with pytest.raises(ValueError, match="--image-credential-provider-bin-dir must be set together"):
-        from_flags("", str(node.directory))
+        load_credential_providers("", str(node.directory))
 
 
 def test_servers_cover_images_as_upstreams_do() -> None:

@@ -10,8 +10,8 @@ import pytest
 
 from kubeclient.contracts import local_path_volumes
 from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
+from kubelet.volumes.local_path_store import REPLACED, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
-from kubelet.volumes.standard import REPLACED, StandardVolumes
 from tests.quick_clock import QuickClock
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.test_volumes import Unmounted
@@ -26,7 +26,7 @@ class ProvisionerHarness:
         self.api, self.clock = FakeApi(), QuickClock()
         self.api.put(NODE, {"metadata": {"name": "n"}})
         self.used: set[str] = set()
-        self.volumes = StandardVolumes(root / "node-folders")
+        self.volumes = LocalPathVolumeStore(root / "node-folders")
         self.directories = LocalProvisioner(
             self.volumes, "n", self.api, self.clock, Unmounted(), self.used.__contains__
         )
@@ -91,7 +91,7 @@ async def test_a_deleted_volume_returns_with_its_persistent_volume(bench: Provis
 async def test_deleted_volumes_are_kept_unless_the_disk_is_low(
     bench: ProvisionerHarness, is_disk_low: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kubelet.volumes.standard.MIN_FREE_FRACTION", float(is_disk_low))
+    monkeypatch.setattr("kubelet.volumes.local_path_store.MIN_FREE_FRACTION", float(is_disk_low))
     year = 365 * 86_400
     expired = bench.volumes.trash_path("pvc-2", REPLACED, bench.clock.now())
     bench.clock.advance(year)

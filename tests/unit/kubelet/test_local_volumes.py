@@ -9,11 +9,11 @@ import pytest
 
 from component_base import mounting
 from component_base.safe_paths import disk_usage, remove_tree
-from kubelet.containers.config_inputs import ConfigError
+from kubelet.containers.config_inputs import ContainerConfigError
 from kubelet.node import eviction_policy
 from kubelet.pod import Pod
 from kubelet.volumes import mounts
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_manager import VolumeManager
 from tests.fake_nas import fake_nas
 from tests.unit.kubelet.pods import make_pod
@@ -64,7 +64,7 @@ async def test_no_container_starts_until_a_lost_disk_is_back(kind: str, tmp_path
     manager = volumes(tmp_path, data, kind, mounts, **{kind: {"path": str(data), "type": "Directory"}})
     mounting.unmount(str(await start(manager, pod())))
     mounting.unmount(str(data.parent))
-    with pytest.raises(ConfigError, match="not available"):
+    with pytest.raises(ContainerConfigError, match="not available"):
         await manager.verify(pod(), pod().spec.containers[0])
     mount_disk(data.parent)
     assert (await start(manager, pod()) / "file").read_text() == "kept"
@@ -108,7 +108,7 @@ async def test_an_unresponsive_volume_is_reported_and_its_pod_can_be_deleted(
             await start(manager, pod())
             pause(True)
             monkeypatch.setattr("component_base.isolated_io.PROBE_SECONDS", 0.05)
-            with pytest.raises(ConfigError, match="is not responding"):
+            with pytest.raises(ContainerConfigError, match="is not responding"):
                 await start(manager, pod())
             await manager.tear_down(pod().uid)
     assert not manager.pod_uids_on_disk()

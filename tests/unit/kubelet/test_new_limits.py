@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from kubelet.containers.cgroups import CgroupManager
-from kubelet.sync.resize import Resizer
+from kubelet.sync.resize import InPlacePodResizer
 from tests.unit.kubelet.harness import KubeletHarness
 
 
@@ -105,7 +105,7 @@ async def test_a_pod_resized_while_no_kubelet_ran_gets_its_resources(bench: Kube
     path = bench.pod("a", resources={"limits": {"memory": "1Mi"}})
     await bench.until(lambda: bench.phase(path) == "Running")
     (worker,) = bench.agent.pod_workers.workers.values()
-    resizer = Resizer(bench.agent)  # that of the next kubelet
+    resizer = InPlacePodResizer(bench.agent)  # that of the next kubelet
     assert await resizer.resize(worker.pod, worker.runtime_pod)
     assert bench.runtime.calls[-1] == f"update a-0 {1 << 20}"
     assert not await resizer.resize(worker.pod, worker.runtime_pod)

@@ -12,9 +12,9 @@ import pytest
 
 from apimachinery.errors import StatusError
 from component_base.tasks import spawn
-from kubelet.agent import Agent
+from kubelet.agent import KubeletAgent
 from kubelet.eviction_thresholds import EvictionSettings
-from kubelet.machine import FilesystemStats, MachineInfo, read_machine_info
+from kubelet.machine_info import FilesystemStats, MachineInfo, read_machine_info
 from kubelet.node import network, node_object
 from kubelet.node.lease import LEASES_PATH, NodeLease
 from kubelet.node.node_object import NodeStatusInputs, comparable_status, node_status, status_patch, transition_reasons
@@ -179,7 +179,7 @@ class NodeHarness:
         settings = KubeletSettings(
             "node-1", node_ip=("192.0.2.1",), root=directory, node_status_update_frequency=10.0, cni_conf_dir=directory
         )
-        agent = Agent(settings, self.api, self.runtime, self.events, self.clock, MACHINE)
+        agent = KubeletAgent(settings, self.api, self.runtime, self.events, self.clock, MACHINE)
         self.state = agent.state
         self.ready = 0
         agent.pod_workers.wake_all = self._network_ready  # type: ignore[method-assign]

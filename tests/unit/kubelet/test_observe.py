@@ -9,7 +9,7 @@ from kubelet.containers import config as labels
 from kubelet.cri.runtime_status import get_runtime_pod
 from kubelet.runtime_state import ContainerState
 from kubelet.sync.admit import PodFailure, rejected_status
-from kubelet.sync.conditions import StatusInputs
+from kubelet.sync.conditions import PodStatusInputs
 from kubelet.sync.status import generate_status
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
@@ -113,7 +113,7 @@ async def test_status_reports_container_user() -> None:
     user = {"linux": {"uid": 1000, "gid": 1000, "supplemental_groups": [1000, 50000]}}
     reported = cri.ContainerStatus(id="c", state=cri.CONTAINER_RUNNING, metadata={"name": "a"}, user=user)
     runtime: Any = OneContainer(reported)
-    result = generate_status(StatusInputs(make_pod("a"), await get_runtime_pod(runtime, "u"), 0.0, "BestEffort"))
+    result = generate_status(PodStatusInputs(make_pod("a"), await get_runtime_pod(runtime, "u"), 0.0, "BestEffort"))
     shown = {"uid": 1000, "gid": 1000, "supplementalGroups": [1000, 50000]}
     assert result["containerStatuses"][0]["user"] == {"linux": shown}
 

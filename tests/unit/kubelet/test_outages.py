@@ -16,11 +16,11 @@ import pytest
 from apimachinery.errors import StatusError
 from kubelet.devices.health import HEALTH_TIMEOUT
 from kubelet.images.credentials import DOCKER_CONFIG
-from kubelet.pod import from_object
+from kubelet.pod import pod_from_dict
 from kubelet.sync.status_publisher import MAX_DELAY, StatusPublisher
 from kubelet.volumes.csi.driver import source_from_pv
 from kubelet.volumes.csi.mounting import REPUBLISH_PERIOD
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 from tests.csi_driver import NAME
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.csi_harness import DRIVERS, Make, pod, volume
@@ -34,7 +34,7 @@ async def test_failed_status_is_retried_without_blocking_deletion(code: int, mon
     """Webhooks and admission policies reject with these codes, and somebody may correct them."""
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
-    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    publisher = StatusPublisher(api, clock, pod_from_dict(api.objects[path]))
     monkeypatch.setattr(api, "patch", AsyncMock(side_effect=StatusError(code, "Invalid", "a policy denies it")))
     for phase in ("Pending", "Running"):
         publisher.publish({"phase": phase, "podIP": "10.0.0.1"})
@@ -149,7 +149,7 @@ async def test_transient_forbidden_is_not_pod_deletion(
 ) -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
-    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    publisher = StatusPublisher(api, clock, pod_from_dict(api.objects[path]))
     for verb in ("patch", "get"):
         monkeypatch.setattr(api, verb, AsyncMock(side_effect=StatusError(403, "Forbidden", "an authorizer denies it")))
     publisher.publish({"phase": "Running"})

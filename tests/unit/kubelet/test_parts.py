@@ -17,7 +17,7 @@ from component_base.tasks import spawn
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.dns import ResolvConf, host_name_and_domain, hosts_file, parse_resolv_conf, pod_dns_config
 from kubelet.disk_cleanup import prune_rotated_logs, rotate_if_too_large
-from kubelet.pod import from_object
+from kubelet.pod import pod_from_dict
 from kubelet.sync.container_gc import stale_containers, stale_sandboxes
 from kubelet.sync.status_publisher import MIN_OVERWRITE_INTERVAL, StatusPublisher, status_patch
 from kubelet.sync.stop import grace_period
@@ -96,7 +96,7 @@ def test_status_patch_has_changed_and_owned_fields() -> None:
 async def test_the_newest_status_is_sent_and_a_pod_that_is_gone_is_left_alone() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
-    pod = from_object({"metadata": {"name": "web", "namespace": "default", "uid": "uid-web"}})
+    pod = pod_from_dict({"metadata": {"name": "web", "namespace": "default", "uid": "uid-web"}})
     publisher = StatusPublisher(api, clock, pod)
     for phase in ("Pending", "Running"):
         publisher.publish({"phase": phase})
@@ -119,20 +119,20 @@ def test_cleared_condition_fields_are_removed() -> None:
 async def test_external_condition_edits_are_overwritten() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
-    pod = from_object(api.objects[path])
+    pod = pod_from_dict(api.objects[path])
     publisher = StatusPublisher(api, clock, pod)
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}
     publisher.publish({"phase": "Running", "conditions": [ready]})
     publisher.on_pod_update(pod)  # the watch lags behind our own writes
     await publisher.flush()
     patches = api.calls.count(("PATCH", f"{path}/status"))
-    publisher.on_pod_update(from_object(api.objects[path]))
+    publisher.on_pod_update(pod_from_dict(api.objects[path]))
     await publisher.flush()
     assert api.calls.count(("PATCH", f"{path}/status")) == patches, "our own write is no news"
 
     lost = {"type": "Ready", "status": "False", "reason": "NodeNotReady"}
     await api.patch(f"{path}/status", {"status": {"conditions": [lost]}})
-    publisher.on_pod_update(from_object(api.objects[path]))
+    publisher.on_pod_update(pod_from_dict(api.objects[path]))
     await publisher.flush()
     assert api.condition(path, "Ready") == "True"
     assert "reason" not in api.status(path)["conditions"][0]
@@ -143,11 +143,11 @@ async def test_external_edits_are_overwritten_after_restart() -> None:
     path = api.pod("web", {"containers": []})
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     await api.patch(f"{path}/status", {"status": status})
-    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    publisher = StatusPublisher(api, clock, pod_from_dict(api.objects[path]))
     publisher.publish(status)  # as the one before it has written it
     await publisher.flush()
     await api.patch(f"{path}/status", {"status": {"conditions": [{"type": "Ready", "status": "False"}]}})
-    publisher.on_pod_update(from_object(api.objects[path]))
+    publisher.on_pod_update(pod_from_dict(api.objects[path]))
     await publisher.flush()
     assert api.condition(path, "Ready") == "True"
 
@@ -155,7 +155,7 @@ async def test_external_edits_are_overwritten_after_restart() -> None:
 async def test_status_conflict_causes_no_write_loop() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
-    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    publisher = StatusPublisher(api, clock, pod_from_dict(api.objects[path]))
     publisher.publish({"phase": "Running"})
     await publisher.flush()
 
@@ -163,7 +163,7 @@ async def test_status_conflict_causes_no_write_loop() -> None:
         async for _ in api.watch("/api/v1/pods", {}):
             if api.status(path)["phase"] == "Running":
                 await api.patch(path, {"status": {"phase": "Failed"}})
-            publisher.on_pod_update(from_object(api.objects[path]))
+            publisher.on_pod_update(pod_from_dict(api.objects[path]))
 
     task = spawn(insist(), "other program")
     for expected in (2, 3, 4):  # the first is what has been published
@@ -177,14 +177,14 @@ async def test_racing_status_write_is_overwritten() -> None:
     """As on a node that was cut off: its patch arrives before its watch is back."""
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
-    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    publisher = StatusPublisher(api, clock, pod_from_dict(api.objects[path]))
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     publisher.publish(status)
     await publisher.flush()
     await api.patch(f"{path}/status", {"status": {"conditions": [{"type": "Ready", "status": "False"}]}})
     publisher.publish({**status, "containerStatuses": [{"name": "a", "restartCount": 1}]})
     await publisher.flush()
-    publisher.on_pod_update(from_object(api.objects[path]))
+    publisher.on_pod_update(pod_from_dict(api.objects[path]))
     await publisher.flush()
     assert api.condition(path, "Ready") == "True"
 
@@ -192,14 +192,14 @@ async def test_racing_status_write_is_overwritten() -> None:
 async def test_status_with_lost_response_is_reverted(monkeypatch: pytest.MonkeyPatch) -> None:
     api, clock = FakeApi(), ManualClock()
     path, patch = api.pod("web", {"containers": []}), api.patch
-    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    publisher = StatusPublisher(api, clock, pod_from_dict(api.objects[path]))
     ready, unready = ({"conditions": [{"type": "Ready", "status": output}]} for output in ("True", "False"))
     publisher.publish(ready)
     await publisher.flush()
 
     async def without_answer(path: str, body: Obj) -> Obj:
         monkeypatch.undo()
-        publisher.on_pod_update(from_object(await patch(path, body)))
+        publisher.on_pod_update(pod_from_dict(await patch(path, body)))
         publisher.publish(ready)
         raise ConnectionResetError
 
@@ -214,15 +214,15 @@ async def test_status_with_lost_response_is_reverted(monkeypatch: pytest.MonkeyP
 async def test_an_old_status_from_a_backup_is_written_over() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
-    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    publisher = StatusPublisher(api, clock, pod_from_dict(api.objects[path]))
     publisher.publish({"phase": "Running", "podIP": "10.0.0.1"})
     await publisher.flush()
     saved = copy.deepcopy(api.objects[path])
     publisher.publish({"phase": "Running", "podIP": "10.0.0.2"})
     await publisher.flush()
-    publisher.on_pod_update(from_object(api.objects[path]))
+    publisher.on_pod_update(pod_from_dict(api.objects[path]))
     api.objects[path] = saved
-    publisher.on_pod_update(from_object(saved))
+    publisher.on_pod_update(pod_from_dict(saved))
     await publisher.flush()
     assert api.status(path)["podIP"] == "10.0.0.2"
 

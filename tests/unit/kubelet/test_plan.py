@@ -7,7 +7,7 @@ import pytest
 from kubelet.backoff import Backoff
 from kubelet.pod import Pod
 from kubelet.runtime_state import ProbeResults, RuntimePod
-from kubelet.sync.plan import ContainerToStart, PodActions, backoff_key, compute_pod_actions
+from kubelet.sync.pod_actions import ContainerToStart, PodActions, backoff_key, compute_pod_actions
 from tests.unit.kubelet.pods import created, exited, make_pod, running, sandbox, seen, unknown
 
 RULE = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [42]}}

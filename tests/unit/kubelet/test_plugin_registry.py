@@ -10,7 +10,7 @@ import pytest
 
 from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, RpcService
-from kubelet.devices.dra_manager import ClaimError, DraDriverRegistry
+from kubelet.devices.dra_manager import DraDriverRegistry, ResourceClaimError
 from kubelet.volumes.csi import registry
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from skiff_pb.csi import registration_pb2 as registration
@@ -51,7 +51,7 @@ class Node:
     def knows_driver(self) -> bool:
         try:
             return bool(self.devices.find("x.dev"))
-        except ClaimError:
+        except ResourceClaimError:
             return False
 
 

@@ -12,13 +12,13 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from kubelet.pod import Pod
-from kubelet.volumes.payload import VolumeError, VolumePendingError
 from kubelet.volumes.projected_credentials import (
     CERTIFICATE_REQUESTS_PATH,
     MAX_JITTER,
     TRUST_BUNDLES_PATH,
     ProjectedCredentials,
 )
+from kubelet.volumes.projected_files import VolumeError, VolumePendingError
 from tests.manual_clock import ManualClock
 from tests.pod_signer import NAME, Signer
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents

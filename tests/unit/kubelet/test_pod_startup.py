@@ -13,7 +13,7 @@ from kubelet.cri.runtime_status import get_runtime_pod
 from kubelet.pod import Pod
 from kubelet.runtime_state import RuntimePod
 from kubelet.sync import worker
-from kubelet.sync.network_policy_gate import PolicyTimeoutError
+from kubelet.sync.network_policy_gate import NetworkPolicyTimeoutError
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.turns import settled
@@ -40,7 +40,7 @@ async def test_a_failed_sandbox_is_tried_again(bench: KubeletHarness) -> None:
 async def test_no_container_starts_before_the_pods_policies_hold_and_its_address_is_reported(
     bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    responses: list[bool | PolicyTimeoutError] = [PolicyTimeoutError("no answer"), True, False]
+    responses: list[bool | NetworkPolicyTimeoutError] = [NetworkPolicyTimeoutError("no answer"), True, False]
     reported: list[str] = []
 
     async def announce(pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
@@ -48,7 +48,7 @@ async def test_no_container_starts_before_the_pods_policies_hold_and_its_address
         assert not any(call.startswith("create") for call in bench.runtime.calls)
         reported.append(bench.api.status(path).get("podIP", ""))
         response = responses.pop(0)
-        if isinstance(response, PolicyTimeoutError):
+        if isinstance(response, NetworkPolicyTimeoutError):
             raise response
         return response
 

@@ -15,13 +15,13 @@ from kubelet.containers.cgroups import CgroupManager
 from kubelet.disk_cleanup import IMAGE_GC_PERIOD, DiskCleaner
 from kubelet.eviction_thresholds import (
     EvictionSettings,
-    Observation,
-    Threshold,
-    parse_hard,
+    EvictionThreshold,
+    SignalObservation,
+    parse_hard_thresholds,
     parse_thresholds,
     resolve_threshold_value,
 )
-from kubelet.machine import FilesystemStats
+from kubelet.machine_info import FilesystemStats
 from kubelet.node import eviction_manager
 from kubelet.node import eviction_policy as pressure
 from kubelet.node.eviction_manager import EvictionManager
@@ -34,11 +34,11 @@ from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.turns import settled
 
 GIB, MIB = 1 << 30, 1 << 20
-DISK = Threshold("nodefs.available", "10Gi")
+DISK = EvictionThreshold("nodefs.available", "10Gi")
 
 
-def free(gib: int) -> dict[str, Observation]:
-    return {"nodefs.available": Observation(gib * GIB, 100 * GIB)}
+def free(gib: int) -> dict[str, SignalObservation]:
+    return {"nodefs.available": SignalObservation(gib * GIB, 100 * GIB)}
 
 
 def test_amounts_are_those_that_upstream_computes() -> None:
@@ -49,13 +49,13 @@ def test_amounts_are_those_that_upstream_computes() -> None:
 
 
 def test_flags() -> None:
-    hard = parse_hard("memory.available<100Mi, nodefs.available<10%,imagefs.available<0%")
+    hard = parse_hard_thresholds("memory.available<100Mi, nodefs.available<10%,imagefs.available<0%")
     soft = parse_thresholds(hard, "nodefs.available<15%", {"nodefs.available": "2m"}, "nodefs.available=1Gi")
     assert soft == (
-        Threshold("memory.available", "100Mi"),
-        Threshold("nodefs.available", "10%", 0.0, "1Gi"),
-        Threshold("nodefs.available", "15%", 120.0, "1Gi"),
-        Threshold("allocatableMemory.available", "100Mi"),
+        EvictionThreshold("memory.available", "100Mi"),
+        EvictionThreshold("nodefs.available", "10%", 0.0, "1Gi"),
+        EvictionThreshold("nodefs.available", "15%", 120.0, "1Gi"),
+        EvictionThreshold("allocatableMemory.available", "100Mi"),
     )
 
 
@@ -71,7 +71,7 @@ def test_flags() -> None:
 )
 def test_invalid_eviction_flags(hard: str, soft: str, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint.replace("(", r"\(")):
-        parse_thresholds(parse_hard(hard), soft)
+        parse_thresholds(parse_hard_thresholds(hard), soft)
 
 
 def test_the_condition_lasts_longer_than_the_shortage() -> None:
@@ -83,7 +83,7 @@ def test_the_condition_lasts_longer_than_the_shortage() -> None:
 
 
 def test_evicts_until_minimum_reclaim() -> None:
-    more = Threshold("nodefs.available", "10Gi", min_reclaim="5Gi")
+    more = EvictionThreshold("nodefs.available", "10Gi", min_reclaim="5Gi")
     pressure = ThresholdTracker(EvictionSettings(thresholds=(more,)))
     assert pressure.update(free(12), 0.0) == []
     assert pressure.update(free(9), 10.0) == [more]
@@ -93,7 +93,7 @@ def test_evicts_until_minimum_reclaim() -> None:
 
 
 def test_soft_grace_period_resets_on_recovery() -> None:
-    soft = Threshold("nodefs.available", "10Gi", grace_period=60.0)
+    soft = EvictionThreshold("nodefs.available", "10Gi", grace_period=60.0)
     pressure = ThresholdTracker(EvictionSettings(thresholds=(soft,)))
     assert pressure.update(free(9), 0.0) == []
     assert pressure.conditions(0.0) == ("DiskPressure",)
@@ -167,16 +167,16 @@ async def test_exceeding_allocatable_causes_pressure(bench: KubeletHarness, tmp_
 
     async def tidy() -> None: ...
 
-    def observe(reserved: str) -> dict[str, Observation]:
+    def observe(reserved: str) -> dict[str, SignalObservation]:
         agent.settings = dataclasses.replace(agent.settings, evictions=short, reserved={"memory": reserved})
         created = EvictionManager(agent, SimpleNamespace(), tidy)  # type: ignore[arg-type]
         return dict(created._observe())
 
     seen = observe("2Gi")
-    assert seen["allocatableMemory.available"] == Observation(0, 6 * GIB)
-    (due,) = ThresholdTracker(short).update({**seen, "memory.available": Observation(GIB, 8 * GIB)}, 0.0)
+    assert seen["allocatableMemory.available"] == SignalObservation(0, 6 * GIB)
+    (due,) = ThresholdTracker(short).update({**seen, "memory.available": SignalObservation(GIB, 8 * GIB)}, 0.0)
     assert due.signal == "allocatableMemory.available"
-    assert observe("1Gi")["allocatableMemory.available"] == Observation(GIB, 7 * GIB)
+    assert observe("1Gi")["allocatableMemory.available"] == SignalObservation(GIB, 7 * GIB)
 
 
 async def test_a_full_disk_costs_images_first_and_then_the_pod_that_wrote_most(
@@ -194,7 +194,7 @@ async def test_a_full_disk_costs_images_first_and_then_the_pod_that_wrote_most(
         tidied.append(left[0])
         left[0] += GIB
 
-    short = EvictionSettings(thresholds=(Threshold("nodefs.available", "2Gi"),))
+    short = EvictionSettings(thresholds=(EvictionThreshold("nodefs.available", "2Gi"),))
     bench.agent.settings = dataclasses.replace(bench.agent.settings, evictions=short)
     monkeypatch.setattr(
         eviction_manager, "read_filesystem_stats", lambda directory: FilesystemStats(100 * GIB, left[0], 0, 0)

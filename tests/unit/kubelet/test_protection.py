@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from component_base.prometheus import REGISTRY
 from kubelet.containers.config import container_config, sandbox_config
-from kubelet.containers.config_inputs import ConfigError, NodeProperties
+from kubelet.containers.config_inputs import ContainerConfigError, NodeProperties
 from kubelet.containers.dns import ResolvConf
 from kubelet.containers.resources import container_resources, oom_score_adj
 from kubelet.containers.security import container_security
@@ -189,7 +189,7 @@ def test_containers_may_swap_in_proportion_to_their_request(
 def test_seccomp_profiles_stay_in_kubelet_directory() -> None:
     created = config(security(seccompProfile=LOCAL), seccomp_root="/var/lib/node/seccomp")
     assert created.linux.security_context.seccomp.localhost_ref == "/var/lib/node/seccomp/own"
-    with pytest.raises(ConfigError, match="localhostProfile must be set"):
+    with pytest.raises(ContainerConfigError, match="localhostProfile must be set"):
         config(security(seccompProfile={"type": "Localhost"}))
 
 
@@ -236,12 +236,12 @@ def test_pods_get_disjoint_uid_ranges(tmp_path: Path) -> None:
 
     assert (first("a"), first("b")) == (first("a"), first("b")) != (first("a", "there"), first("b", "there"))
     (tmp_path / "subuid").write_text("ann:1000:1\n\nkubelet:131072:131072\n")
-    with pytest.raises(ConfigError, match="the same range"):
+    with pytest.raises(ContainerConfigError, match="the same range"):
         first("c")
     (tmp_path / "subgid").write_text("kubelet:131072:131072\n")
     shutil.rmtree(tmp_path / "here")
     assert {first("c"), first("d")} == {131072, 196608}
-    with pytest.raises(ConfigError, match="could not find an empty slot"):
+    with pytest.raises(ContainerConfigError, match="could not find an empty slot"):
         first("e")
     left = first("c")
     shutil.rmtree(tmp_path / "here" / "c")

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from kubelet.pod import Pod, Resources, from_object
+from kubelet.pod import Pod, Resources, pod_from_dict
 from kubelet.sync import pod_workers
 from kubelet.sync.admit import PodFailure
-from kubelet.sync.allocation import PodAllocation, grant_resizes
+from kubelet.sync.resize_allocation import PodAllocation, grant_resizes
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
@@ -163,7 +163,7 @@ def pod(name: str, cpu: str, had: str, **spec: Any) -> Pod:
     statuses = [{"name": "a", "resources": {"requests": {"cpu": had}}}]
     status = {"qosClass": spec.pop("qos", "Burstable"), "containerStatuses": statuses}
     metadata = {"name": name, "namespace": "default", "uid": name, "generation": 2}
-    return from_object({"metadata": metadata, "spec": {"containers": [container(cpu)], **spec}, "status": status})
+    return pod_from_dict({"metadata": metadata, "spec": {"containers": [container(cpu)], **spec}, "status": status})
 
 
 def test_allocations_survive_restart() -> None:

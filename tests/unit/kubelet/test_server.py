@@ -10,9 +10,9 @@ import pytest
 
 from apimachinery.user import User
 from component_base.clock import SystemClock
-from kubelet.server.logs import KubeletError, LineFilter, LogOptions, parse_log_options, read_log, tail_offset
-from kubelet.server.middleware import VERBS, AuthMiddleware, subresources
-from kubelet.server.stats import StatsSample, Usage, resource_metrics
+from kubelet.server.logs import KubeletHttpError, LogLineFilter, LogOptions, parse_log_options, read_log, tail_offset
+from kubelet.server.middleware import VERBS, AuthMiddleware, node_subresources_for_path
+from kubelet.server.stats import ResourceUsageStats, StatsSample, resource_metrics
 from kubelet.server.streams import proxy_to_runtime
 from kubelet.server.summary import build_summary
 from serving.byte_streams import Connection
@@ -44,7 +44,7 @@ LINES = [
     ],
 )
 def test_which_subresource_allows_a_path(path: str, expected: list[str]) -> None:
-    assert subresources(path) == expected
+    assert node_subresources_for_path(path) == expected
 
 
 @pytest.mark.parametrize(("method", "verb"), [("GET", "get"), ("POST", "create"), ("DELETE", "delete")])
@@ -53,7 +53,7 @@ def test_verbs(method: str, verb: str) -> None:
 
 
 def converted(options: LogOptions) -> bytes:
-    chosen = LineFilter(options)
+    chosen = LogLineFilter(options)
     return b"".join(chosen.convert(line) for line in LINES)
 
 
@@ -68,7 +68,7 @@ def test_log_lines_are_joined_stamped_filtered_and_cut() -> None:
 
 def test_a_line_that_a_power_failure_has_damaged_hides_no_others() -> None:
     damaged = bytes(9) + LINES[0]
-    assert LineFilter(LogOptions(since=1.0)).convert(damaged) == b""
+    assert LogLineFilter(LogOptions(since=1.0)).convert(damaged) == b""
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_invalid_log_options_are_rejected() -> None:
         follow=True, tail=5, since=90.0
     )
     for requested, code in (({"tailLines": "-1"}, 422), ({"tailLines": "x"}, 400), ({"sinceTime": "yesterday"}, 400)):
-        with pytest.raises(KubeletError) as refused:
+        with pytest.raises(KubeletHttpError) as refused:
             parse_log_options(requested, 0.0)
         assert refused.value.code == code
 
@@ -141,8 +141,10 @@ async def test_a_session_is_passed_on_without_credentials() -> None:
 
 
 def test_usage_by_container_pod_and_node() -> None:
-    use = Usage("id", "c", "p", "ns", "uid", 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
-    sample = StatsSample(timestamp=20.0, containers=(use,), node=Usage(cpu_seconds=5.0, memory=1000, working_set=1000))
+    use = ResourceUsageStats("id", "c", "p", "ns", "uid", 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
+    sample = StatsSample(
+        timestamp=20.0, containers=(use,), node=ResourceUsageStats(cpu_seconds=5.0, memory=1000, working_set=1000)
+    )
     text = resource_metrics(sample)
     assert 'container_cpu_usage_seconds_total{container="c",namespace="ns",pod="p"} 2.5 20000' in text
     assert 'pod_memory_working_set_bytes{namespace="ns",pod="p"} 90.0 20000' in text

@@ -19,7 +19,7 @@ from dbus_fast.service import ServiceInterface, dbus_method, dbus_property, dbus
 from component_base.tasks import spawn
 from kubelet.node.node_status import NodeStatusManager
 from kubelet.node.shutdown import ShutdownManager
-from kubelet.pod import Pod, from_object
+from kubelet.pod import Pod, pod_from_dict
 from kubelet.shutdown_order import group_by_priority
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.test_settings import settings
@@ -29,7 +29,7 @@ CRITICAL = 2_000_000_000
 
 def pod(priority: int | None) -> Pod:
     meta = {"name": str(priority), "namespace": "default"}
-    return from_object({"metadata": meta, "spec": {"containers": [], "priority": priority}})
+    return pod_from_dict({"metadata": meta, "spec": {"containers": [], "priority": priority}})
 
 
 def test_critical_pods_stop_last_and_priority_sets_grace() -> None:

@@ -10,8 +10,8 @@ import pytest
 
 from apimachinery import Obj
 from component_base.tasks import spawn
-from kubelet.pod import MIRROR_ANNOTATION, Pod, from_object
-from kubelet.sync.static import ManifestError, StaticPods, parse_static_pod
+from kubelet.pod import MIRROR_ANNOTATION, Pod, pod_from_dict
+from kubelet.sync.static_pods import StaticPodManifestError, StaticPods, parse_static_pod
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.harness import KubeletHarness
@@ -23,7 +23,7 @@ MIRROR = "/api/v1/namespaces/default/pods/web-node-1"
 
 
 def test_a_manifest_becomes_a_pod_of_this_node() -> None:
-    pod = from_object(parse_static_pod(MANIFEST, "/m/web.yaml", "node-1", 0.0))
+    pod = pod_from_dict(parse_static_pod(MANIFEST, "/m/web.yaml", "node-1", 0.0))
     assert (pod.metadata.name, pod.metadata.namespace, pod.spec.nodeName) == ("web-node-1", "default", "node-1")
     assert pod.is_static
     assert pod.spec.terminationGracePeriodSeconds == 30
@@ -37,7 +37,7 @@ def test_a_manifest_becomes_a_pod_of_this_node() -> None:
 
 @pytest.mark.parametrize("text", ["{", "[]", "{kind: Service, metadata: {name: x}}", "{kind: Pod}"])
 def test_invalid_manifest_is_reported(text: str) -> None:
-    with pytest.raises(ManifestError, match=r"/m/bad\.yaml"):
+    with pytest.raises(StaticPodManifestError, match=r"/m/bad\.yaml"):
         parse_static_pod(text, "/m/bad.yaml", "node-1", 0.0)
 
 
@@ -116,7 +116,7 @@ async def test_concurrently_deleted_mirror_pod_is_recreated(tmp_path: Path, monk
         api=api,
         clock=ManualClock(),
         on_change=lambda uid, pod: None,
-        mirrors=lambda: [from_object(body) for body in api.objects.values()],
+        mirrors=lambda: [pod_from_dict(body) for body in api.objects.values()],
         node_uid=lambda: "node-uid",
     )
     (tmp_path / "web.yaml").write_text(MANIFEST)
@@ -131,7 +131,7 @@ async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
 ) -> None:
     api = FakeApi()
     (tmp_path / "web.yaml").write_text(MANIFEST)
-    uid = from_object(parse_static_pod(MANIFEST, str(tmp_path / "web.yaml"), "node-1", 0.0)).uid
+    uid = pod_from_dict(parse_static_pod(MANIFEST, str(tmp_path / "web.yaml"), "node-1", 0.0)).uid
     for name, claim in (("one", "nothing"), ("two", uid)):
         api.pod(name, {"containers": []}, annotations={MIRROR_ANNOTATION: claim})
     static = StaticPods(
@@ -140,7 +140,7 @@ async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
         api=api,
         clock=ManualClock(),
         on_change=lambda uid, pod: None,
-        mirrors=lambda: [from_object(body) for body in api.objects.values()],
+        mirrors=lambda: [pod_from_dict(body) for body in api.objects.values()],
         node_uid=lambda: "node-uid",
     )
     running = spawn(static.run(), "static pods")
@@ -151,7 +151,7 @@ async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
 async def test_a_late_watch_of_an_old_mirror_costs_no_later_pod_of_its_name() -> None:
     api = FakeApi()
     api.pod("web-node-1", {"containers": []}, annotations={MIRROR_ANNOTATION: "of an old manifest"})
-    shown = [from_object(api.objects[MIRROR])]
+    shown = [pod_from_dict(api.objects[MIRROR])]
     static = StaticPods(
         manifest_path=None,
         node="node-1",
@@ -179,7 +179,7 @@ async def test_mirrors_follow_the_files(tmp_path: Path) -> None:
             running[uid] = pod
 
     def mirrors() -> list[Pod]:
-        return [from_object(body) for path, body in api.objects.items() if "/pods/" in path]
+        return [pod_from_dict(body) for path, body in api.objects.items() if "/pods/" in path]
 
     async def comes_to(condition: Callable[[], bool]) -> None:
         def look() -> bool:
@@ -220,7 +220,7 @@ async def test_static_pod_restarts_after_old_instance_terminates(bench: KubeletH
     """Also if its manifest was only away for a moment, with which people restart it."""
     fleet, calls = bench.agent.pod_workers, bench.runtime.calls
     old, new = (
-        from_object(parse_static_pod(MANIFEST.replace("a:1", image), "/m", "n", 0.0)) for image in ("a:1", image)
+        pod_from_dict(parse_static_pod(MANIFEST.replace("a:1", image), "/m", "n", 0.0)) for image in ("a:1", image)
     )
     fleet.on_change(old.uid, old)
     await bench.until(lambda: "start a-0" in calls)
@@ -229,7 +229,9 @@ async def test_static_pod_restarts_after_old_instance_terminates(bench: KubeletH
     fleet.on_change(new.uid, new)
     await bench.until(lambda: calls.count("stop a-0") == 2)
     assert calls.count("create a") == 1
-    other = from_object(parse_static_pod(MANIFEST.replace("name: web", "name: web, namespace: other"), "/o", "n", 0.0))
+    other = pod_from_dict(
+        parse_static_pod(MANIFEST.replace("name: web", "name: web, namespace: other"), "/o", "n", 0.0)
+    )
     fleet.on_change(other.uid, other)
     await bench.until(lambda: calls.count("create a") == 2)
     bench.runtime.fail.clear()
@@ -241,7 +243,7 @@ async def test_a_static_pod_that_comes_back_while_its_remains_are_removed_starts
 ) -> None:
     """Its manifest was away while the kubelet started again."""
     fleet, runtime, ended = bench.agent.pod_workers, bench.runtime, asyncio.Event()
-    pod = from_object(parse_static_pod(MANIFEST, "/m", "n", 0.0))
+    pod = pod_from_dict(parse_static_pod(MANIFEST, "/m", "n", 0.0))
     fleet.on_change(pod.uid, pod)
     await bench.until(lambda: "start a-0" in runtime.calls)
     await bench.restart()
@@ -269,7 +271,7 @@ async def test_static_pod_started_at_restart_preempts_other_pods(bench: KubeletH
     await bench.until(lambda: bench.phase(old) == "Running")
     await fleet.stop()
     fleet.workers.clear()
-    static = from_object(parse_static_pod(MANIFEST, "/m", "n", 0.0))
+    static = pod_from_dict(parse_static_pod(MANIFEST, "/m", "n", 0.0))
     fleet.on_change(static.uid, static)
     await bench.until(lambda: bench.runtime.calls.count("create a") == 2)
     for pod in bench.agent.pods.values():
@@ -283,7 +285,9 @@ async def test_static_pod_started_at_restart_preempts_other_pods(bench: KubeletH
 async def test_a_static_pod_may_select_its_node_before_that_is_registered(bench: KubeletHarness) -> None:
     """After a reboot, the apiserver may be such a pod itself."""
     selector = "nodeSelector: {kubernetes.io/os: linux, kubernetes.io/hostname: node-1}, "
-    static = from_object(parse_static_pod(MANIFEST.replace("containers", f"{selector}containers"), "/m", "node-1", 0.0))
+    static = pod_from_dict(
+        parse_static_pod(MANIFEST.replace("containers", f"{selector}containers"), "/m", "node-1", 0.0)
+    )
     bench.agent.pod_workers.on_change(static.uid, static)
     await bench.until(lambda: "start a-0" in bench.runtime.calls, 5)
 

@@ -4,8 +4,8 @@ from typing import Any
 import pytest
 
 from kubelet.pod import Pod
-from kubelet.runtime_state import ProbeResults, RuntimePod, Waiting
-from kubelet.sync.conditions import StatusInputs
+from kubelet.runtime_state import ContainerWaitingState, ProbeResults, RuntimePod
+from kubelet.sync.conditions import PodStatusInputs
 from kubelet.sync.status import generate_status
 from tests.unit.kubelet.pods import exited, make_pod, running, sandbox, seen
 
@@ -14,7 +14,7 @@ NOW = 1_700_000_000.0
 
 
 def status(pod: Pod, what: RuntimePod, **more: Any) -> dict[str, Any]:
-    status_inputs = StatusInputs(
+    status_inputs = PodStatusInputs(
         pod=pod, runtime_pod=what, now=NOW, qos_class="BestEffort", host_ips=("192.0.2.1",), **more
     )
     return generate_status(status_inputs)
@@ -125,7 +125,7 @@ def test_a_pod_fails_with_its_init_container_after_another_one_has_restarted_it(
 
 def test_crash_loop_shows_waiting_and_the_last_exit() -> None:
     pod = make_pod("a")
-    waiting = {"a": Waiting("CrashLoopBackOff", "back-off 10s", NOW + 10)}
+    waiting = {"a": ContainerWaitingState("CrashLoopBackOff", "back-off 10s", NOW + 10)}
     result = status(pod, seen(pod, exited(pod, "a", 2, attempt=3)), waiting=waiting)
     container = result["containerStatuses"][0]
     assert container["state"] == {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 10s"}}
@@ -138,7 +138,7 @@ def test_crash_loop_shows_waiting_and_the_last_exit() -> None:
 def test_terminated_container_has_no_waiting_state() -> None:
     """After a failed postStart hook."""
     pod = make_pod("a", "b", policy="Never")
-    waiting = {"a": Waiting("PostStartHookError", "it failed", NOW)}
+    waiting = {"a": ContainerWaitingState("PostStartHookError", "it failed", NOW)}
     result = status(pod, seen(pod, exited(pod, "a"), running(pod, "b")), waiting=waiting)
     assert result["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0
 

@@ -12,7 +12,7 @@ from component_base import mount_table
 from kubelet.volumes import mounts
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.mounts import bind_subpath, open_subpath
-from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.projected_files import VolumeError
 
 
 def mode(path: Path) -> int:

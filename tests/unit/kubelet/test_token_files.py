@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from kubelet.containers.config_inputs import ConfigObjects, NodeProperties
-from kubelet.volumes.payload import volume_payload
+from kubelet.volumes.projected_files import volume_payload
 from tests.unit.kubelet.pods import make_pod
 
 TOKENS: dict[str, Any] = {

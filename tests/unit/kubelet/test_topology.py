@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kubelet.devices.topology import TopologyHint, TopologyManager, from_flags, generate_hints
+from kubelet.devices.topology import TopologyHint, TopologyManager, generate_topology_hints, topology_manager_from_flags
 
 CASES = json.loads(Path(__file__).with_name("topology_cases.json").read_text())
 
@@ -23,23 +23,25 @@ def test_the_best_of_several_hints() -> None:
 def test_where_there_are_enough_devices() -> None:
     assert len(CASES["hints"]) > 30
     for places, available, again, count, nodes, expected in CASES["hints"]:
-        generated = generate_hints(places, available, again, count, 2**nodes - 1)
+        generated = generate_topology_hints(places, available, again, count, 2**nodes - 1)
         response = None if generated is None else [list(hint) for hint in sorted(generated)]
         assert response == expected, (places, available, again, count)
 
 
 def test_flags_and_the_machine(tmp_path: Path) -> None:
-    assert from_flags("restricted", "pod", {}, tmp_path) == TopologyManager("restricted", is_pod_scope=True)
+    assert topology_manager_from_flags("restricted", "pod", {}, tmp_path) == TopologyManager(
+        "restricted", is_pod_scope=True
+    )
     for node, distances in ((0, "10 20"), (8, "20 10")):
         (tmp_path / f"node{node}").mkdir()
         (tmp_path / f"node{node}" / "distance").write_text(distances + "\n")
-    closest = from_flags("best-effort", "container", {"prefer-closest-numa-nodes": "true"}, tmp_path)
+    closest = topology_manager_from_flags("best-effort", "container", {"prefer-closest-numa-nodes": "true"}, tmp_path)
     assert closest == TopologyManager("best-effort", nodes=0x101, distances={0: {0: 10, 8: 20}, 8: {0: 20, 8: 10}})
     for options in ({"closest": "true"}, {"prefer-closest-numa-nodes": "yes"}, {"max-allowable-numa-nodes": "7"}):
         with pytest.raises(ValueError, match=r"^--topology-manager-policy-options: supports"):
-            from_flags("restricted", "pod", options, tmp_path)
+            topology_manager_from_flags("restricted", "pod", options, tmp_path)
     for node in range(9):
         (tmp_path / f"node{node}").mkdir(exist_ok=True)
     with pytest.raises(ValueError, match="more than 8 NUMA nodes"):
-        from_flags("restricted", "pod", {}, tmp_path)
-    assert from_flags("none", "pod", {}, tmp_path).nodes == 0x1FF
+        topology_manager_from_flags("restricted", "pod", {}, tmp_path)
+    assert topology_manager_from_flags("none", "pod", {}, tmp_path).nodes == 0x1FF

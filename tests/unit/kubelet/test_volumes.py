@@ -14,14 +14,14 @@ from msgspec import structs
 
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.config_inputs import NodeProperties
-from kubelet.pod import HostPath, Pod, TokenSource
+from kubelet.pod import HostPath, Pod, ServiceAccountTokenProjection
 from kubelet.server.summary import volume_stats
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
-from kubelet.volumes.payload import VolumeError
 from kubelet.volumes.persistent_volumes import check_host_path
 from kubelet.volumes.projected_credentials import DAY, RETRY, ProjectedCredentials, TokenManager
+from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.usage import VolumeStatsCollector
 from kubelet.volumes.volume_manager import Mounter, VolumeManager
 from tests.manual_clock import ManualClock
@@ -100,7 +100,7 @@ async def test_token_is_kept_when_refresh_fails(monkeypatch: pytest.MonkeyPatch)
     async def refuse(path: str, body: object) -> None:
         raise httpx.ConnectError("connection refused")
 
-    api, clock, source = FakeApi(), ManualClock(), TokenSource(path="token")
+    api, clock, source = FakeApi(), ManualClock(), ServiceAccountTokenProjection(path="token")
     tokens = TokenManager(api, clock)
     assert await tokens.get(pod(), source) == "a-token"
     monkeypatch.setattr(api, "create", refuse)
@@ -113,7 +113,7 @@ async def test_token_is_kept_when_refresh_fails(monkeypatch: pytest.MonkeyPatch)
 
 async def test_a_token_from_before_the_clock_was_set_back_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     """The apiserver rejects it until the clock has come to its time again."""
-    api, clock, source = FakeApi(), ManualClock(DAY), TokenSource(path="token")
+    api, clock, source = FakeApi(), ManualClock(DAY), ServiceAccountTokenProjection(path="token")
     tokens = TokenManager(api, clock)
     await tokens.get(pod(), source)
     requested: list[str] = []

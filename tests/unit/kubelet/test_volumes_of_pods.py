@@ -10,11 +10,11 @@ import pytest
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.devices.device_manager import DeviceAllocation
 from kubelet.devices.plugins import DevicePlugin
-from kubelet.pod import from_object
+from kubelet.pod import pod_from_dict
 from kubelet.runtime_state import RuntimePod
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.pod_setup import PodSetup
-from kubelet.volumes.payload import AttachLimitError, VolumeError
+from kubelet.volumes.projected_files import AttachLimitError, VolumeError
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.test_volumes import Unmounted
@@ -50,7 +50,7 @@ async def test_housekeeping_takes_nothing_from_a_pod_that_comes_meanwhile(
     cgroup.mkdir()
 
     def find(*_: object) -> dict[str, Path]:
-        fleet.on_change("uid-web", from_object(bench.api.objects[bench.pod("a")]))
+        fleet.on_change("uid-web", pod_from_dict(bench.api.objects[bench.pod("a")]))
         give_device(bench, "uid-web")
         return {"uid-web": cgroup}
 

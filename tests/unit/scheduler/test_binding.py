@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from kubeclient.event_series import SeriesRecorder
+from kubeclient.event_series import EventSeriesRecorder
 from scheduler.binding import SchedulerClient
-from scheduler.devices.extended import ExtendedClaim
-from scheduler.devices.state import Reservation
+from scheduler.devices.extended_resource_claims import ExtendedResourceClaim
+from scheduler.devices.state import ResourceClaimReservation
 from scheduler.views import Meta, Pod
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -16,7 +16,7 @@ from tests.unit.kubeclient.memory_api import MemoryApi
 
 async def test_equal_events_are_a_series_about_one_pod() -> None:
     api, clock = MemoryApi(), ManualClock()
-    recorders = {"default-scheduler": SeriesRecorder(api.client(), "default-scheduler", clock)}
+    recorders = {"default-scheduler": EventSeriesRecorder(api.client(), "default-scheduler", clock)}
     pod = Pod(Meta("web", "x", uid="u", resourceVersion="7"))
     sending = asyncio.ensure_future(recorders["default-scheduler"].run())
 
@@ -45,7 +45,7 @@ async def test_equal_events_are_a_series_about_one_pod() -> None:
 async def test_unschedulable_condition_has_observed_generation() -> None:
     api = MemoryApi()
     api.put("/api/v1/namespaces/x/pods/web", {"metadata": {"name": "web", "namespace": "x", "uid": "u"}})
-    recorders = {"default-scheduler": SeriesRecorder(api.client(), "default-scheduler", ManualClock())}
+    recorders = {"default-scheduler": EventSeriesRecorder(api.client(), "default-scheduler", ManualClock())}
     pod = Pod(Meta("web", "x", uid="u", generation=3))
     await SchedulerClient(api.client(), recorders).mark_unschedulable(pod, "no room", 0.0)
     (condition,) = api.objects["/api/v1/namespaces/x/pods/web"]["status"]["conditions"]
@@ -56,9 +56,9 @@ async def test_a_pod_names_the_claim_for_its_extended_resources_last() -> None:
     """If the claim gets no devices, the pod may go to a node with a device plugin, whose kubelet would look for it."""
     api, pod = MemoryApi(), Pod(Meta("web", "x", uid="u"))
     api.put("/api/v1/namespaces/x/pods/web", {"metadata": {"name": "web", "namespace": "x", "uid": "u"}})
-    created = ExtendedClaim({"metadata": {"name": "made", "namespace": "x", "uid": "c"}}, [])
+    created = ExtendedResourceClaim({"metadata": {"name": "made", "namespace": "x", "uid": "c"}}, [])
     await SchedulerClient(api.client(), {}).reserve_devices(
-        [Reservation(created.claim, {"devices": {}}, created)], pod, 0.0
+        [ResourceClaimReservation(created.claim, {"devices": {}}, created)], pod, 0.0
     )
     claim = "/apis/resource.k8s.io/v1/namespaces/x/resourceclaims/made/status"
     assert api.log[-2:] == [f"PATCH {claim}", "PATCH /api/v1/namespaces/x/pods/web/status"]

@@ -13,7 +13,7 @@ from kubeclient.contracts.volumes import CLAIMS, CLASSES, PersistentVolumeClaim,
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
 from scheduler.extenders import ExtenderResult
-from scheduler.preemption import Preemption
+from scheduler.preemption import PreemptionCandidate
 from scheduler.views import Node, PodStatus
 from tests.unit.scheduler.test_devices import Lab
 from tests.unit.scheduler.test_service import SLOW, SchedulerHarness, world
@@ -130,7 +130,7 @@ async def test_a_pod_does_not_wait_for_the_volumes_or_devices_of_a_deleted_node(
 async def test_node_deleted_during_extender_preemption(
     world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def displace(*_: object) -> Sequence[Preemption]:
+    async def displace(*_: object) -> Sequence[PreemptionCandidate]:
         world.service.on_node(make_node("b"), None)
         return []
 

@@ -10,8 +10,8 @@ from component_base.rng import seeded
 from kubeclient.views import LabelSelector
 from scheduler.__main__ import flags
 from scheduler.cache import Cache
-from scheduler.framework.cycle import EquivalenceCache, schedule_pod
 from scheduler.framework.profile import Profile, ProfileConfig
+from scheduler.framework.scheduling_cycle import EquivalenceCache, schedule_pod
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
 from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod

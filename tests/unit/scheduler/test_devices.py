@@ -18,9 +18,9 @@ from kubeclient.contracts.devices import (
 )
 from kubeclient.rest import WatchEvent
 from scheduler.devices.allocator import MAX_TRIES, Allocator
-from scheduler.devices.extended import build_extended_claim
-from scheduler.devices.pools import Pool
-from scheduler.devices.state import DeviceState
+from scheduler.devices.extended_resource_claims import build_extended_claim
+from scheduler.devices.pools import ResourcePool
+from scheduler.devices.state import DraCache
 from scheduler.plugins import dynamic_resources
 from tests.unit.scheduler.test_service import SchedulerHarness, world
 from tests.unit.scheduler.worlds import make_node, make_pod
@@ -254,13 +254,13 @@ async def test_compiling_selectors_costs_as_well(lab: Lab, monkeypatch: pytest.M
 
 async def test_preemption_does_not_alter_device_allocations(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     looks = itertools.count()
-    pools = DeviceState.pools
+    pools = DraCache.pools
 
-    def counted(state: DeviceState, node: str) -> Sequence[Pool]:
+    def counted(state: DraCache, node: str) -> Sequence[ResourcePool]:
         next(looks)
         return pools(state, node)
 
-    monkeypatch.setattr(DeviceState, "pools", counted)
+    monkeypatch.setattr(DraCache, "pools", counted)
     nodes = [f"n{number}" for number in range(10)]
     lab.world.add_nodes(*nodes)
     for node in nodes:

@@ -8,8 +8,8 @@ from component_base.rng import seeded
 from kinds.podspec.node_matching import tolerates
 from kubeclient.contracts import node_features
 from scheduler.cache import Cache
-from scheduler.framework.cycle import EquivalenceCache, SchedulingDecision, schedule_pod
 from scheduler.framework.profile import Profile
+from scheduler.framework.scheduling_cycle import EquivalenceCache, SchedulingDecision, schedule_pod
 from scheduler.plugins import taints
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo

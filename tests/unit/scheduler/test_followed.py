@@ -22,7 +22,7 @@ from kubeclient.contracts.volumes import (
 from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Meta
-from scheduler.devices.state import DeviceState, Reservation
+from scheduler.devices.state import DraCache, ResourceClaimReservation
 from scheduler.storage import StorageCache
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -40,7 +40,7 @@ VIEWS: dict[str, type[Any]] = {
 class Followed:
     def __init__(self) -> None:
         self.informers = InformerFactory(MemoryApi().client(), ManualClock())
-        self.devices = DeviceState(self.informers)
+        self.devices = DraCache(self.informers)
         self.storage = StorageCache(self.informers)
 
     def show(self, type: str, path: str, body: dict[str, Any]) -> None:
@@ -102,7 +102,7 @@ async def test_cache_matches_current_objects(seed: int) -> None:
     rng = random.Random(seed)
     followed = Followed()
     present: dict[tuple[str, str], dict[str, Any]] = {}
-    decided: dict[str, Reservation] = {}
+    decided: dict[str, ResourceClaimReservation] = {}
     for step in range(300):
         path = rng.choice(list(VIEWS))
         body = random_object(rng, path)
@@ -125,7 +125,7 @@ async def test_cache_matches_current_objects(seed: int) -> None:
                 if uid in decided:
                     await followed.devices.forget([decided.pop(uid)], [])
                 else:
-                    decided[uid] = Reservation(claim, allocation(rng))
+                    decided[uid] = ResourceClaimReservation(claim, allocation(rng))
                     followed.devices.assume([decided[uid]])
         if step % 10:
             continue

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from scheduler import preemption
-from scheduler.framework.cycle import find_feasible_nodes
 from scheduler.framework.profile import ProfileConfig
+from scheduler.framework.scheduling_cycle import find_feasible_nodes
 from scheduler.queue import QueueState
 from scheduler.views import Pod
 from tests.steps import lines_run

@@ -12,8 +12,8 @@ from component_base.rng import seeded
 from kubeclient.contracts.volumes import CsiVolume
 from scheduler import node_table, plain_arrays, pod_counts, preemption
 from scheduler.cache import Cache, Nomination
-from scheduler.framework.cycle import EquivalenceCache, schedule_pod
 from scheduler.framework.profile import Profile
+from scheduler.framework.scheduling_cycle import EquivalenceCache, schedule_pod
 from scheduler.node_table import NodeTable
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from scheduler import requests
+from scheduler import resource_requests
 from scheduler.cache import Cache
 from scheduler.pod_info import PodInfo
 from scheduler.views import Pod
@@ -16,19 +16,19 @@ from tests.unit.scheduler.worlds import make_node, make_pod
 
 def test_amounts_of_the_pod_itself_stand_for_those_of_its_containers() -> None:
     pod = make_pod("p", cpu="1", memory="1Gi", resources={"requests": {"cpu": "3", "example.com/gpu": "1"}})
-    assert requests.pod_requests(pod) == {"cpu": 3000, "memory": 1 << 30}
+    assert resource_requests.pod_requests(pod) == {"cpu": 3000, "memory": 1 << 30}
     assert PodInfo(pod).non_zero_requests["cpu"] == 3000
 
 
 def test_overhead_comes_on_top() -> None:
     pod = make_pod("p", cpu="1", resources={"requests": {"cpu": "2"}}, overhead={"cpu": "250m"})
-    assert requests.pod_requests(pod)["cpu"] == 2250
+    assert resource_requests.pod_requests(pod)["cpu"] == 2250
 
 
 def test_a_container_without_requests_weighs_in_scores_only() -> None:
     pod = make_pod("p", initContainers=[{"name": "i", "resources": {"requests": {"cpu": "50m"}}}])
-    assert requests.pod_requests(pod) == {"cpu": 50}
-    assert PodInfo(pod).non_zero_requests == {"cpu": 100, "memory": requests.DEFAULT_REQUESTS["memory"]}
+    assert resource_requests.pod_requests(pod) == {"cpu": 50}
+    assert PodInfo(pod).non_zero_requests == {"cpu": 100, "memory": resource_requests.DEFAULT_REQUESTS["memory"]}
 
 
 def test_amounts_beyond_64_bits_are_limited() -> None:
@@ -38,7 +38,7 @@ def test_amounts_beyond_64_bits_are_limited() -> None:
         cache.set_node(make_node(f"n{number}"))
     for number, memory in enumerate(("9223372036854775807", "9E", "1e300")):
         cache.set_pod(PodInfo(make_pod(f"p{number}", cpu="9e18", memory=memory, node="n1")))
-    assert cache.table.requested["memory"][cache.table.rows["n1"]] == 3 * requests.MAX_AMOUNT
+    assert cache.table.requested["memory"][cache.table.rows["n1"]] == 3 * resource_requests.MAX_AMOUNT
     for number in range(3):
         cache.remove_pod(f"uid-p{number}")
     assert not cache.table.requested["memory"].any()
@@ -59,7 +59,9 @@ def test_while_a_pod_is_resized_the_largest_amount_counts(status: dict[str, Any]
     pending = [{"type": "PodResizePending", "status": "True", "reason": status.pop("pending", "")}]
     body = {"conditions": pending, "containerStatuses": [{"name": "c", **status}]}
     pod = make_pod("p", cpu="3", node="n")
-    assert requests.pod_requests(msgspec.convert({**msgspec.to_builtins(pod), "status": body}, Pod)) == {"cpu": cpu}
+    assert resource_requests.pod_requests(msgspec.convert({**msgspec.to_builtins(pod), "status": body}, Pod)) == {
+        "cpu": cpu
+    }
 
 
 @pytest.mark.parametrize("is_whole", [False, True])

@@ -25,10 +25,10 @@ from kubeclient.rest import WatchEvent
 from scheduler.background_writes import PreemptionExecutor
 from scheduler.cache import Nomination
 from scheduler.default_selectors import SelectorOwner
-from scheduler.framework.cycle import schedule_pod
 from scheduler.framework.profile import ProfileConfig
+from scheduler.framework.scheduling_cycle import schedule_pod
 from scheduler.pod_info import PodInfo
-from scheduler.preemption import Preemption
+from scheduler.preemption import PreemptionCandidate
 from scheduler.queue import SchedulingQueue
 from scheduler.service import BINDING_CONCURRENCY, SchedulerService
 from scheduler.views import Owner, Pod, PodStatus
@@ -348,7 +348,7 @@ async def test_no_preemption_after_pod_fits_elsewhere(world: SchedulerHarness) -
     evictions = PreemptionExecutor(world.cluster, world.clock, nominated, pytest.fail)
     high, low = PodInfo(make_pod("high")), PodInfo(make_pod("low"))
     nominated[high.uid] = Nomination("a", high)
-    evictions.submit(high.pod, Preemption("a", (low,)), ())
+    evictions.submit(high.pod, PreemptionCandidate("a", (low,)), ())
     nominated[high.uid] = Nomination("b", high)
     await world.settle()
     assert (world.cluster.evicted, world.cluster.nominated) == ([], {})
@@ -366,7 +366,7 @@ async def test_deleted_victim_does_not_block(world: SchedulerHarness, monkeypatc
     high, low, there = (PodInfo(make_pod(name)) for name in ("high", "low", "there"))
     nominated = {high.uid: Nomination("a", high), there.uid: Nomination("b", there)}
     evictions = PreemptionExecutor(world.cluster, world.clock, nominated, pytest.fail)
-    evictions.submit(high.pod, Preemption("a", (low,)), (make_pod("gone"), there.pod))
+    evictions.submit(high.pod, PreemptionCandidate("a", (low,)), (make_pod("gone"), there.pod))
     await world.settle()
     assert world.cluster.evicted == ["low"]
     assert world.cluster.nominated == {"high": "a"}, "the other one has a new nomination"

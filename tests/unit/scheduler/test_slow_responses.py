@@ -13,7 +13,7 @@ from scheduler.background_writes import (
 )
 from scheduler.cache import Nomination
 from scheduler.pod_info import PodInfo
-from scheduler.preemption import Preemption
+from scheduler.preemption import PreemptionCandidate
 from scheduler.service import BINDING_BATCH, BINDING_CONCURRENCY
 from scheduler.views import Pod
 from tests.unit.scheduler.test_service import SchedulerHarness, world
@@ -106,7 +106,7 @@ async def test_victims_are_evicted_concurrently(world: SchedulerHarness, monkeyp
     responses, begun = slow_down(world, monkeypatch, "evict")
     high, victims = PodInfo(make_pod("high")), tuple(PodInfo(make_pod(f"low{number}")) for number in range(20))
     evictions = PreemptionExecutor(world.cluster, world.clock, {high.uid: Nomination("a", high)}, pytest.fail)
-    evictions.submit(high.pod, Preemption("a", victims), ())
+    evictions.submit(high.pod, PreemptionCandidate("a", victims), ())
     await world.settle()
     assert len(begun) == MAX_CONCURRENT_DELETIONS
     responses.set()

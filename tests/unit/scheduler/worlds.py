@@ -17,7 +17,7 @@ from kubeclient.contracts.volumes import (
     StorageClass,
 )
 from scheduler.binding import SchedulerClient
-from scheduler.devices.state import Reservation
+from scheduler.devices.state import ResourceClaimReservation
 from scheduler.plugins.dynamic_resources import DynamicResources
 from scheduler.storage import ClaimBinding, StorageCache
 from scheduler.views import Node, Pod
@@ -145,7 +145,9 @@ class RecordingCluster(SchedulerClient):
         self.volumes += [(b.claim.metadata.name, b.volume.metadata.name if b.volume else "", node) for b in bindings]
         return bindings
 
-    async def reserve_devices(self, reservations: Sequence[Reservation], pod: Pod, now: float) -> list[ResourceClaim]:
+    async def reserve_devices(
+        self, reservations: Sequence[ResourceClaimReservation], pod: Pod, now: float
+    ) -> list[ResourceClaim]:
         for reservation in reservations:
             results = reservation.allocation["devices"]["results"] if reservation.allocation else ()
             self.devices[reservation.claim.metadata.name] = [result["device"] for result in results]

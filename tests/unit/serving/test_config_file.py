@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.flags import FlagError, FlagSet, Values
+from component_base.flags import FlagError, FlagSet, FlagValues
 from kube_proxy.__main__ import flags as proxy_flags
 from kubelet.settings import flags as kubelet_flags
 from scheduler.__main__ import flags as scheduler_flags
@@ -35,7 +35,7 @@ def files(tmp_path: Path) -> tuple[Path, Path]:
     return schema, tmp_path / "config.yaml"
 
 
-def read(files: tuple[Path, Path], text: str, *arguments: str) -> Values:
+def read(files: tuple[Path, Path], text: str, *arguments: str) -> FlagValues:
     flags = FlagSet("agent", "for a test")
     flags.integer("max-pods", 110, "")
     flags.integer("health-port", 10248, "")

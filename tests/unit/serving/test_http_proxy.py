@@ -13,9 +13,9 @@ import pytest
 import uvloop
 
 from apiserver.proxy.forward import upgrade
-from apiserver.proxy.target import ProxyTarget, Transport
+from apiserver.proxy.target import ProxyTarget, ProxyTransport
 from component_base import tls_contexts
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from serving.byte_streams import BackendStream, ClientStream, dial
 from serving.http_proxy import Header, proxy_request
 from serving.http_server import HttpsServer
@@ -99,7 +99,7 @@ def test_only_known_modules_splice() -> None:
 @asynccontextmanager
 async def https(app: Any, directory: Path) -> AsyncIterator[int]:
     files = directory / "tls.crt", directory / "tls.key"
-    CertificateAuthority.create("ca").issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*files)
+    CertificateAuthority.create("ca").issue("server", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(*files)
     server = HttpsServer(app, "127.0.0.1", 0, *files, [])
     await server.start()
     try:
@@ -119,7 +119,7 @@ def test_a_slow_client_that_pings_gets_every_byte_over_tls(tmp_path: Path, monke
 
     async def run() -> str:
         async def apiserver(scope: Any, *_: Any) -> None:
-            await upgrade(Transport(), ProxyTarget("127.0.0.1", backend, path="/"), scope)
+            await upgrade(ProxyTransport(), ProxyTarget("127.0.0.1", backend, path="/"), scope)
 
         digest = hashlib.sha256()
         async with asyncio.timeout(SECONDS), https(kubelet, tmp_path) as backend, https(apiserver, tmp_path) as port:

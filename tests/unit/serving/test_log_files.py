@@ -8,8 +8,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from serving.log_files import add_log_files
-from serving.plain_app import plain_app
+from serving.fastapi_factory import create_fastapi_app
+from serving.log_files import add_log_file_routes
 
 
 @pytest.fixture
@@ -28,8 +28,8 @@ def folder(tmp_path: Path) -> Path:
 
 
 async def send_request(directory: Path, path: str, **headers: str) -> httpx.Response:
-    app = plain_app("test")
-    add_log_files(app, directory)
+    app = create_fastapi_app("test")
+    add_log_file_routes(app, directory)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://x") as client:
         return await client.get(path, headers=headers)
 
@@ -56,7 +56,7 @@ async def test_path_traversal_is_denied(folder: Path, name: str) -> None:
 
 
 async def test_errors_are_plain_text() -> None:
-    app = plain_app("test")
+    app = create_fastapi_app("test")
     app.get("/version")(lambda: {})
     transport = httpx.ASGITransport(app)
     async with httpx.AsyncClient(transport=transport, base_url="http://x") as client:

@@ -17,7 +17,7 @@ from tests.unit.kubelet.turns import settled
 async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         pod_config,
-        "fetch_config",
+        "fetch_pod_config",
         AsyncMock(
             side_effect=[internal("the store does not answer"), pod_config.PodConfig({"spec": {"containers": []}})]
         ),

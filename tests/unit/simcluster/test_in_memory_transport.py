@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from simcluster.memory_transport import HIGH_WATER, ClusterLoop
+from simcluster.memory_transport import HIGH_WATER, ForkableEventLoop
 
 
 class Talker(asyncio.Protocol):
@@ -36,20 +36,20 @@ class Talker(asyncio.Protocol):
 
 
 @pytest.fixture
-def loop() -> Iterator[ClusterLoop]:
-    created = ClusterLoop()
+def loop() -> Iterator[ForkableEventLoop]:
+    created = ForkableEventLoop()
     yield created
     created.close()
 
 
-async def connected(loop: ClusterLoop) -> tuple[Talker, Talker]:
+async def connected(loop: ForkableEventLoop) -> tuple[Talker, Talker]:
     server = Talker()
     loop.register_server("there", lambda: server)
     _, client = await loop.create_connection(Talker, "there", 80)
     return client, server
 
 
-def test_writes_in_same_iteration_are_coalesced(loop: ClusterLoop) -> None:
+def test_writes_in_same_iteration_are_coalesced(loop: ForkableEventLoop) -> None:
     async def talk() -> None:
         client, server = await connected(loop)
         client.transport.write(b"one ")
@@ -60,7 +60,7 @@ def test_writes_in_same_iteration_are_coalesced(loop: ClusterLoop) -> None:
     loop.run_until_complete(talk())
 
 
-def test_slow_reader_pauses_writer(loop: ClusterLoop) -> None:
+def test_slow_reader_pauses_writer(loop: ForkableEventLoop) -> None:
     async def talk() -> None:
         client, server = await connected(loop)
         server.transport.pause_reading()
@@ -75,7 +75,7 @@ def test_slow_reader_pauses_writer(loop: ClusterLoop) -> None:
     loop.run_until_complete(talk())
 
 
-def test_data_before_close_is_delivered(loop: ClusterLoop) -> None:
+def test_data_before_close_is_delivered(loop: ForkableEventLoop) -> None:
     async def talk() -> None:
         client, server = await connected(loop)
         client.transport.write(b"bye")
@@ -86,7 +86,7 @@ def test_data_before_close_is_delivered(loop: ClusterLoop) -> None:
     loop.run_until_complete(talk())
 
 
-def test_fork_keeps_connections_timers_and_threads(loop: ClusterLoop) -> None:
+def test_fork_keeps_connections_timers_and_threads(loop: ForkableEventLoop) -> None:
     async def begin() -> tuple[Talker, Talker, asyncio.Future[None]]:
         late = asyncio.ensure_future(asyncio.sleep(0.01))
         return (*await connected(loop), late)

@@ -6,8 +6,8 @@ import json
 import sys
 from typing import Any
 
-from skiff.cluster.config import plan
-from skiff.cluster.config.plan import Probe, Process
+from skiff.cluster.config import component_processes
+from skiff.cluster.config.component_processes import ComponentProcess, Probe
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.supervisor import daemon, launch
 
@@ -16,9 +16,9 @@ def command(layout: Layout) -> list[str]:
     return [sys.executable, "-m", "tests.unit.skiff.small_supervisor", f"--state-dir={layout.state}"]
 
 
-def processes(settings: ClusterSettings | None, layout: Layout) -> list[Process]:
+def processes(settings: ClusterSettings | None, layout: Layout) -> list[ComponentProcess]:
     planned: dict[str, list[str]] = json.loads((layout.state / "plan.json").read_text())
-    return [Process(name, tuple(argv), Probe()) for name, argv in planned.items()]
+    return [ComponentProcess(name, tuple(argv), Probe()) for name, argv in planned.items()]
 
 
 class AlwaysReady:
@@ -29,7 +29,7 @@ class AlwaysReady:
 if __name__ == "__main__":
     replaced: Any = daemon
     replaced.Prober = AlwaysReady
-    replaced = plan
+    replaced = component_processes
     replaced.processes = processes
     launch.supervisor_command = command
     sys.exit(daemon.main())

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from skiff.cluster.backup import archive
-from skiff.cluster.backup.archive import ArchiveError, Summary
+from skiff.cluster.backup.archive import BackupArchiveError, BackupSummary
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.phases import restore
-from skiff.commands.restore import Prompts
+from skiff.commands.restore import RestorePrompts
 
 #: The store is outside the cluster, so a restore needs no snapshot.
 SAVED = ClusterSettings(node_name="a", node_ip="10.0.0.1", etcd_servers=("https://10.0.0.9:2379",))
@@ -29,14 +29,16 @@ def saved(tmp_path: Path) -> Path:
     (source / "ca.key").write_bytes(b"secret" * 500)
     path = tmp_path / "saved"
     archive.write_archive(
-        path, {"cluster.json": source / "cluster.json", "pki/etcd/ca.key": source / "ca.key"}, Summary()
+        path, {"cluster.json": source / "cluster.json", "pki/etcd/ca.key": source / "ca.key"}, BackupSummary()
     )
     return path
 
 
 def restored(path: Path, directory: Path) -> ClusterSettings:
     layout = Layout.of(directory)
-    restore.run(layout, restore.Options(file=path, node_ip="127.0.0.2"), Prompts(True, None), lambda _: None)
+    restore.run(
+        layout, restore.RestoreOptions(file=path, node_ip="127.0.0.2"), RestorePrompts(True, None), lambda _: None
+    )
     return settings.require(layout)
 
 
@@ -98,7 +100,7 @@ def test_corrupt_backup_is_rejected_cleanly(saved: Path, tmp_path: Path, damage:
 @pytest.mark.parametrize("name", ["pki/../../outside", "/outside", "pki", "pki//x", "kubelet/x", "../outside"])
 def test_archive_path_traversal_is_rejected(tmp_path: Path, name: str) -> None:
     (tmp_path / "new").mkdir()
-    with pytest.raises(ArchiveError, match="unexpected file"):
+    with pytest.raises(BackupArchiveError, match="unexpected file"):
         archive.unpack(crafted(tmp_path / "made", tarfile.TarInfo(name)), tmp_path / "new")
     assert not (tmp_path / "outside").exists()
     assert not list((tmp_path / "new").iterdir())
@@ -108,11 +110,11 @@ def test_archive_path_traversal_is_rejected(tmp_path: Path, name: str) -> None:
 def test_only_plain_files_are_taken(tmp_path: Path, kind: bytes) -> None:
     entry = tarfile.TarInfo("pki/ca.key")
     entry.type, entry.linkname = kind, "cluster.json"
-    with pytest.raises(ArchiveError, match="unexpected file"):
+    with pytest.raises(BackupArchiveError, match="unexpected file"):
         archive.unpack(crafted(tmp_path / "made", entry), tmp_path / "new")
 
 
 def test_a_later_format_is_named(tmp_path: Path) -> None:
     created = crafted(tmp_path / "made", tarfile.TarInfo("pki/ca.key"), archive.FORMAT + 1)
-    with pytest.raises(ArchiveError, match="it has format 2, and this skiff reads format 1"):
+    with pytest.raises(BackupArchiveError, match="it has format 2, and this skiff reads format 1"):
         archive.unpack(created, tmp_path / "new")

@@ -59,14 +59,18 @@ def test_a_node_neither_uses_nor_stores_the_password_of_another(
 def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restore, "current_settings", Mock(return_value=Mock(role="worker", node_name="w")))
     with pytest.raises(SettingsError, match="--worker-password w"):
-        phases.run(Layout.of(tmp_path), phases.Options(repository=RepositoryAccess("/nas", "main")), Mock(), print)
+        phases.run(
+            Layout.of(tmp_path), phases.RestoreOptions(repository=RepositoryAccess("/nas", "main")), Mock(), print
+        )
 
 
 def test_no_datastore_is_restored_from_a_workers_repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tags = NodeBackup(node="a", cluster_id="ours", time=1, has_datastore=True).tags()
     monkeypatch.setattr(Restic, "snapshots", Mock(return_value=[{"id": "1", "tags": tags}]))
     with pytest.raises(SettingsError, match="contains control-plane backups"):
-        phases.run(Layout.of(tmp_path), phases.Options(repository=RepositoryAccess("/nas", PASSWORD)), Mock(), print)
+        phases.run(
+            Layout.of(tmp_path), phases.RestoreOptions(repository=RepositoryAccess("/nas", PASSWORD)), Mock(), print
+        )
 
 
 def test_a_workers_repository_counts_only_for_its_own_volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -78,14 +82,14 @@ def test_a_workers_repository_counts_only_for_its_own_volumes(tmp_path: Path, mo
     worker.backup(tmp_path, ["file"], "w", saved.tags())
 
     monkeypatch.setattr(node_state, "load", Mock(return_value=Mock(cluster_id="ours")))
-    monkeypatch.setattr(node_backup, "is_standard", Mock(return_value=True))
+    monkeypatch.setattr(node_backup, "is_local_path_volume", Mock(return_value=True))
     volumes = [
         {
             "metadata": {"name": name},
             "spec": {
                 "claimRef": {"namespace": "a", "name": node},
                 "capacity": {"storage": "1Gi"},
-                "nodeAffinity": inventory.affinity_to(node),
+                "nodeAffinity": inventory.node_affinity_for(node),
             },
         }
         for name, node in (("pvc-1", "w"), ("pvc-2", "x"))
@@ -107,5 +111,5 @@ def test_restoring_keys_keeps_the_clusters_revocations(
         layout.pki.mkdir(parents=True)
         (layout.pki / revocation.FILE).write_bytes(msgspec.json.encode(entries))
     plan = restore.RestorePlan(Mock(directory=staged.state), Mock(), is_same_cluster, False, tmp_path / "aside")
-    assert (staged.pki / revocation.FILE, node.pki / revocation.FILE) in restore.moves(plan, node)
+    assert (staged.pki / revocation.FILE, node.pki / revocation.FILE) in restore.plan_file_moves(plan, node)
     assert set(revocation.read_local(staged).entries) == {new if is_same_cluster else old, other}

@@ -8,10 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from skiff.cluster.backup import catalog, namespace_plan
+from skiff.cluster.backup import catalog, namespace_restore_plan
 from skiff.cluster.backup.catalog import NodeBackup
-from skiff.cluster.backup.namespace_plan import SavedObject
-from skiff.cluster.backup.node_backup import fingerprint
+from skiff.cluster.backup.namespace_restore_plan import SavedObject
+from skiff.cluster.backup.node_backup import directory_fingerprint
 from skiff.cluster.backup.restic import RepositoryAccess, Restic
 from skiff.cluster.config.settings import SettingsError
 
@@ -35,18 +35,18 @@ def test_a_doubtful_backup_is_not_chosen_by_default(newer: NodeBackup) -> None:
 
 def test_an_overdue_backup_does_not_cover_a_volume() -> None:
     hourly = [backup(interval=3600)]
-    assert catalog.current_backup_of("pvc-1", hourly, now=4000)
-    assert not catalog.current_backup_of("pvc-1", hourly, now=7200)
-    assert not catalog.current_backup_of("pvc-2", hourly, now=0)
+    assert catalog.find_recent_volume_backup("pvc-1", hourly, now=4000)
+    assert not catalog.find_recent_volume_backup("pvc-1", hourly, now=7200)
+    assert not catalog.find_recent_volume_backup("pvc-2", hourly, now=0)
 
 
 def test_a_write_changes_the_fingerprint(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     (tmp_path / "a/file").write_text("1")
-    before = fingerprint(tmp_path)
-    assert fingerprint(tmp_path) == before
+    before = directory_fingerprint(tmp_path)
+    assert directory_fingerprint(tmp_path) == before
     (tmp_path / "a/file").write_text("12")
-    assert fingerprint(tmp_path) != before
+    assert directory_fingerprint(tmp_path) != before
 
 
 def saved(resource: str, name: str, namespace: str = "ns", owner: str = "", **fields: Any) -> SavedObject:
@@ -59,7 +59,7 @@ def saved(resource: str, name: str, namespace: str = "ns", owner: str = "", **fi
 def test_data_precede_workloads_and_finished_work_is_not_repeated() -> None:
     expected = [
         saved("namespaces", "ns", ""),
-        saved(namespace_plan.CRDS, "databases.example.com", ""),
+        saved(namespace_restore_plan.CRDS, "databases.example.com", ""),
         saved("persistentvolumes", "pvc-1", "", spec={"claimRef": {"namespace": "ns"}}),
         saved("persistentvolumeclaims", "data", owner="Database", spec={"volumeName": "pvc-1"}),
         saved("secrets", "password", owner="Database"),
@@ -72,13 +72,13 @@ def test_data_precede_workloads_and_finished_work_is_not_repeated() -> None:
         saved("pods", "db-0", owner="Database"),
         saved("jobs.batch", "migration", status={"conditions": [{"type": "Complete", "status": "True"}]}),
     ]
-    assert namespace_plan.select([*skipped, *reversed(expected)], "ns") == expected
+    assert namespace_restore_plan.select([*skipped, *reversed(expected)], "ns") == expected
 
 
 def test_a_pvc_does_not_bring_back_the_volume_of_another_namespace() -> None:
     claim = saved("persistentvolumeclaims", "data", spec={"volumeName": "pvc-1"})
     foreign = saved("persistentvolumes", "pvc-1", "", spec={"claimRef": {"namespace": "other"}})
-    assert namespace_plan.select([claim, foreign], "ns") == [claim]
+    assert namespace_restore_plan.select([claim, foreign], "ns") == [claim]
 
 
 @pytest.mark.parametrize("tag", ["volumes=--help", "volumes=latest", "time=soon", "time=nan", "interval="])

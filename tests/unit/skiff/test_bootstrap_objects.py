@@ -14,8 +14,8 @@ from kubeclient.contracts.volumes import CLASSES, DEFAULT_CLASS
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import bootstrap_objects
+from skiff.cluster.addons.bootstrap_manifests import INGRESS_CLASSES, METRICS_SERVICE
 from skiff.cluster.addons.gateway_api import CLASSES as GATEWAY_CLASSES
-from skiff.cluster.addons.manifests import INGRESS_CLASSES, METRICS_SERVICE
 from skiff.cluster.config.settings import ClusterSettings
 from tests.manual_clock import ManualClock
 from tests.quick_clock import QuickClock

@@ -6,7 +6,7 @@ import pytest
 
 from component_base.rng import seeded
 from kubeclient.contracts.bootstrap_tokens import TOKEN_PATTERN, BootstrapToken
-from skiff.cluster.addons import manifests
+from skiff.cluster.addons import bootstrap_manifests
 from skiff.cluster.pki import bootstrap_tokens
 
 NOW = 1_800_000_000.0
@@ -14,7 +14,9 @@ NOW = 1_800_000_000.0
 
 def made(expires: float | None = NOW + 3600) -> BootstrapToken:
     identifier, _, secret = bootstrap_tokens.generate(seeded(1)).partition(".")
-    return BootstrapToken(identifier, secret, expires, ("authentication", "signing"), (manifests.BOOTSTRAPPERS,), "x")
+    return BootstrapToken(
+        identifier, secret, expires, ("authentication", "signing"), (bootstrap_manifests.BOOTSTRAPPERS,), "x"
+    )
 
 
 def test_a_drawn_token_has_the_form_and_differs() -> None:

@@ -70,7 +70,7 @@ def test_services_start_again_also_if_the_renewal_was_interrupted(
     certificates.ensure(WANTED, layout, ManualClock(SystemClock().now() - 320 * 86_400))
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
     restart = Mock(side_effect=[KeyboardInterrupt, [], []])
-    monkeypatch.setattr(launch, "restart_readers", restart)
+    monkeypatch.setattr(launch, "restart_kubeconfig_users", restart)
     for _ in range(3):
         CliRunner().invoke(root, ["certs", "renew", "--due", f"--state-dir={tmp_path}"])
     assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, True, False]
@@ -85,7 +85,7 @@ def test_kubeconfig_write_is_retried_without_renewal(tmp_path: Path, monkeypatch
     context.write_bytes(layout.admin_kubeconfig.read_bytes())
     in_the_way.mkdir()  # this stops root, too
     restart = Mock(return_value=[])
-    monkeypatch.setattr(launch, "restart_readers", restart)
+    monkeypatch.setattr(launch, "restart_kubeconfig_users", restart)
     each_day = ["certs", "renew", "--due", f"--state-dir={tmp_path}"]
     days = [CliRunner().invoke(root, each_day) for _ in range(2)]
     assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, False]

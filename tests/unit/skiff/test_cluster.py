@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from apiserver.encryption import configuration
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from kubeclient.kubeconfig import build_kubeconfig
-from skiff.cluster.addons import manifests
-from skiff.cluster.config import plan, settings, user_kubeconfig
+from skiff.cluster.addons import bootstrap_manifests
+from skiff.cluster.config import component_processes, settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, removal
+from skiff.cluster.host import directories, node_file_removal
 from skiff.cluster.pki import certificates, encryption
 from skiff.commands.up import check_extra_flags, parse_extra_config, parse_history, print_next_steps
 from tests.manual_clock import ManualClock
@@ -66,7 +66,7 @@ def test_a_cluster_of_two_ip_families_uses_addresses_of_both(layout: Layout) -> 
         "https://[fd77::1]:6443",
     )
     assert certificates.server_names(chosen)[1] == ("127.0.0.1", "fd77::1", "10.0.0.1", "fd00:1::1")
-    flags = {flag for process in plan.processes(chosen, layout) for flag in process.argv}
+    flags = {flag for process in component_processes.processes(chosen, layout) for flag in process.argv}
     assert flags >= {"--node-ip=fd77::1,10.0.0.1", "--node-cidr-mask-size-ipv6=72", "--healthz-bind-address=[::]:10256"}
 
 
@@ -105,14 +105,16 @@ def test_settings_survive_the_disk(layout: Layout) -> None:
 
 def test_runtime_is_configured_with_mirrors() -> None:
     mirror_urls = {"quay.io": "https://m/q", "docker.io": "http://m:5000"}
-    shim = plan.cri_shim(wanted(registry_mirrors=mirror_urls), Layout.of(Path("/x")))
+    shim = component_processes.cri_shim(wanted(registry_mirrors=mirror_urls), Layout.of(Path("/x")))
     assert "--registry-mirrors=docker.io=http://m:5000,quay.io=https://m/q" in shim.argv
-    assert not any("mirror" in argument for argument in plan.cri_shim(wanted(), Layout.of(Path("/x"))).argv)
+    assert not any(
+        "mirror" in argument for argument in component_processes.cri_shim(wanted(), Layout.of(Path("/x"))).argv
+    )
 
 
 def test_components_get_extra_flags() -> None:
     extra = parse_extra_config(["scheduler.v=4", "apiserver.audit-log-path=/var/log/a=b.log", "kubelet.--v=2"])
-    created = {p.name: p.argv for p in plan.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
+    created = {p.name: p.argv for p in component_processes.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
     assert created["scheduler"][-1] == "--v=4"
     assert created["apiserver"][-1] == "--audit-log-path=/var/log/a=b.log"
     assert created["kubelet"][-1] == "--v=2"
@@ -120,7 +122,9 @@ def test_components_get_extra_flags() -> None:
     assert parse_extra_config([""]) == {}
     configured = wanted(extra_config={"apiserver.authorization-config": "/file"})
     (apiserver,) = [
-        process for process in plan.processes(configured, Layout.of(Path("/x"))) if process.name == "apiserver"
+        process
+        for process in component_processes.processes(configured, Layout.of(Path("/x")))
+        if process.name == "apiserver"
     ]
     assert not any(flag.startswith("--authorization-mode") for flag in apiserver.argv), "they do not go together"
 
@@ -128,7 +132,7 @@ def test_components_get_extra_flags() -> None:
 def test_some_lists_of_the_user_replace_ours() -> None:
     extra = {"apiserver.etcd-servers": "https://127.0.0.1:2379", "kubelet.cluster-dns": "169.254.20.10"}
     extra |= {"apiserver.authorization-mode": "RBAC", "apiserver.service-account-issuer": "https://a"}
-    created = {p.name: p.argv for p in plan.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
+    created = {p.name: p.argv for p in component_processes.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
     for name, value in extra.items():
         service, _, flag = name.partition(".")
         found = [argument for argument in created[service] if argument.startswith(f"--{flag}=")]
@@ -155,7 +159,7 @@ def test_some_lists_of_the_user_replace_ours() -> None:
 def test_unknown_component_flags_are_rejected(entry: str, sentence: str) -> None:
     def ask() -> None:
         extra = parse_extra_config([entry])
-        check_extra_flags(extra, plan.processes(wanted(extra_config=extra), Layout.of(Path("/x"))))
+        check_extra_flags(extra, component_processes.processes(wanted(extra_config=extra), Layout.of(Path("/x"))))
 
     with pytest.raises(SettingsError, match=f"^--extra-config: {sentence}"):
         ask()
@@ -166,12 +170,12 @@ def test_ineffective_config_fields_are_reported(tmp_path: Path, capfd: pytest.Ca
         "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 9, runOnce: true}"
     )
     extra = parse_extra_config([f"kubelet.config={file}"])
-    check_extra_flags(extra, plan.processes(wanted(extra_config=extra), Layout.of(Path("/x"))))
+    check_extra_flags(extra, component_processes.processes(wanted(extra_config=extra), Layout.of(Path("/x"))))
     assert capfd.readouterr().err == f"kubelet: --config: {file}: runOnce has no effect here\n"
 
 
 def names(**more: Any) -> list[str]:
-    return [p.name for p in plan.processes(wanted(**more), Layout.of(Path("/x")))]
+    return [p.name for p in component_processes.processes(wanted(**more), Layout.of(Path("/x")))]
 
 
 def test_a_control_plane_runs_everything_and_a_worker_its_part() -> None:
@@ -198,7 +202,7 @@ def test_plan_includes_all_dependencies() -> None:
         {"etcd_servers": ("https://other:2379",)},
         {"container_runtime": "containerd"},
     ):
-        processes = plan.processes(wanted(**variant), Layout.of(Path("/x")))
+        processes = component_processes.processes(wanted(**variant), Layout.of(Path("/x")))
         known: set[str] = set()
         for process in processes:
             assert set(process.needs) <= known, f"{process.name} needs what starts later"
@@ -206,7 +210,7 @@ def test_plan_includes_all_dependencies() -> None:
 
 
 def test_no_secret_stands_on_a_command_line() -> None:
-    for process in plan.processes(wanted(), Layout.of(Path("/x"))):
+    for process in component_processes.processes(wanted(), Layout.of(Path("/x"))):
         assert not any("token=" in argument or "password" in argument for argument in process.argv)
 
 
@@ -293,7 +297,7 @@ def test_certificates_with_wrong_ca_or_user_are_replaced(layout: Layout) -> None
     certificates.ensure(wanted(), layout, clock)
     ca = CertificateAuthority.load(layout.pki / "ca.crt", layout.pki / "ca.key", clock)
     kubelet = layout.pki / "kubelet-server.crt", layout.pki / "kubelet-server.key"
-    ca.issue("system:node:n1", ["system:nodes"], ["n1"], ["10.0.0.1"], Usage.SERVER).write(*kubelet)
+    ca.issue("system:node:n1", ["system:nodes"], ["n1"], ["10.0.0.1"], CertificateUsage.SERVER).write(*kubelet)
     older = certificates.kubeconfig(wanted().server, ca.certificate_pem, ca.issue("system:cluster-dns"))
     (layout.kubeconfigs / "cluster-dns.conf").write_bytes(older)
     (layout.pki / "kubelet-ca.crt").unlink()
@@ -304,9 +308,9 @@ def test_certificates_with_wrong_ca_or_user_are_replaced(layout: Layout) -> None
 
 def test_nodes_write_no_endpoint_slices() -> None:
     """A user who may write them can redirect the traffic of any Service."""
-    objects = [body for _, body in manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")]
+    objects = [body for _, body in bootstrap_manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")]
     roles = {body["metadata"]["name"]: body["rules"] for body in objects if body["kind"] in ("Role", "ClusterRole")}
-    nobodys = {"system:nodes", "system:node-agents", "system:node-dns", manifests.BOOTSTRAPPERS}
+    nobodys = {"system:nodes", "system:node-agents", "system:node-dns", bootstrap_manifests.BOOTSTRAPPERS}
     granted = [
         rule
         for body in objects
@@ -341,7 +345,7 @@ def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_d
     directories.prepare(wanted(), layout)
     assert (logs / "containers").samefile(logs / "skiff" / "containers")
     assert not (logs / "pods").is_symlink()
-    removal.remove(layout)
+    node_file_removal.remove(layout)
     assert [entry.name for entry in logs.iterdir()] == ["pods"]
 
 
@@ -354,7 +358,7 @@ def test_overlong_socket_path_is_rejected(tmp_path: Path) -> None:
 
 
 def test_the_recipes_account_reads_and_changes_nothing() -> None:
-    objects = manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
+    objects = bootstrap_manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
     ours = {body["metadata"]["name"]: body for path, body in objects if path.endswith("clusterroles")}
     assert ours["skiff:path-reader"]["rules"] == [{"nonResourceURLs": ["/"], "verbs": ["get"]}]
     bindings = [body for path, body in objects if path.endswith("clusterrolebindings")]
@@ -363,12 +367,12 @@ def test_the_recipes_account_reads_and_changes_nothing() -> None:
     assert granted == {"skiff:path-reader", "view"}
     admins = [subject["name"] for b in bindings if b["roleRef"]["name"] == "cluster-admin" for subject in b["subjects"]]
     assert admins == [certificates.ADMINS]
-    without = manifests.objects(wanted(classic_tokens=False), "PEM", "PEM", "https://10.0.0.1:6443")
+    without = bootstrap_manifests.objects(wanted(classic_tokens=False), "PEM", "PEM", "https://10.0.0.1:6443")
     assert not [body for _, body in without if account in body.get("subjects", ())]
 
 
 def test_kube_dns_carries_the_label_that_cluster_info_lists() -> None:
-    objects = manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
+    objects = bootstrap_manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
     (service,) = (body for _, body in objects if body["metadata"]["name"] == "kube-dns")
     assert service["metadata"]["labels"]["kubernetes.io/cluster-service"] == "true"
     assert service["spec"]["clusterIP"] == "10.96.0.10"
@@ -455,7 +459,7 @@ def test_next_steps_refer_to_started_cluster(folder: str, status: str, capsys: p
 
 def test_history_retention_is_configurable() -> None:
     for seconds, flags in ((0, []), (parse_history("1h"), ["--etcd-compaction-interval=3600s"])):
-        apiserver = plan.processes(wanted(history=seconds), Layout.of(Path("/x")))
+        apiserver = component_processes.processes(wanted(history=seconds), Layout.of(Path("/x")))
         found = [
             flag
             for process in apiserver

@@ -17,7 +17,7 @@ from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import preflight
 from skiff.cluster.membership import leaders
-from skiff.cluster.membership.leaders import Leader
+from skiff.cluster.membership.leaders import ComponentLeader
 from skiff.cluster.supervisor import status
 from skiff.commands.token import parse_duration_flag
 from skiff.ctl.__main__ import root as ctl
@@ -107,12 +107,12 @@ def test_status_after_down(tmp_path: Path, state: status.State, row: str, expect
     assert "has not run since this host started" in said("status", f"--state-dir={tmp_path}")
 
 
-@pytest.mark.parametrize("known", [[], [Leader("scheduler", "master-2")]])
+@pytest.mark.parametrize("known", [[], [ComponentLeader("scheduler", "master-2")]])
 def test_stopped_node_shows_only_remote_leaders(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, known: list[Leader]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, known: list[ComponentLeader]
 ) -> None:
-    async def find(*_: object) -> list[Leader]:
-        return [Leader("etcd", leaders.UNKNOWN, "Connect call failed"), *known]
+    async def find(*_: object) -> list[ComponentLeader]:
+        return [ComponentLeader("etcd", leaders.UNKNOWN, "Connect call failed"), *known]
 
     monkeypatch.setattr(leaders, "find", find)
     layout = Layout.of(tmp_path)
@@ -132,9 +132,11 @@ def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.Monk
 
 
 def test_status_reports_datastore_problems() -> None:
-    assert leaders.etcd_remark(3, [], []) == "members: 3"
-    assert leaders.etcd_remark(3, ["m1"], []) == "members: 3; no response from m1"
-    assert "full (NOSPACE): delete unneeded objects" in leaders.etcd_remark(1, [], ["memberID:7 alarm:NOSPACE "])
+    assert leaders.describe_etcd_health(3, [], []) == "members: 3"
+    assert leaders.describe_etcd_health(3, ["m1"], []) == "members: 3; no response from m1"
+    assert "full (NOSPACE): delete unneeded objects" in leaders.describe_etcd_health(
+        1, [], ["memberID:7 alarm:NOSPACE "]
+    )
 
 
 def unexplained(command: click.Command, context: click.Context) -> Iterator[str]:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.pki import CertificateAuthority, Usage
+from component_base.pki import CertificateAuthority, CertificateUsage
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.supervisor.control_plane_discovery import (
     ControlPlaneDiscovery,
@@ -90,7 +90,7 @@ async def test_reassigned_control_plane_ip_triggers_discovery(tmp_path: Path) ->
     collected = {}
     for name, ca in (("ours", own), ("other", CertificateAuthority.create("kubernetes", clock=clock))):
         shown = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
-        ca.issue("master", (), (), ("127.0.0.1",), Usage.SERVER).write(*shown)
+        ca.issue("master", (), (), ("127.0.0.1",), CertificateUsage.SERVER).write(*shown)
         tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         tls.load_cert_chain(*shown)
         async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, ssl=tls) as server:

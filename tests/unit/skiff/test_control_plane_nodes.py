@@ -12,9 +12,9 @@ import pytest
 
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient, Member
-from skiff.cluster.config import plan
-from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, SettingsError
-from skiff.cluster.membership import control_plane_join, etcd_members, quorum
+from skiff.cluster.config import component_processes
+from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.cluster.membership import control_plane_join, etcd_members, quorum_recovery
 from skiff.cluster.pki import certificates, encryption, shared_keys
 from skiff.cluster.pki.shared_keys import SharedKeys
 from skiff.cluster.supervisor import launch
@@ -85,12 +85,14 @@ def test_nodes_share_apiserver_port(keys: SharedKeys) -> None:
     assert (created.role, created.server, created.ports) == (
         "control-plane",
         "https://10.0.0.2:7443",
-        Ports(apiserver=7443),
+        ComponentPorts(apiserver=7443),
     )
 
 
 def flags(settings: ClusterSettings, service: str) -> list[str]:
-    return next(list(p.argv) for p in plan.processes(settings, Layout.of(Path("/s"))) if p.name == service)
+    return next(
+        list(p.argv) for p in component_processes.processes(settings, Layout.of(Path("/s"))) if p.name == service
+    )
 
 
 def test_additional_node_joins_etcd() -> None:
@@ -120,7 +122,9 @@ async def test_additional_member_is_promoted(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_podless_control_plane_runs_no_containers() -> None:
-    names = [p.name for p in plan.processes(msgspec.structs.replace(FIRST, pods=False), Layout.of(Path("/s")))]
+    names = [
+        p.name for p in component_processes.processes(msgspec.structs.replace(FIRST, pods=False), Layout.of(Path("/s")))
+    ]
     assert names == ["etcd", "apiserver", "controller_manager", "scheduler", "kube_proxy"]
 
 
@@ -151,7 +155,7 @@ async def test_interrupted_recovery_clears_its_flag(tmp_path: Path, monkeypatch:
     monkeypatch.setattr(etcd_members, "client", lambda *_: store)
     monkeypatch.setattr(launch, "replace_supervisor", replace_supervisor)
     with pytest.raises(asyncio.CancelledError):
-        await quorum.force_new_cluster(FIRST, layout, QuickClock(), print)
+        await quorum_recovery.force_new_cluster(FIRST, layout, QuickClock(), print)
     assert forced == [True, False]
 
 

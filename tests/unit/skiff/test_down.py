@@ -18,8 +18,8 @@ from kubeclient.rest import RestClient
 from skiff.__main__ import root
 from skiff.cluster.config import settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import network, removal, storage
-from skiff.cluster.membership import control_plane_join, versions
+from skiff.cluster.host import network, node_file_removal, storage_checks
+from skiff.cluster.membership import control_plane_join, node_versions
 from skiff.cluster.pki import certificates
 from skiff.commands.down import deletion_summary
 
@@ -78,10 +78,10 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     monkeypatch.setenv("KUBECONFIG", str(theirs))
     remove, command = shutil.rmtree, ["delete", "--yes", f"--state-dir={layout.state}"]
     with monkeypatch.context() as busy:
-        busy.setattr(removal, "remove_tree", lambda path: None if path == layout.kubelet else remove(path))
+        busy.setattr(node_file_removal, "remove_tree", lambda path: None if path == layout.kubelet else remove(path))
         assert "could not delete" in CliRunner().invoke(root, command).output
     with pytest.raises(settings.SettingsError, match="deletion of this node was interrupted"):
-        storage.check(layout)
+        storage_checks.check(layout)
     assert CliRunner().invoke(root, command).exit_code == 0
     assert (user_kubeconfig.read(theirs) or {})["contexts"] == []
 
@@ -100,7 +100,7 @@ def test_down_with_external_etcd_removes_node_and_version(
     monkeypatch.setenv("KUBECONFIG", str(layout.state / "config"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(network, "is_used_by_another_node", lambda: False)
-    monkeypatch.setattr(versions, "remove", forget := AsyncMock())
+    monkeypatch.setattr(node_versions, "remove", forget := AsyncMock())
     monkeypatch.setattr(RestClient, "delete", delete := AsyncMock())
     assert CliRunner().invoke(root, ["delete", "--yes", f"--state-dir={layout.state}"]).exit_code == 0
     assert forget.await_count == has_kubeconfig
@@ -109,7 +109,7 @@ def test_down_with_external_etcd_removes_node_and_version(
 
 def test_files_of_others_stay(layout: Layout) -> None:
     (layout.state / "photos").mkdir()
-    assert removal.remove(layout) == []
+    assert node_file_removal.remove(layout) == []
     assert [path.name for path in layout.state.iterdir()] == ["photos"]
 
 

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from apiserver.audit import policy
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, spki_hash
-from skiff.cluster.addons import manifests
-from skiff.cluster.config import plan, profiles
+from skiff.cluster.addons import bootstrap_manifests
+from skiff.cluster.config import component_processes, profiles
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import runc_advisories
 from skiff.cluster.membership import token_discovery
@@ -21,15 +21,19 @@ HARDENED = replace(NODE, profile="hardened", classic_tokens=False)
 
 
 def flags(node: ClusterSettings) -> list[str]:
-    return [flag for process in plan.processes(node, LAYOUT) for flag in process.argv]
+    return [flag for process in component_processes.processes(node, LAYOUT) for flag in process.argv]
 
 
 def test_joining_nodes_inherit_the_profile() -> None:
-    worker = token_discovery.worker_settings(manifests.cluster_settings(HARDENED)["data"], "https://a:6443", "b")
+    worker = token_discovery.worker_settings(
+        bootstrap_manifests.cluster_settings(HARDENED)["data"], "https://a:6443", "b"
+    )
     assert "--seccomp-default=true" in flags(worker)
     assert {"--anonymous-auth=false", "--classic-tokens=false"} <= set(flags(replace(worker, role="control-plane")))
     assert "--anonymous-auth=false" not in flags(NODE)
-    assert "profile" not in manifests.cluster_settings(NODE)["data"], "it keeps what another node has published"
+    assert "profile" not in bootstrap_manifests.cluster_settings(NODE)["data"], (
+        "it keeps what another node has published"
+    )
     policy.load(profiles.AUDIT_POLICY.read_text())
 
 

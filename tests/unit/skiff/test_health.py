@@ -16,7 +16,7 @@ from kubeclient import certificate_files
 from skiff.__main__ import root
 from skiff.cluster import health
 from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
 from skiff.cluster.phases import post_start
 from skiff.cluster.pki import certificates, worker_certificates
 from skiff.cluster.supervisor import status
@@ -24,7 +24,7 @@ from tests.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
 DAY = 86_400.0
-FREE = Ports(**dict.fromkeys(Ports.__struct_fields__, 0))
+FREE = ComponentPorts(**dict.fromkeys(ComponentPorts.__struct_fields__, 0))
 WANTED = ClusterSettings(node_name="a", node_ip="127.0.0.1", server="https://127.0.0.1:6443", ports=FREE)
 
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from component_base.hosts import source_ip_for
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
 from skiff.cluster.connectivity import diagnosis, firewalls
-from skiff.cluster.host import cidrs, node_ip, service_routes
+from skiff.cluster.host import cidr_conflicts, node_ip, service_routes
 from tests.networks.firewall_programs import IPTABLES, NFTABLES
 from tests.unit.kube_proxy.places import Place
 
@@ -60,11 +60,13 @@ def test_a_joined_node_stays_on_the_interface_towards_the_server(host: Place) ->
 )
 def test_cidrs_avoid_the_networks_of_the_host(host: Place, script: str, chosen: str) -> None:
     host.run("sh", "-ec", script)
-    assert host.do(lambda: cidrs.choose(NEW, None, (), print)).pod_cidr == chosen
-    assert host.do(lambda: cidrs.choose(NEW, NEW, ["pod_cidr"], print)) == NEW, "an existing cluster keeps its CIDRs"
+    assert host.do(lambda: cidr_conflicts.choose_free_cidrs(NEW, None, (), print)).pod_cidr == chosen
+    assert host.do(lambda: cidr_conflicts.choose_free_cidrs(NEW, NEW, ["pod_cidr"], print)) == NEW, (
+        "an existing cluster keeps its CIDRs"
+    )
     if chosen != NEW.pod_cidr:
         with pytest.raises(SettingsError, match=f"--pod-cidr: .* overlaps .* such as {chosen}"):
-            host.do(lambda: cidrs.choose(NEW, None, ["pod_cidr"], print))
+            host.do(lambda: cidr_conflicts.choose_free_cidrs(NEW, None, ["pod_cidr"], print))
 
 
 def test_cluster_ips_get_a_route_without_a_default_route(host: Place) -> None:

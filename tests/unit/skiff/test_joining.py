@@ -20,21 +20,21 @@ import yaml
 from cryptography import x509
 
 from component_base.clock import SystemClock
-from component_base.pki import CertificateAuthority, KeyPair, Usage, spki_hash, write_file, write_private
+from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair, spki_hash, write_file, write_private
 from kubeclient import certificate_files
 from kubeclient.certificate_request import CertificateSubject
 from kubeclient.contracts.cluster_info import signature
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import manifests
-from skiff.cluster.config import plan, settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.addons import bootstrap_manifests
+from skiff.cluster.config import component_processes, settings
+from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
 from skiff.cluster.host import preflight
 from skiff.cluster.membership import control_plane_join, token_discovery
 from skiff.cluster.membership.token_discovery import JoinTarget
 from skiff.cluster.phases import join
 from skiff.cluster.pki import certificates, config_maps, worker_certificates
-from skiff.cluster.pki.rotation_record import Phase, Rotation
+from skiff.cluster.pki.rotation_record import Rotation, RotationPhase
 from skiff.cluster.pki.shared_keys import SharedKeys
 from skiff.cluster.supervisor import launch
 from tests.manual_clock import ManualClock
@@ -68,7 +68,7 @@ def client(*responses: tuple[str, int, dict[str, Any]]) -> RestClient:
 
 
 def settings_map() -> tuple[str, int, dict[str, Any]]:
-    return "/configmaps/skiff-settings", 200, manifests.cluster_settings(CLUSTER)
+    return "/configmaps/skiff-settings", 200, bootstrap_manifests.cluster_settings(CLUSTER)
 
 
 def test_the_server_may_be_given_without_scheme_and_port() -> None:
@@ -94,12 +94,12 @@ def test_invalid_flag_is_reported(server: str, token: str, ca_hash: str, flag: s
 
 
 def test_ca_with_matching_hash_is_trusted(authority: CertificateAuthority) -> None:
-    shown = manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
+    shown = bootstrap_manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
     assert token_discovery.verified_ca(shown, invited(authority)) == authority.certificate_pem
 
 
 def test_ca_with_other_hash_is_untrusted(authority: CertificateAuthority) -> None:
-    shown = manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
+    shown = bootstrap_manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
     with pytest.raises(SettingsError, match=r"--ca-hash: .* no credentials were sent"):
         token_discovery.verified_ca(shown, invited(authority))
 
@@ -108,7 +108,7 @@ def test_extra_ca_in_bundle_is_untrusted(authority: CertificateAuthority) -> Non
     """An attacker between the hosts could add an authority of his own behind the real one."""
     other = CertificateAuthority.create("kubernetes").certificate_pem
     for both in (authority.certificate_pem + other, other + authority.certificate_pem):
-        shown = manifests.cluster_info(both.decode(), SERVER)
+        shown = bootstrap_manifests.cluster_info(both.decode(), SERVER)
         assert token_discovery.verified_ca(shown, invited(authority)) == authority.certificate_pem
 
 
@@ -118,7 +118,7 @@ def test_extra_ca_in_bundle_is_untrusted(authority: CertificateAuthority) -> Non
 async def test_cluster_info_has_to_be_signed_with_the_token(
     authority: CertificateAuthority, signer: str, is_trusted: bool
 ) -> None:
-    shown = manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
+    shown = bootstrap_manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
     identifier, _, secret = signer.partition(".")
     shown["data"][f"jws-kubeconfig-{identifier}"] = signature(shown["data"]["kubeconfig"], identifier, secret)
     asking = token_discovery.discover(invited(authority), QuickClock(), client(("/cluster-info", 200, shown)))
@@ -168,8 +168,10 @@ async def test_agents_request_own_certificates(authority: CertificateAuthority, 
         if request.method == "POST":
             requested.append(json.loads(request.content))
             return httpx.Response(201, json={"metadata": {"name": f"csr-{len(requested)}"}})
-        if request.url.path.endswith(manifests.CLUSTER_SETTINGS):
-            return httpx.Response(200, json=manifests.cluster_settings(CLUSTER) if is_upgraded else {"data": {}})
+        if request.url.path.endswith(bootstrap_manifests.CLUSTER_SETTINGS):
+            return httpx.Response(
+                200, json=bootstrap_manifests.cluster_settings(CLUSTER) if is_upgraded else {"data": {}}
+            )
         certificate = authority.issue("x").certificate
         return httpx.Response(200, json={"status": {"certificate": base64.b64encode(certificate).decode()}})
 
@@ -189,25 +191,25 @@ async def test_agents_request_own_certificates(authority: CertificateAuthority, 
 
 def test_a_host_that_joins_keeps_past_states_for_as_long_as_the_others() -> None:
     """Any control plane node may compact the datastore next, with its own interval."""
-    published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, history=3600))["data"]
+    published = bootstrap_manifests.cluster_settings(msgspec.structs.replace(CLUSTER, history=3600))["data"]
     learnt = token_discovery.worker_settings(published, SERVER, "m2")
     assert control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443)).history == 3600
-    without = manifests.cluster_settings(CLUSTER)["data"]
+    without = bootstrap_manifests.cluster_settings(CLUSTER)["data"]
     assert "history" not in without, "it would take back what another master has published"
     assert token_discovery.worker_settings(without, SERVER, "m2").history == 0
 
 
 def test_joining_control_plane_inherits_token_setting(tmp_path: Path) -> None:
-    published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, classic_tokens=False))["data"]
+    published = bootstrap_manifests.cluster_settings(msgspec.structs.replace(CLUSTER, classic_tokens=False))["data"]
     learnt = token_discovery.worker_settings(published, SERVER, "m2")
     expected = control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443))
     assert not expected.classic_tokens
-    assert "--classic-tokens=false" in plan.controller_manager(expected, Layout.of(tmp_path)).argv
+    assert "--classic-tokens=false" in component_processes.controller_manager(expected, Layout.of(tmp_path)).argv
 
 
 def test_worker_runs_only_node_components(tmp_path: Path) -> None:
-    expected = token_discovery.worker_settings(manifests.cluster_settings(CLUSTER)["data"], SERVER, "w")
-    processes = {process.name: process for process in plan.processes(expected, Layout.of(tmp_path))}
+    expected = token_discovery.worker_settings(bootstrap_manifests.cluster_settings(CLUSTER)["data"], SERVER, "w")
+    processes = {process.name: process for process in component_processes.processes(expected, Layout.of(tmp_path))}
     assert sorted(processes) == ["cluster_dns", "containerd", "cri_shim", "kube_proxy", "kubelet"]
     assert f"--bootstrap-kubeconfig={tmp_path}/kubeconfig/bootstrap-kubelet.conf" in processes["kubelet"].argv
 
@@ -223,12 +225,12 @@ def test_files_of_a_worker_keep_the_token_private(tmp_path: Path, authority: Cer
 @pytest.mark.parametrize("name", ["", "Under_score", "UPPER"])
 def test_invalid_node_name_is_rejected(name: str) -> None:
     with pytest.raises(SettingsError, match="--node-name"):
-        token_discovery.worker_settings(manifests.cluster_settings(CLUSTER)["data"], SERVER, name)
+        token_discovery.worker_settings(bootstrap_manifests.cluster_settings(CLUSTER)["data"], SERVER, name)
 
 
 async def test_a_certificate_for_another_name_is_explained(authority: CertificateAuthority, tmp_path: Path) -> None:
     files = tmp_path / "server.crt", tmp_path / "server.key"
-    authority.issue("kube-apiserver", ips=["10.0.0.1"], usages=Usage.SERVER).write(*files)
+    authority.issue("kube-apiserver", ips=["10.0.0.1"], usages=CertificateUsage.SERVER).write(*files)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*files)
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0, ssl=context)
@@ -251,11 +253,11 @@ async def test_a_kubelet_counts_as_serving_once_its_certificate_is_the_clusters(
     verdicts = {}
     for name, signer in (("own", CertificateAuthority.create("self")), ("cluster", authority)):
         files = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
-        signer.issue("system:node:w", ips=["127.0.0.1"], usages=Usage.SERVER).write(*files)
+        signer.issue("system:node:w", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(*files)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(*files)
         server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0, ssl=context)
-        ports = Ports(kubelet=server.sockets[0].getsockname()[1])
+        ports = ComponentPorts(kubelet=server.sockets[0].getsockname()[1])
         node = ClusterSettings(node_name="w", node_ip="127.0.0.1", role="worker", ports=ports)
         verdicts[name] = await worker_certificates.wait_for_serving_certificate(node, layout, SystemClock(), 0.2)
         server.close()
@@ -301,7 +303,7 @@ async def test_suspended_worker_resumes_with_next_certificate(
 
     monkeypatch.setattr(join, "discover", AsyncMock())
     monkeypatch.setattr(join, "_request_certificates", AsyncMock())
-    monkeypatch.setattr(launch, "restart_readers", restart_readers)
+    monkeypatch.setattr(launch, "restart_kubeconfig_users", restart_readers)
     monkeypatch.setattr(preflight, "require_tools", lambda _: None)
     join_options = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
     assert await asyncio.to_thread(join.join_node, layout, join_options, clock, print) == worker
@@ -341,7 +343,7 @@ async def test_agents_keep_separate_identities_in_a_ca_rotation(
     monkeypatch.setattr(worker_certificates, "request_certificate", sign)
     worker_certificates.write(layout, authority.certificate_pem, authority.certificate_pem, {}, b"")
     public = dict.fromkeys(("ca.crt", "kubelet-ca.crt"), new_ca.certificate_pem)
-    for phase in (Phase.REISSUE, Phase.RETIRE):
+    for phase in (RotationPhase.REISSUE, RotationPhase.RETIRE):
         rotation = Rotation(id="1", kind="ca", phase=phase, public=public)
         files = await worker_certificates.rotation_files(client(settings_map()), rotation, worker, layout, clock)
         for path, content in files.items():

@@ -15,14 +15,14 @@ from component_base import jwt, pki
 from component_base.clock import SystemClock
 from skiff.cluster.config import user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.pki import ca_rotation, certificates, encryption, rotation_record, shared_keys, transaction
-from skiff.cluster.pki.rotation_record import Phase, Progress, Rotation, next_nodes
+from skiff.cluster.pki import ca_rotation, certificates, encryption, file_transaction, rotation_record, shared_keys
+from skiff.cluster.pki.rotation_record import Progress, Rotation, RotationPhase, next_nodes
 from tests.expired_pki import expire
 from tests.manual_clock import ManualClock
 
 SETTINGS = ClusterSettings(node_name="a", node_ip="10.0.0.1", server="https://10.0.0.1:6443")
 CLOCK = SystemClock()
-PHASES = (Phase.TRUST, Phase.SWITCH, Phase.REISSUE, Phase.RETIRE)
+PHASES = (RotationPhase.TRUST, RotationPhase.SWITCH, RotationPhase.REISSUE, RotationPhase.RETIRE)
 
 
 @pytest.fixture
@@ -39,9 +39,9 @@ def joined(first: Layout, name: str) -> Layout:
     return layout
 
 
-def apply(layout: Layout, keys: dict[str, bytes], phase: Phase) -> None:
-    with transaction.locked(layout):
-        transaction.commit(layout, ca_rotation.control_plane_files(layout, keys, phase))
+def apply(layout: Layout, keys: dict[str, bytes], phase: RotationPhase) -> None:
+    with file_transaction.locked(layout):
+        file_transaction.commit(layout, ca_rotation.control_plane_files(layout, keys, phase))
     certificates.ensure(SETTINGS, layout, CLOCK)
 
 
@@ -109,9 +109,9 @@ def test_a_crash_between_a_ca_certificate_and_its_key_is_repaired(
         pki.write_file(path, content, mode)
 
     with monkeypatch.context() as patched:
-        patched.setattr(transaction, "write_file", write)
+        patched.setattr(file_transaction, "write_file", write)
         with pytest.raises(KeyboardInterrupt):
-            apply(first, keys, Phase.SWITCH)
+            apply(first, keys, RotationPhase.SWITCH)
     certificates.ensure(SETTINGS, first, CLOCK)
     assert (first.pki / "ca.key").read_bytes() == keys["ca.key"]
     assert trusts(first, first, "ca", "apiserver")
@@ -119,17 +119,17 @@ def test_a_crash_between_a_ca_certificate_and_its_key_is_repaired(
 
 def test_nodes_with_expired_cas_recover_without_talking_to_each_other(first: Layout) -> None:
     second = joined(first, "second")
-    assert ca_rotation.extend_expired(first, CLOCK) == []
+    assert ca_rotation.extend_expired_cas(first, CLOCK) == []
     for node in (first, second):
         expire(node)
         with pytest.raises(SettingsError, match=r"has expired .* `skiff certs rotate-ca`"):
             certificates.ensure(SETTINGS, node, CLOCK)
-        assert ca_rotation.extend_expired(node, CLOCK) == list(certificates.CAS)
+        assert ca_rotation.extend_expired_cas(node, CLOCK) == list(certificates.CAS)
         certificates.ensure(SETTINGS, node, CLOCK)
     assert trusts(first, second)
-    assert ca_rotation.had_expired(first)
-    apply(first, ca_rotation.generate(SETTINGS, first, CLOCK), Phase.RETIRE)
-    assert not ca_rotation.had_expired(first)
+    assert ca_rotation.was_ca_extended(first)
+    apply(first, ca_rotation.generate(SETTINGS, first, CLOCK), RotationPhase.RETIRE)
+    assert not ca_rotation.was_ca_extended(first)
 
 
 def test_only_the_recipient_decrypts_new_keys() -> None:
@@ -142,25 +142,25 @@ def test_only_the_recipient_decrypts_new_keys() -> None:
 
 
 def test_control_plane_nodes_restart_one_by_one_and_workers_in_batches() -> None:
-    rotation = Rotation(id="new", kind="ca", phase=Phase.TRUST, skipped=("z",))
-    progress, order = {"a": Progress(id="earlier", finished=Phase.RETIRE)}, []
+    rotation = Rotation(id="new", kind="ca", phase=RotationPhase.TRUST, skipped=("z",))
+    progress, order = {"a": Progress(id="earlier", finished=RotationPhase.RETIRE)}, []
     while active := next_nodes(rotation, ["a", "b"], list("vwxyz"), progress):
         order.append("".join(active))
         rotation = replace(rotation, active=active)
-        progress[active[0]] = Progress(id="new", finished=Phase.TRUST)
+        progress[active[0]] = Progress(id="new", finished=RotationPhase.TRUST)
     assert order == ["a", "b", "vw", "w", "xy", "y"]
 
 
 def test_a_new_encryption_key_is_readable_before_it_is_used_and_old_data_stay_readable(first: Layout) -> None:
-    def loaded() -> providers.Providers:
+    def loaded() -> providers.EncryptionProviderChain:
         parsed = configuration.parse((first.pki / encryption.FILE).read_bytes())
-        transformer = providers.build(parsed, lambda _: providers.Identity()).for_resource("", "secrets")
+        transformer = providers.build(parsed, lambda _: providers.IdentityProvider()).for_resource("", "secrets")
         assert transformer is not None
         return transformer
 
     stages = [loaded()]
     for primary in (False, True):
-        transaction.commit(first, encryption.with_key(first, "new", b"k" * 32, primary))
+        file_transaction.commit(first, encryption.with_key(first, "new", b"k" * 32, primary))
         stages.append(loaded())
     before, trusting, switched = stages
     for reader, writer in ((before, trusting), (trusting, switched), (switched, before)):

@@ -16,8 +16,8 @@ from component_base import mount_table
 from skiff.cluster import health
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import mounts, record, removal, storage
-from skiff.cluster.phases import adoption, startup, teardown
+from skiff.cluster.host import created_resources, mounts, node_file_removal, storage_checks
+from skiff.cluster.phases import legacy_node_adoption, startup, teardown
 from skiff.cluster.supervisor import status
 from skiff.commands.conventions import STATE_DIR
 from skiff.commands.down import deletion_summary
@@ -46,9 +46,9 @@ def legacy(tmp_path: Path) -> Layout:
 
 @pytest.fixture
 def layout(legacy: Layout) -> Layout:
-    storage.accept(legacy)
-    storage.before_start(NODE, legacy, "apiserver")
-    storage.check(legacy)
+    storage_checks.accept_current_storage(legacy)
+    storage_checks.check_before_component_start(NODE, legacy, "apiserver")
+    storage_checks.check(legacy)
     return legacy
 
 
@@ -82,31 +82,33 @@ def test_an_emptied_directory_stops_commands_and_restarts(layout: Layout, lost: 
     shutil.rmtree(layout.state / lost)
     (layout.state / lost / "lost+found").mkdir(parents=True)
     with pytest.raises(SettingsError, match=r"missing.*`skiff restore`"):
-        storage.check(layout)
+        storage_checks.check(layout)
     with pytest.raises(SettingsError, match="missing"):
-        storage.before_start(NODE, layout, component)
+        storage_checks.check_before_component_start(NODE, layout, component)
     assert [finding.fatal for finding in health.inspect_node(layout)] == [True]
 
 
 def test_lost_volumes_can_be_accepted_but_not_a_lost_datastore(layout: Layout) -> None:
     shutil.rmtree(layout.state / VOLUMES)
     startup.accept_storage_changes(layout)
-    storage.check(layout)
+    storage_checks.check(layout)
     shutil.rmtree(layout.etcd)
     startup.accept_storage_changes(layout)
     with pytest.raises(SettingsError, match="datastore"):
-        storage.check(layout)
+        storage_checks.check(layout)
 
 
 def test_a_node_of_an_earlier_version_is_guarded(legacy: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
-    storage.check(legacy)
+    storage_checks.check(legacy)
     shutil.rmtree(legacy.etcd)
     with pytest.raises(SettingsError, match="datastore"):
-        storage.check(legacy)
+        storage_checks.check(legacy)
     shutil.rmtree(legacy.state)
-    monkeypatch.setattr(storage, "FSTAB", legacy.state.with_name("fstab"))
-    storage.FSTAB.write_text(f"# disks\n\nUUID=1 none swap\nUUID=2 /photos ext4\nUUID=3 {legacy.state}/ ext4 nofail\n")
-    assert storage.missing_mounts(legacy) == [str(legacy.state)]
+    monkeypatch.setattr(storage_checks, "FSTAB", legacy.state.with_name("fstab"))
+    storage_checks.FSTAB.write_text(
+        f"# disks\n\nUUID=1 none swap\nUUID=2 /photos ext4\nUUID=3 {legacy.state}/ ext4 nofail\n"
+    )
+    assert storage_checks.missing_mounts(legacy) == [str(legacy.state)]
 
 
 def test_an_interrupted_first_start_can_be_repeated_but_an_interrupted_join_creates_no_cluster(tmp_path: Path) -> None:
@@ -114,14 +116,14 @@ def test_an_interrupted_first_start_can_be_repeated_but_an_interrupted_join_crea
     node_state.update(layout)
     settings.save(layout.settings, NODE)
     layout.etcd.mkdir()
-    storage.check(layout)
+    storage_checks.check(layout)
     node_state.update(layout, stage="joining")
     with pytest.raises(SettingsError, match="`skiff join` again"):
-        storage.check(layout)
+        storage_checks.check(layout)
 
 
 def test_a_copied_state_directory_starts(layout: Layout, tmp_path: Path) -> None:
-    storage.check(Layout.of(shutil.copytree(layout.state, tmp_path / "copy")))
+    storage_checks.check(Layout.of(shutil.copytree(layout.state, tmp_path / "copy")))
 
 
 @pytest.mark.root
@@ -130,14 +132,14 @@ def test_a_disk_stays_mounted_and_the_outdated_copy_below_it_is_never_used(
     layout: Layout, tmp_path: Path, bind: Bind, where: str
 ) -> None:
     bind(shutil.copytree(layout.state / where, tmp_path / "disk"), layout.state / where)
-    storage.accept(layout)
+    storage_checks.accept_current_storage(layout)
     bind(tmp_path / "secret", layout.kubelet / "pods/uid/volumes/secret")
     teardown.stop_node(layout, print)
     assert mounted(tmp_path) == [str(Path("state", where))]
-    storage.check(layout)
+    storage_checks.check(layout)
     subprocess.run(["umount", layout.state / where], check=True)
     with pytest.raises(SettingsError, match="is not mounted"):
-        storage.check(layout)
+        storage_checks.check(layout)
 
 
 @pytest.mark.root
@@ -146,7 +148,7 @@ def test_only_the_bind_mount_of_an_earlier_version_is_taken_off_a_disk(
 ) -> None:
     bind(shutil.copytree(legacy.kubelet, tmp_path / "disk"), legacy.kubelet, "--make-private")
     bind(legacy.kubelet, legacy.kubelet)
-    adoption.adopt(legacy)
+    legacy_node_adoption.adopt(legacy)
     for _ in range(2):
         mounts.unmount(legacy)
         assert mounted(legacy.state) == ["kubelet"]
@@ -172,8 +174,8 @@ def test_delete_does_not_cross_into_other_data(layout: Layout, tmp_path: Path, b
     for entry in list((layout.state / where).glob("*")):
         shutil.move(entry, tmp_path / "disk")
     bind(tmp_path / "disk", layout.state / where)
-    assert removal.remove(layout) == [layout.state / where]
-    record.remove(layout)
+    assert node_file_removal.remove(layout) == [layout.state / where]
+    created_resources.remove(layout)
     assert {path.name for path in tmp_path.rglob("*") if path.is_file()} == {photo.name}
     assert node_state.load(layout).stage == "new"
 
@@ -181,7 +183,7 @@ def test_delete_does_not_cross_into_other_data(layout: Layout, tmp_path: Path, b
 @pytest.mark.root
 def test_delete_empties_an_unrecorded_bind_mount_onto_itself(layout: Layout, bind: Bind) -> None:
     bind(layout.kubelet, layout.kubelet)
-    removal.remove(layout)
+    node_file_removal.remove(layout)
     assert list(layout.state.rglob("*")) == [layout.kubelet]
 
 
@@ -202,9 +204,9 @@ def test_components_that_run_old_code_are_reported(layout: Layout) -> None:
 def test_delete_keeps_volumes_that_another_host_uses(layout: Layout, tmp_path: Path, is_shared: bool) -> None:
     nas = tmp_path / "nas"
     rows, dump = touch(nas / "pvc-1/rows"), touch(nas / "pvc-1.tar.gz")
-    (nas / storage.VOLUMES_MARKER).write_text("host: other\n" if is_shared else "")
+    (nas / storage_checks.VOLUMES_MARKER).write_text("host: other\n" if is_shared else "")
     settings.save(layout.settings, ClusterSettings(node_name="a", volumes_dir=str(nas)))
-    storage.accept(layout)
+    storage_checks.accept_current_storage(layout)
     assert any("1 volume" in line for line in deletion_summary(layout)) != is_shared
     teardown.DELETE[-1].run(teardown.TeardownContext(layout, print))
     assert rows.exists() == is_shared
@@ -224,21 +226,21 @@ def test_a_running_node_is_found_under_another_path(layout: Layout, tmp_path: Pa
 
 
 def test_delete_keeps_preexisting_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.cluster.host.network.claim", lambda _: None)
+    monkeypatch.setattr("skiff.cluster.host.network.record_network_resources", lambda _: None)
     layout = Layout.of(tmp_path / "project")
     owned = {touch(layout.state / name) for name in ("log/my app.log", "builds/1/app", "pki/web.key")}
     for _ in range(2):
         startup.record_node(layout)
         for name in (WAL, "log/etcd.log", "pki/ca.key"):
             touch(layout.state / name)
-    assert removal.remove(layout) == []
+    assert node_file_removal.remove(layout) == []
     assert {path for path in layout.state.rglob("*") if path.is_file()} == owned
 
 
 @pytest.mark.parametrize(("flag", "name"), [("etcd.data-dir", "member/wal/0.wal"), ("etcd.wal-dir", "0.wal")])
 def test_old_member_data_in_a_custom_directory_are_found(layout: Layout, tmp_path: Path, flag: str, name: str) -> None:
     settings.save(layout.settings, ClusterSettings(node_name="a", extra_config={flag: str(tmp_path / "ssd")}))
-    storage.check_no_custom_datastore(layout)
+    storage_checks.check_no_custom_datastore(layout)
     touch(tmp_path / "ssd" / name)
     with pytest.raises(SettingsError, match="move them aside"):
-        storage.check_no_custom_datastore(layout)
+        storage_checks.check_no_custom_datastore(layout)

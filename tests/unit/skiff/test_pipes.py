@@ -17,7 +17,7 @@ from skiff.ctl.__main__ import is_mutating_command
 PROGRAM = """
 import sys
 from pathlib import Path
-from skiff.pipes import wrap_std_streams
+from skiff.std_streams import wrap_std_streams
 wrap_std_streams(lambda: sys.argv[1] == "changes")
 print("one", flush=True)
 print("two", file=sys.stderr, flush=True)
@@ -56,7 +56,7 @@ def test_control_characters_are_shown() -> None:
     """A terminal would obey them, and anybody can write them into an event. Bytes, as of logs, stay as they are."""
     odd = "a\x1b[2J\x07\x9b1m\x7f\r\u00e9\tb"
     program = (
-        "import sys; from skiff.pipes import wrap_std_streams; wrap_std_streams(lambda: True)\n"
+        "import sys; from skiff.std_streams import wrap_std_streams; wrap_std_streams(lambda: True)\n"
         f"print({odd!r}, file=sys.stderr); print({odd!r}, flush=True); sys.stdout.buffer.write({odd.encode()!r})"
     )
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from skiff.cluster.config.plan import Probe
-from skiff.cluster.host.probe import Prober
+from skiff.cluster.config.component_processes import Probe
+from skiff.cluster.host.probe import ReadinessProber
 
 
 async def test_local_probe_bypasses_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,5 +21,5 @@ async def test_local_probe_bypasses_proxy(monkeypatch: pytest.MonkeyPatch) -> No
     listening = await asyncio.start_server(answer, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{listening.sockets[0].getsockname()[1]}"
     monkeypatch.setenv("HTTP_PROXY", url)  # a proxy is asked for the whole URL
-    assert await Prober().is_ready(Probe(url=f"{url}/readyz"))
+    assert await ReadinessProber().is_ready(Probe(url=f"{url}/readyz"))
     listening.close()

@@ -18,11 +18,11 @@ from click.testing import CliRunner, Result
 from component_base.clock import SystemClock
 from component_base.pki import spki_hash, write_private
 from skiff.__main__ import root
-from skiff.cluster.backup import archive, datastore, journal, volume_data
+from skiff.cluster.backup import archive, datastore, file_move_journal, volume_data
 from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, Ports, SettingsError
-from skiff.cluster.host import storage
-from skiff.cluster.pki import certificates, transaction
+from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.cluster.host import storage_checks
+from skiff.cluster.pki import certificates, file_transaction
 
 WAL = "member/wal/0.wal"
 
@@ -35,7 +35,7 @@ def no_slow_parts(monkeypatch: pytest.MonkeyPatch) -> None:
         write_private(target / WAL, snapshot.read_bytes())
 
     monkeypatch.setattr(datastore, "build_data_directory", build)
-    monkeypatch.setattr(journal, "sync_filesystem", lambda _: None)
+    monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
     monkeypatch.setattr("os.fsync", lambda _: None)
 
 
@@ -55,7 +55,7 @@ def saved(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A backup by node b, whose CAs and encryption key have since been rotated."""
     node = make_node(tmp_path_factory.mktemp("b"), "b")
     files = {str(path.relative_to(node.state)): path for path in (node.settings, *node.pki.rglob("*.*"))}
-    summary = archive.Summary(cluster_id="ours", volumes=("pvc-1",))
+    summary = archive.BackupSummary(cluster_id="ours", volumes=("pvc-1",))
     archive.write_archive(node.state / "saved.tar", {**files, archive.STORE: node.etcd / WAL}, summary)
     return node.state / "saved.tar"
 
@@ -85,8 +85,8 @@ def encryption_keys(state: Path) -> list[object]:
 
 
 def assert_restored(node: Layout) -> None:
-    journal.check_finished(node)
-    storage.check(node)
+    file_move_journal.check_finished(node)
+    storage_checks.check(node)
     assert (node.etcd / WAL).read_text() == "datastore of b"
     assert (min(node.before_restore.iterdir()) / "etcd" / WAL).read_text() == "datastore of a"
     assert (node.default_volumes / "pvc-1/file").read_text() == "data"
@@ -142,7 +142,7 @@ def test_a_new_disk_is_accepted(tmp_path: Path, saved: Path) -> None:
 
 def test_other_control_plane_nodes_must_be_down(node: Layout, saved: Path) -> None:
     with socket.create_server(("127.0.0.2", 0)) as peer:
-        ports, members = Ports(etcd_peer=peer.getsockname()[1]), ("https://127.0.0.2:2379",)
+        ports, members = ComponentPorts(etcd_peer=peer.getsockname()[1]), ("https://127.0.0.2:2379",)
         settings.save(
             node.settings, msgspec.structs.replace(settings.require(node), ports=ports, store_members=members)
         )
@@ -168,8 +168,8 @@ def interrupted(template: Path, parent: Path, is_cross_device: bool, *words: str
     for step in itertools.count():
         node, left = Layout.of(shutil.copytree(template, parent / str(step))), step
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(journal, "sync_directory", sync)
-            patch.setattr(journal, "sync_filesystem", sync)
+            patch.setattr(file_move_journal, "sync_directory", sync)
+            patch.setattr(file_move_journal, "sync_filesystem", sync)
             patch.setattr(Path, "rename", rename_on_one_disk)
             if skiff(node, *words, code=None).exit_code == 0:
                 assert step > 4
@@ -180,9 +180,9 @@ def interrupted(template: Path, parent: Path, is_cross_device: bool, *words: str
 @pytest.mark.parametrize("is_cross_device", [False, True])
 def test_an_interrupted_restore_resumes(template: Path, saved: Path, tmp_path: Path, is_cross_device: bool) -> None:
     for node in interrupted(template, tmp_path, is_cross_device, "restore", saved, "--yes"):
-        if journal.pending(node):
+        if file_move_journal.pending(node):
             with pytest.raises(SettingsError, match="was interrupted; run `skiff restore`"):
-                journal.check_finished(node)
+                file_move_journal.check_finished(node)
         elif contents(node.state) != contents(template):
             assert_restored(node)
         skiff(node, "restore", saved, "--yes")
@@ -194,7 +194,7 @@ def test_an_interrupted_move_of_volumes_resumes(template: Path, tmp_path: Path, 
     disk = tmp_path / "disk"
     for node in interrupted(template, tmp_path, is_cross_device, "volumes", "move", disk):
         skiff(node, "volumes", "move", disk)
-        assert storage.volumes_directory(node) == disk
+        assert storage_checks.volumes_directory(node) == disk
         assert (disk / "pvc-1/file").read_text() == "data"
         assert (node.default_volumes / "pvc-1").readlink() == disk / "pvc-1"
         skiff(node, "volumes", "move", node.default_volumes)
@@ -229,7 +229,7 @@ def test_an_interrupted_key_rotation_does_not_drop_the_backups_key(node: Layout,
     pending = {f"pki/{ENCRYPTION}": (node.pki / ENCRYPTION).read_bytes()}
     (node.pki / "journal.json").write_bytes(msgspec.json.encode(pending))
     skiff(node, "restore", saved, "--yes")
-    with transaction.locked(node):
+    with file_transaction.locked(node):
         assert encryption_keys(saved.parent)[0] in encryption_keys(node.state)
 
 
@@ -237,27 +237,27 @@ def test_a_new_host_keeps_its_own_directory_at_the_backups_volumes_path(node: La
     write_private(tmp_path / "disk/photo", b"")
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), volumes_dir=str(tmp_path / "disk")))
     files = {archive.SETTINGS: node.settings, archive.STORE: node.etcd / WAL}
-    archive.write_archive(tmp_path / "saved.tar", files, archive.Summary())
+    archive.write_archive(tmp_path / "saved.tar", files, archive.BackupSummary())
     assert "has other files" in skiff(Layout.of(tmp_path / "new"), "restore", tmp_path / "saved.tar", code=1).output
 
 
 def test_volumes_are_not_moved_into_another_hosts_directory(node: Layout, tmp_path: Path) -> None:
-    write_private(tmp_path / "nas" / storage.VOLUMES_MARKER, b"host: other\n")
+    write_private(tmp_path / "nas" / storage_checks.VOLUMES_MARKER, b"host: other\n")
     assert "its own directory" in skiff(node, "volumes", "move", tmp_path / "nas", code=1).output
 
 
 def test_another_provisioners_volumes_are_not_adopted(tmp_path: Path) -> None:
     write_private(tmp_path / "nas/pvc-1/rows", b"")
     with pytest.raises(SettingsError, match="has other files"):
-        volume_data.check_dedicated(tmp_path / "nas")
-    storage.write_marker(tmp_path / "nas", [])
-    volume_data.check_dedicated(tmp_path / "nas")
+        volume_data.check_dedicated_volumes_dir(tmp_path / "nas")
+    storage_checks.write_marker(tmp_path / "nas", [])
+    volume_data.check_dedicated_volumes_dir(tmp_path / "nas")
 
 
 def test_a_move_does_not_resume_without_its_target_disk(node: Layout, tmp_path: Path) -> None:
     disk, source = tmp_path / "disk", node.default_volumes / "pvc-1"
     disk.mkdir()
-    journal.begin(node, "skiff volumes move", str(disk), [(source, disk / "pvc-1")])
+    file_move_journal.begin(node, "skiff volumes move", str(disk), [(source, disk / "pvc-1")])
     assert "mount its disk" in skiff(node, "volumes", "move", disk, code=1).output
     assert (source / "file").read_text() == "data"
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from skiff.cluster.backup import archive, retention
-from skiff.cluster.config import schedule
-from skiff.cluster.config.schedule import BackupSchedule
+from skiff.cluster.config import backup_schedule
+from skiff.cluster.config.backup_schedule import BackupSchedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.supervisor import periodic_tasks
 from tests.manual_clock import ManualClock
@@ -24,8 +24,8 @@ def wanted(tmp_path: Path) -> BackupSchedule:
 
 
 def save(wanted: BackupSchedule, now: float, cluster: str = "ours", *defects: str) -> Path:
-    path = schedule.backup_path(wanted, now)
-    archive.write_archive(path, {}, archive.Summary(cluster_id=cluster, defects=frozenset(defects)))
+    path = backup_schedule.backup_path(wanted, now)
+    archive.write_archive(path, {}, archive.BackupSummary(cluster_id=cluster, defects=frozenset(defects)))
     return path
 
 
@@ -37,9 +37,9 @@ def test_oldest_backups_of_node_are_pruned(wanted: BackupSchedule, tmp_path: Pat
     ]
     for other in others:
         other.touch()
-    assert schedule.next_time(wanted, NOW) < NOW, "the first is due at once"
+    assert backup_schedule.next_time(wanted, NOW) < NOW, "the first is due at once"
     files = [save(wanted, NOW + hours * HOUR) for hours in (0, 6, 12)]
-    assert schedule.next_time(wanted, NOW + 12 * HOUR) == NOW + 18 * HOUR
+    assert backup_schedule.next_time(wanted, NOW + 12 * HOUR) == NOW + 18 * HOUR
     for _ in range(2):
         retention.rotate_files(wanted, NOW + 12 * HOUR)
         assert sorted(tmp_path.iterdir()) == sorted([*others, *files[1:]])
@@ -49,7 +49,7 @@ def test_oldest_backups_of_node_are_pruned(wanted: BackupSchedule, tmp_path: Pat
 def test_worse_backups_only_displace_each_other(wanted: BackupSchedule, tmp_path: Path, newer: tuple[str, ...]) -> None:
     good = [save(wanted, NOW - 3, ""), save(wanted, NOW - 2), save(wanted, NOW - 1)]
     worse = [save(wanted, NOW + number, *newer) for number in range(5)]
-    (damaged := schedule.backup_path(wanted, NOW + 9)).touch()
+    (damaged := backup_schedule.backup_path(wanted, NOW + 9)).touch()
     retention.rotate_files(wanted, NOW + HOUR)
     assert sorted(tmp_path.iterdir()) == [*good, *worse[-2:], damaged]
 
@@ -103,5 +103,5 @@ async def test_backups_continue_after_clock_correction(
         clock.advance(HOUR)
         await asyncio.sleep(0)
     working.cancel()
-    assert tried == [schedule.backup_path(wanted, time) for time in (ahead, NOW + HOUR, NOW + 7 * HOUR)]
+    assert tried == [backup_schedule.backup_path(wanted, time) for time in (ahead, NOW + HOUR, NOW + 7 * HOUR)]
     assert all(path.exists() for path in tried), "those of the wrong time do not push out the new ones"

@@ -19,8 +19,8 @@ from component_base.processes import describe_exit
 from component_base.tasks import spawn
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.config import plan
-from skiff.cluster.config.plan import Probe, Process
+from skiff.cluster.config import component_processes
+from skiff.cluster.config.component_processes import ComponentProcess, Probe
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.phases import startup
 from skiff.cluster.supervisor import launch, log_rotation, status
@@ -48,7 +48,7 @@ def layout(tmp_path: Path) -> Layout:
     return state_layout
 
 
-def supervisor(layout: Layout, *processes: Process) -> Supervisor:
+def supervisor(layout: Layout, *processes: ComponentProcess) -> Supervisor:
     return Supervisor(processes, layout, SystemClock(), AlwaysReady())  # type: ignore[arg-type]
 
 
@@ -59,7 +59,9 @@ def state(layout: Layout, name: str) -> status.ProcessStatus:
 
 
 async def test_dependencies_start_first_and_crashes_restart(layout: Layout) -> None:
-    running = supervisor(layout, Process("store", SLEEP, Probe()), Process("server", SLEEP, Probe(), needs=("store",)))
+    running = supervisor(
+        layout, ComponentProcess("store", SLEEP, Probe()), ComponentProcess("server", SLEEP, Probe(), needs=("store",))
+    )
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and state(layout, "server").state == "ready")
     assert state(layout, "store").since <= state(layout, "server").since
@@ -76,7 +78,7 @@ async def test_dependencies_start_first_and_crashes_restart(layout: Layout) -> N
 
 async def test_components_start_without_log_directory(layout: Layout) -> None:
     layout.logs.rmdir()
-    running = supervisor(layout, Process("server", SLEEP, Probe()))
+    running = supervisor(layout, ComponentProcess("server", SLEEP, Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and state(layout, "server").state in ("ready", "backoff"))
     assert state(layout, "server").state == "ready"
@@ -89,7 +91,7 @@ async def test_independent_components_stop_together(layout: Layout, tmp_path: Pa
     program = f"""
 trap 'touch {tmp_path}/$0; until [ -e {tmp_path}/one -a -e {tmp_path}/two ]; do sleep 0.05; done; exit' TERM
 touch {tmp_path}/$0-runs; while true; do sleep 0.05; done"""
-    pair = [Process(name, ("sh", "-c", program, name), Probe(), stop_seconds=600) for name in ("one", "two")]
+    pair = [ComponentProcess(name, ("sh", "-c", program, name), Probe(), stop_seconds=600) for name in ("one", "two")]
     running = supervisor(layout, *pair)
     task = asyncio.ensure_future(running.run())
     await until(lambda: all((tmp_path / f"{process.name}-runs").exists() for process in pair))
@@ -98,7 +100,7 @@ touch {tmp_path}/$0-runs; while true; do sleep 0.05; done"""
 
 
 async def test_new_supervisor_adopts_components(layout: Layout) -> None:
-    process = Process("server", SLEEP, Probe())
+    process = ComponentProcess("server", SLEEP, Probe())
     first = supervisor(layout, process)
     task = asyncio.ensure_future(first.run())
     await until(lambda: layout.status.exists() and state(layout, "server").state == "ready")
@@ -124,7 +126,7 @@ async def test_new_supervisor_adopts_components(layout: Layout) -> None:
 
 
 async def test_changed_flags_restart_component(layout: Layout) -> None:
-    same, before, after = (Process(name, (*SLEEP, name, flag), Probe()) for name, flag in ("a1", "b1", "b2"))
+    same, before, after = (ComponentProcess(name, (*SLEEP, name, flag), Probe()) for name, flag in ("a1", "b1", "b2"))
     first = supervisor(layout, same, before)
     task = asyncio.ensure_future(first.run())
     await until(lambda: layout.status.exists() and all(state(layout, name).state == "ready" for name in "ab"))
@@ -216,7 +218,7 @@ subprocess.run(["echo", "[NOTICE] (7) : haproxy goes on"])
 sys.exit(code)
 """
     layout.log_path("server").write_text("server: an older story\n")
-    running = supervisor(layout, Process("server", (sys.executable, "-c", source), Probe()))
+    running = supervisor(layout, ComponentProcess("server", (sys.executable, "-c", source), Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and state(layout, "server").restarts > 0)
     unexpected = "exited with code 1: exiting after an unhandled exception: KeyError: 'spec'"
@@ -239,7 +241,7 @@ def test_last_error_extraction(tmp_path: Path, log: str, said: str) -> None:
 
 
 async def test_missing_executable_is_reported_and_retried(layout: Layout) -> None:
-    running = supervisor(layout, Process("broken", ("/no/such/program",), Probe()))
+    running = supervisor(layout, ComponentProcess("broken", ("/no/such/program",), Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and "could not start" in state(layout, "broken").last_exit)
     running.stop()
@@ -252,7 +254,7 @@ async def test_the_status_appears_when_the_disk_takes_files_again(
     monkeypatch.setattr("skiff.cluster.supervisor.daemon.PUBLISH_RETRY_SECONDS", 0.05)
     obstacle = layout.status.with_suffix(".part")
     obstacle.mkdir()
-    running = supervisor(layout, Process("server", SLEEP, Probe()))
+    running = supervisor(layout, ComponentProcess("server", SLEEP, Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: running._by_name["server"].state == "ready")
     assert not layout.status.exists()
@@ -363,7 +365,7 @@ async def test_stop_survives_exit_of_unready_component(layout: Layout) -> None:
                 for _ in range(10):  # its connection is closed
                     await asyncio.sleep(0)
 
-    running = Supervisor([Process("server", SLEEP, Probe())], layout, SystemClock(), SlowToGiveUp())  # type: ignore[arg-type]
+    running = Supervisor([ComponentProcess("server", SLEEP, Probe())], layout, SystemClock(), SlowToGiveUp())  # type: ignore[arg-type]
     task = asyncio.ensure_future(running.run())
     await until(lambda: task.done() or running.status.processes[0].restarts > 0)
     assert task.done(), "the service is started again"
@@ -418,7 +420,7 @@ async def test_components_request_their_oom_scores_and_start_where_that_is_denie
 ) -> None:
     denied = Mock(return_value=False)
     monkeypatch.setattr(privileges, "set_oom_score_adj", denied)
-    planned = plan.processes(ClusterSettings(node_name="a", node_ip="10.0.0.1"), layout)
+    planned = component_processes.processes(ClusterSettings(node_name="a", node_ip="10.0.0.1"), layout)
     running = supervisor(layout, *(replace(process, argv=("sleep", "300")) for process in planned))
     task = asyncio.ensure_future(running.run())
     await until(lambda: running.status.all_ready)
@@ -438,7 +440,7 @@ async def test_the_log_of_a_running_component_is_rotated(layout: Layout, monkeyp
     monkeypatch.setattr(log_rotation, "CHECK_SECONDS", 0.02)
     log = layout.log_path("noisy")
     script = f"seq 1000; while [ -s {log} ]; do sleep 0.02; done; echo later; exec sleep 300"
-    running = supervisor(layout, Process("noisy", ("sh", "-c", script), Probe()))
+    running = supervisor(layout, ComponentProcess("noisy", ("sh", "-c", script), Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: log.exists() and log.read_text() == "later\n")
     running.stop()
@@ -455,7 +457,7 @@ async def start(node: ClusterSettings, layout: Layout, wait: bool) -> None:
 
 async def test_a_restart_is_guarded_and_a_released_kubelet_stays_stopped(layout: Layout) -> None:
     guard = Mock()
-    running = supervisor(layout, *(Process(name, ("sleep", "300"), Probe()) for name in ("etcd", "kubelet")))
+    running = supervisor(layout, *(ComponentProcess(name, ("sleep", "300"), Probe()) for name in ("etcd", "kubelet")))
     running._guard = guard
     task = asyncio.ensure_future(running.run())
     await until(lambda: running.status.all_ready)

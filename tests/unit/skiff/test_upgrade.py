@@ -15,7 +15,7 @@ import pytest
 from component_base.clock import SystemClock
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases.upgrade import RolledBackError, Upgrade
+from skiff.cluster.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.cluster.supervisor import launch, status
 from tests.unit.skiff import small_supervisor
 
@@ -68,7 +68,7 @@ async def test_components_upgrade_in_order_with_shim_last(layout: Layout) -> Non
     async def after(name: str) -> None:
         seen.append((name, versions(layout)))
 
-    await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), lambda _: None).run(after)
+    await NodeUpgrade(small_supervisor.processes(None, layout), layout, SystemClock(), lambda _: None).run(after)
     assert seen == [("agent", ["1", "1", "2"]), ("cri_shim", ["1", "2", "2"])]
     assert running(layout)["store"] == before["store"]
     assert launch.supervisor_pid(layout) == supervisor
@@ -81,7 +81,7 @@ async def test_unready_component_rolls_back_all(layout: Layout, monkeypatch: pyt
 
     async def after(_: str) -> None: ...
 
-    upgrade = Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), output.append)
+    upgrade = NodeUpgrade(small_supervisor.processes(None, layout), layout, SystemClock(), output.append)
     plan_of_the_earlier_version = json.dumps({name: service("1") for name in NAMES})
 
     async def earlier_returns() -> None:
@@ -93,7 +93,7 @@ async def test_unready_component_rolls_back_all(layout: Layout, monkeypatch: pyt
 
     restoring = asyncio.ensure_future(earlier_returns())
     shim = running(layout)["cri_shim"]
-    with pytest.raises(RolledBackError):
+    with pytest.raises(UpgradeRolledBackError):
         await upgrade.run(after)
     await restoring
     assert "it cannot start" in output[-1]
@@ -110,14 +110,14 @@ async def interrupted(layout: Layout) -> None:
 
     plan(layout, "2")
     with pytest.raises(asyncio.CancelledError):
-        await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
+        await NodeUpgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
 
 
 async def test_a_repeated_upgrade_completes_the_service_at_which_it_was_interrupted(layout: Layout) -> None:
     """After the apiserver, the roles are written that the later services need."""
     await interrupted(layout)
     after = AsyncMock()
-    await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
+    await NodeUpgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
     assert [call.args[0] for call in after.await_args_list] == ["store", "agent", "cri_shim"]
 
 
@@ -125,6 +125,6 @@ async def test_repeated_upgrade_rolls_back(layout: Layout) -> None:
     """The supervisor that it finds is of the new version already."""
     await interrupted(layout)
     after = AsyncMock(side_effect=SettingsError("it fails"))
-    with pytest.raises(RolledBackError) as refused:
-        await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
+    with pytest.raises(UpgradeRolledBackError) as refused:
+        await NodeUpgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
     assert str(refused.value) == status.command_line(launch.supervisor_pid(layout))[0] == PYTHON["1"]

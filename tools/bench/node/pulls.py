@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from component_base.processes import cpu_seconds
-from cri_shim.images.image_build import LAYER_TYPE, BuiltImage, digest_of, encode_json, encode_manifest
+from cri_shim.images.image_build import LAYER_TYPE, BuiltImage, encode_json, encode_manifest, sha256_digest
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.node import Node, new_directory, running
 from tests.integration.cri_shim.registry import started_registry
@@ -44,7 +44,7 @@ def build(scale: float) -> BuiltImage:
             diff_id.update(member.tobuf() + pieces[number % len(pieces)])
             layer += gzip.compress(member.tobuf(), mtime=0) + compressed[number % len(pieces)]
         blob = bytes(layer)
-        blobs[digest_of(blob)] = blob
+        blobs[sha256_digest(blob)] = blob
         diff_ids.append(f"sha256:{diff_id.hexdigest()}")
     rootfs = {"type": "layers", "diff_ids": diff_ids}
     config = encode_json({"architecture": ARCHITECTURE, "os": "linux", "config": {}, "rootfs": rootfs})
@@ -52,7 +52,7 @@ def build(scale: float) -> BuiltImage:
         {"mediaType": f"{LAYER_TYPE}+gzip", "digest": digest, "size": len(blob)} for digest, blob in blobs.items()
     ]
     manifest = encode_manifest(config, layers)
-    return BuiltImage("app:1", digest_of(manifest), manifest, {**blobs, digest_of(config): config})
+    return BuiltImage("app:1", sha256_digest(manifest), manifest, {**blobs, sha256_digest(config): config})
 
 
 async def _pull(address: str, own_plugin: bool) -> dict[str, float]:

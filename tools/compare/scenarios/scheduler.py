@@ -10,13 +10,13 @@ from threading import Thread
 from typing import TYPE_CHECKING, Any
 
 from scheduler import __main__ as scheduler
-from scheduler.framework import cycle
+from scheduler.framework import scheduling_cycle
 from serving.component import run_main
 
 if TYPE_CHECKING:  # as a script, this only finds what is installed
     from tools.bench.control_plane import ControlPlane
 
-_original_choose = cycle.select_host
+_original_choose = scheduling_cycle.select_host
 #: By the suffix of a simulated node's name: its zone and its number there.
 _TIE_BREAK_SCORES = {"x-0": 3, "y-0": 2, "x-1": 1, "y-1": 0}
 
@@ -48,5 +48,5 @@ def start(plane: "ControlPlane") -> None:
 
 
 if __name__ == "__main__":
-    cycle.select_host = choose  # type: ignore[assignment]
+    scheduling_cycle.select_host = choose  # type: ignore[assignment]
     run_main(scheduler.flags(), scheduler.serve)

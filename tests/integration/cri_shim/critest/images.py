@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cri_shim.images.built_in import pause_binary, static_elf, toolbox_entries
-from cri_shim.images.image_build import BuiltImage, FileEntry, build_image
+from cri_shim.images.builtin_images import pause_binary, static_elf, toolbox_entries
+from cri_shim.images.image_build import BuiltImage, LayerFileEntry, build_image
 
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PASSWD = """root:x:0:0::/root:/bin/sh
@@ -56,27 +56,29 @@ def privileges() -> bytes:
 def images() -> list[BuiltImage]:
     """Named `repository:tag`, without a registry."""
     files = [entry for entry in toolbox_entries() if entry.path not in ("/etc/passwd", "/etc/group")]
-    files += [FileEntry("/etc/passwd", PASSWD.encode()), FileEntry("/etc/group", GROUP.encode())]
-    files += [FileEntry(path, text.encode(), 0o755) for path, text in TOOLS.items()]
-    files += [FileEntry("/var/run", mode=0o755)]
+    files += [LayerFileEntry("/etc/passwd", PASSWD.encode()), LayerFileEntry("/etc/group", GROUP.encode())]
+    files += [LayerFileEntry(path, text.encode(), 0o755) for path, text in TOOLS.items()]
+    files += [LayerFileEntry("/var/run", mode=0o755)]
 
-    def made(name: str, *command: str, user: str = "", more: tuple[FileEntry, ...] = ()) -> BuiltImage:
+    def made(name: str, *command: str, user: str = "", more: tuple[LayerFileEntry, ...] = ()) -> BuiltImage:
         config = {"Env": [PATH], "User": user, "Cmd": command or ["sh"]}
-        return build_image(name, [files, [FileEntry("/made-for", name.encode()), *more]], config, "amd64")
+        return build_image(name, [files, [LayerFileEntry("/made-for", name.encode()), *more]], config, "amd64")
 
-    nginx = FileEntry("/usr/sbin/nginx", NGINX.encode(), 0o755)
+    nginx = LayerFileEntry("/usr/sbin/nginx", NGINX.encode(), 0o755)
     tools, tests = "e2e-test-images", "k8s-staging-cri-tools"
     same = made("tags")
     #: Not the bytes of our own pause image, which has a name of its own.
-    pause = FileEntry("/pause", pause_binary("x86_64"), 0o755)
+    pause = LayerFileEntry("/pause", pause_binary("x86_64"), 0o755)
     return [
         made(f"{tools}/busybox:1.29-2"),
         made(f"{tools}/nginx:1.14-2", "/usr/sbin/nginx", "master process", "80", more=(nginx,)),
         made(f"{tests}/hostnet-nginx-amd64:latest", "/usr/sbin/nginx", "master process", "12003", more=(nginx,)),
-        made(f"{tools}/httpd:2.4.39-4", "/serve", more=(FileEntry("/serve", HTTPD.encode(), 0o755),)),
-        made(f"{tools}/nonewprivs:1.3", "/nnp", more=(FileEntry("/nnp", privileges(), 0o4755),)),
+        made(f"{tools}/httpd:2.4.39-4", "/serve", more=(LayerFileEntry("/serve", HTTPD.encode(), 0o755),)),
+        made(f"{tools}/nonewprivs:1.3", "/nnp", more=(LayerFileEntry("/nnp", privileges(), 0o4755),)),
         *(made(f"{tests}/test-image-{name}:latest", user=user) for name, user in USERS.items()),
         *(made(f"{tests}/test-image-{name}") for name in PLAIN),
         *(replace(same, name=f"{tests}/test-image-tags:{tag}") for tag in "123"),
-        build_image("pause:3.9", [[pause, FileEntry("/made-for", b"critest")]], {"Entrypoint": ["/pause"]}, "amd64"),
+        build_image(
+            "pause:3.9", [[pause, LayerFileEntry("/made-for", b"critest")]], {"Entrypoint": ["/pause"]}, "amd64"
+        ),
     ]

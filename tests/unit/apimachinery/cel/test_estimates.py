@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from apimachinery import Obj
-from kinds.custom.rules.compiled import RuleNode
+from kinds.custom.rules.compiled_rules import SchemaNodeRules
 from kinds.custom.schema import Schema
 
 INTEGER: Obj = {"type": "integer"}
@@ -48,7 +48,7 @@ FIELDS: Obj = {
 
 
 def cost(schema: Obj, rule: str) -> int:
-    (found,) = RuleNode(Schema({**schema, "x-kubernetes-validations": [{"rule": rule}]}), root=False).rules
+    (found,) = SchemaNodeRules(Schema({**schema, "x-kubernetes-validations": [{"rule": rule}]}), root=False).rules
     assert found.error == ""
     return found.cost
 

@@ -18,7 +18,7 @@ import uvloop
 
 from component_base import pki
 from component_base.http2.channel import Http2Channel
-from component_base.http2.plain import PlainRequest, PlainResponse
+from component_base.http2.plain import NonGrpcRequest, NonGrpcResponse
 from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, ClientTls, Code, RpcError, RpcService, ServerTls
 from skiff_pb.etcd import rpc_pb2
@@ -292,8 +292,8 @@ def test_all_this_over_uvloop(story: Callable[[ClientAndServer], Awaitable[None]
 @pytest.mark.parametrize("channel_type", [Http2Channel, GrpcChannel])
 async def test_certificates_on_both_sides(tmp_path: Path, channel_type: type) -> None:
     ca = pki.CertificateAuthority.create("ca")
-    server = ca.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"])
-    client = ca.issue("client", usages=pki.Usage.CLIENT)
+    server = ca.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"])
+    client = ca.issue("client", usages=pki.CertificateUsage.CLIENT)
     files = {}
     for name, content in {
         "ca": ca.certificate_pem,
@@ -392,8 +392,8 @@ async def test_stop_drains_then_aborts_calls() -> None:
 
 
 async def test_http1_on_the_same_port() -> None:
-    async def answer(request: PlainRequest) -> PlainResponse:
-        return PlainResponse(200, "text/plain", request.path.encode())
+    async def answer(request: NonGrpcRequest) -> NonGrpcResponse:
+        return NonGrpcResponse(200, "text/plain", request.path.encode())
 
     host = GrpcServer([], http_handler=answer)
     port = host.add_listener("127.0.0.1:0")
@@ -511,8 +511,10 @@ async def test_a_channel_shows_the_certificate_that_its_file_holds_now(tmp_path:
     authority = pki.CertificateAuthority.create("ca")
     ca, certificate, key = tmp_path / "ca", tmp_path / "client.crt", tmp_path / "client.key"
     ca.write_bytes(authority.certificate_pem)
-    authority.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(tmp_path / "s.crt", tmp_path / "s.key")
-    authority.issue("first", usages=pki.Usage.CLIENT).write(certificate, key)
+    authority.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"]).write(
+        tmp_path / "s.crt", tmp_path / "s.key"
+    )
+    authority.issue("first", usages=pki.CertificateUsage.CLIENT).write(certificate, key)
     handler = Handler()
     tls = ServerTls(tmp_path / "s.crt", tmp_path / "s.key", ca, require_client_certificate=True)
     host = hosted(GrpcServer, handler)
@@ -522,7 +524,7 @@ async def test_a_channel_shows_the_certificate_that_its_file_holds_now(tmp_path:
     await ClientAndServer(channel, handler).put(b"k")
     first = handler.certificate
     await host.stop(0)
-    authority.issue("second", usages=pki.Usage.CLIENT).write(certificate, key)
+    authority.issue("second", usages=pki.CertificateUsage.CLIENT).write(certificate, key)
     host = hosted(GrpcServer, handler)
     host.add_listener(f"127.0.0.1:{port}", tls)
     await host.start()
@@ -540,14 +542,14 @@ async def test_a_new_certificate_is_used_without_a_restart(tmp_path: Path) -> No
     certificate, key = tmp_path / "server.crt", tmp_path / "server.key"
     for name, ca in (("old", old), ("new", new)):
         (tmp_path / name).write_bytes(ca.certificate_pem)
-    old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(certificate, key)
+    old.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"]).write(certificate, key)
     handler = Handler()
     host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0", ServerTls(certificate, key))
     await host.start()
     first = Http2Channel(f"127.0.0.1:{port}", ClientTls(tmp_path / "old"))
     assert await ClientAndServer(first, handler).put(b"k", b"1") == b"1"
-    pair = new.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"])
+    pair = new.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"])
     certificate.write_bytes(pair.certificate)  # Only the certificate without its key, so the old pair stays in use.
     second = Http2Channel(f"127.0.0.1:{port}", ClientTls(tmp_path / "old"))
     assert await ClientAndServer(second, handler).put(b"k", b"2") == b"2"

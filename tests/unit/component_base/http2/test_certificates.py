@@ -35,7 +35,7 @@ async def call(port: int, tls: ClientTls) -> None:
 async def test_a_certificate_is_replaced_also_by_one_with_another_kind_of_key(tmp_path: Path) -> None:
     old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
     files = tmp_path / "server.crt", tmp_path / "server.key"
-    old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(*files)
+    old.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"]).write(*files)
     host = hosted(GrpcServer, Handler())
     port = host.add_listener("127.0.0.1:0", ServerTls(*files))
     await host.start()
@@ -52,7 +52,7 @@ async def test_a_certificate_is_replaced_also_by_one_with_another_kind_of_key(tm
 async def test_new_client_ca_is_added_to_old(tmp_path: Path) -> None:
     old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
     files, trusted = (tmp_path / "server.crt", tmp_path / "server.key"), tmp_path / "clients.crt"
-    old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(*files)
+    old.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"]).write(*files)
     trusted.write_bytes(old.certificate_pem)
     host = hosted(GrpcServer, Handler())
     port = host.add_listener("127.0.0.1:0", ServerTls(*files, trusted, require_client_certificate=True))

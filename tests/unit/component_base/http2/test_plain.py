@@ -9,18 +9,18 @@ import pytest
 
 from component_base.http2 import headers as hpack
 from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, SETTINGS, encode_frame
-from component_base.http2.plain import PlainRequest, PlainResponse
+from component_base.http2.plain import NonGrpcRequest, NonGrpcResponse
 from component_base.http2.server import GrpcServer
 
 
-async def echo(request: PlainRequest) -> PlainResponse:
+async def echo(request: NonGrpcRequest) -> NonGrpcResponse:
     async def thrice() -> AsyncGenerator[bytes]:
         for _ in range(3):
             yield request.body
 
     if request.path == "/fails":
         raise ValueError("not for strangers")
-    return PlainResponse(200, "text/plain", thrice() if request.path == "/thrice" else request.body)
+    return NonGrpcResponse(200, "text/plain", thrice() if request.path == "/thrice" else request.body)
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from hypothesis import HealthCheck, example, given, settings
 
 from component_base.http2 import headers as hpack
 from component_base.http2.connection import ACK, PREFACE, SETTINGS, encode_frame
-from component_base.http2.headers import HeaderDecoder, HeaderError
-from component_base.http2.pings import Keepalive
+from component_base.http2.headers import HeaderDecoder, HpackDecodingError
+from component_base.http2.pings import KeepaliveSettings
 from component_base.http2.server import GrpcServer, ServerConnection
 from component_base.rpc import CallContext, RpcService
 from skiff_pb.etcd import rpc_pb2
@@ -171,7 +171,7 @@ def test_ping_flood_gets_enhance_your_calm(seconds_apart: float, has_call: bool,
 
     async def feed() -> None:
         wire, clock = Wire(), [1000.0]
-        connection = ServerConnection(GrpcServer(SERVICES, keepalive=Keepalive(min_ping_seconds=5.0)))
+        connection = ServerConnection(GrpcServer(SERVICES, keepalive=KeepaliveSettings(min_ping_seconds=5.0)))
         connection._loop.time = lambda: clock[0]  # type: ignore[method-assign]
         connection.connection_made(wire)  # type: ignore[arg-type]
         connection.data_received(PREFACE)
@@ -195,7 +195,7 @@ def test_ping_flood_gets_enhance_your_calm(seconds_apart: float, has_call: bool,
 def test_responses_reset_ping_strikes() -> None:
     async def feed() -> None:
         wire = Wire()
-        connection = ServerConnection(GrpcServer([], keepalive=Keepalive(min_ping_seconds=5.0)))
+        connection = ServerConnection(GrpcServer([], keepalive=KeepaliveSettings(min_ping_seconds=5.0)))
         connection.connection_made(wire)  # type: ignore[arg-type]
         connection.data_received(PREFACE)
         for number in range(1, 41, 2):
@@ -223,7 +223,7 @@ class LongResponses:
 def asking_for(answer: bytes, wire: Wire) -> ServerConnection:
     """A connection with one call that waits for a response."""
     services = [RpcService(rpc_pb2.DESCRIPTOR.services_by_name["Lease"], LongResponses(answer))]
-    connection = ServerConnection(GrpcServer(services, keepalive=Keepalive(min_ping_seconds=5.0)))
+    connection = ServerConnection(GrpcServer(services, keepalive=KeepaliveSettings(min_ping_seconds=5.0)))
     connection.connection_made(wire)  # type: ignore[arg-type]
     call = encode_frame(1, 4, 1, begin("/etcdserverpb.Lease/LeaseKeepAlive"))
     connection.data_received(PREFACE + call + encode_frame(0, 0, 1, bytes(5)))
@@ -333,13 +333,13 @@ def test_another_decoder_reads_our_blocks(block: list[tuple[str, str]]) -> None:
 def test_a_malformed_block_is_a_header_error(block: bytes) -> None:
     try:
         HeaderDecoder().decode(block)
-    except HeaderError:
+    except HpackDecodingError:
         return
 
 
 def test_unbounded_headers_are_rejected() -> None:
     block = Encoder().encode([(b"b", b"y" * 3900)], huffman=False) + b"\xbe" * 20_000
-    with pytest.raises(HeaderError, match="too large"):
+    with pytest.raises(HpackDecodingError, match="too large"):
         HeaderDecoder().decode(block)
 
 

@@ -9,7 +9,7 @@ from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.keyspace import range_bounds
 from etcd_raft.store.mvcc.reading import check_revision, range_body
-from etcd_raft.store.mvcc.record import Reply
+from etcd_raft.store.mvcc.record import ApplyResult
 from etcd_raft.store.mvcc.watching import Watcher
 from skiff_pb.etcd import rpc_pb2
 
@@ -31,11 +31,11 @@ class StoreClient:
         start = self.store.applied_index + 1
         return self.store.apply([AppliedEntry(start + n, self.term, data) for n, data in enumerate(requests)])
 
-    def propose(self, data: bytes) -> Reply:
+    def propose(self, data: bytes) -> ApplyResult:
         result = self.apply(data)[0]
         if isinstance(result, EtcdError):
             raise result
-        assert isinstance(result, Reply)
+        assert isinstance(result, ApplyResult)
         return result
 
     def put(self, key: bytes, value: bytes = b"", **fields: Any) -> rpc_pb2.PutResponse:

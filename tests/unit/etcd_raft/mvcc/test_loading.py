@@ -11,7 +11,7 @@ import pytest
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.dump import HEADER, encode_item
-from etcd_raft.store.mvcc.record import Chunk
+from etcd_raft.store.mvcc.record import SpilledChunk
 from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
 from skiff_pb.etcd import rpc_pb2
@@ -37,7 +37,7 @@ def test_values_round_trip_across_chunk_boundaries(boundary: int, tmp_path: Path
     space, again = client.store.keyspace, restored.keyspace
     assert (again.live, again.log, again.revision) == (space.live, space.log, space.revision)
     assert [record.lease for record in again.live.values() if record.lease] == [-5]
-    assert all(isinstance(record.payload, Chunk) for record in again.live.values()), "values are not copied"
+    assert all(isinstance(record.payload, SpilledChunk) for record in again.live.values()), "values are not copied"
     while space.must_prune:
         space.prune(100)
     retained = [*space.live.values(), *(record for records in space.past.values() for record in records)]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.record import Chunk
+from etcd_raft.store.mvcc.record import SpilledChunk
 from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
@@ -51,7 +51,7 @@ def value(number: int) -> bytes:
 
 
 def shelved(client: StoreClient) -> int:
-    return sum(isinstance(record.payload, Chunk) for record in client.store.keyspace.live.values())
+    return sum(isinstance(record.payload, SpilledChunk) for record in client.store.keyspace.live.values())
 
 
 def test_only_the_newest_values_stay_in_the_heap(client: StoreClient, tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from etcd_raft.interfaces import EtcdError
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc import swap, transaction
 from etcd_raft.store.mvcc.keyspace import Keyspace
-from etcd_raft.store.mvcc.record import Reply
+from etcd_raft.store.mvcc.record import ApplyResult
 from kubeclient.etcd3 import EtcdClient
 from skiff_pb.etcd import rpc_pb2
 
@@ -49,9 +49,9 @@ def test_fast_and_general_paths_agree(
         table.grant(2**40, 60)
     for write in writes:
         request = written(*write)
-        replies: list[Reply | str] = []
+        replies: list[ApplyResult | str] = []
         for space, table, is_short in zip(spaces, tables, (True, False), strict=True):
-            reply = swap.swap(space, table, b"T" + request.SerializeToString()) if is_short else None
+            reply = swap.apply_compare_and_swap(space, table, b"T" + request.SerializeToString()) if is_short else None
             try:
                 replies.append(reply or transaction.transact(space, table, request))
             except EtcdError as rejection:
@@ -67,7 +67,7 @@ def test_fast_and_general_paths_agree(
 def test_apiserver_write_takes_fast_path() -> None:
     for gets in (True, False):
         data = b"T" + written(b"/registry/pods/a/b", b"value", 300, 2**40, gets).SerializeToString()
-        parsed = swap.parse(data)
+        parsed = swap.parse_compare_and_swap(data)
         assert parsed is not None
         key, revision, start, end, lease = parsed
         assert (key, revision, data[start:end], lease) == (b"/registry/pods/a/b", 300, b"value", 2**40)
@@ -84,17 +84,17 @@ def test_invalid_varints_take_general_path() -> None:
             + bytes_field(b"\x12", bytes_field(b"\x12", put))
         )
 
-    assert swap.parse(request(b"\x05", b"\x05", b"\x07")) == (b"key", 5, 23, 28, 7)
+    assert swap.parse_compare_and_swap(request(b"\x05", b"\x05", b"\x07")) == (b"key", 5, 23, 28, 7)
     for zeros in (1, 4, 9, 10, 100_000):
         padded = b"\x85" + b"\x80" * zeros + b"\x00"
-        assert swap.parse(request(padded, b"\x05", b"\x07")) is None
-        assert swap.parse(request(b"\x05", padded, b"\x07")) is None
-        assert swap.parse(request(b"\x05", b"\x05", padded)) is None
+        assert swap.parse_compare_and_swap(request(padded, b"\x05", b"\x07")) is None
+        assert swap.parse_compare_and_swap(request(b"\x05", padded, b"\x07")) is None
+        assert swap.parse_compare_and_swap(request(b"\x05", b"\x05", padded)) is None
 
 
 def test_other_transactions_take_general_path() -> None:
     whole, without_get = (written(b"key", b"value", 5, 3, gets).SerializeToString() for gets in (True, False))
-    readable = [cut for cut in range(len(whole)) if swap.parse(b"T" + whole[:cut]) is not None]
+    readable = [cut for cut in range(len(whole)) if swap.parse_compare_and_swap(b"T" + whole[:cut]) is not None]
     assert readable == [len(without_get)]
     other_key, options, more, less = (written(b"key", b"value", 5) for _ in range(4))
     other_key.failure[0].request_range.key = b"other"
@@ -107,7 +107,7 @@ def test_other_transactions_take_general_path() -> None:
     ranged.compare[0].range_end = b"kez"
     empty = written(b"", b"value", 5)
     for request in (other_key, options, more, less, put_elsewhere, ranged, empty, rpc_pb2.TxnRequest()):
-        assert swap.parse(b"T" + request.SerializeToString()) is None
+        assert swap.parse_compare_and_swap(b"T" + request.SerializeToString()) is None
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from etcd_raft.interfaces import AppliedEntry, LeadershipCallback, Member, Waiter
+from etcd_raft.interfaces import AppliedEntry, LeadershipCallback, Member, ProposalWaiter
 from etcd_raft.store.machine import StoreMachine
 
 
@@ -38,7 +38,7 @@ class SingleNode:
     async def propose(self, data: bytes) -> object:
         return self.store.apply([AppliedEntry(self.store.applied_index + 1, self.term, data)])[0]
 
-    def propose_nowait(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
+    def propose_nowait(self, data: bytes, waiter: ProposalWaiter, deferrable: bool = False) -> None:
         self.patient += deferrable
         result = self.store.apply([AppliedEntry(self.store.applied_index + 1, self.term, data)])[0]
         asyncio.get_running_loop().call_soon(waiter.on_applied, result)

@@ -24,7 +24,7 @@ from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import READ, WRITE, Caller
 from etcd_raft.store.auth.credentials import TOKEN_SECONDS, SimpleTokens, hash_password, verify_password
-from etcd_raft.store.lease.expiry import LeaseClock
+from etcd_raft.store.lease.expiry import LeaseExpiryTracker
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
 from tests.manual_clock import ManualClock
@@ -42,7 +42,7 @@ class Member:
         )
         self.auth = AuthService(access, seeded(1))
         self.kv = KvService(access)
-        self.leases = LeaseService(access, LeaseClock(self.store.leases, self.clock), seeded(1))
+        self.leases = LeaseService(access, LeaseExpiryTracker(self.store.leases, self.clock), seeded(1))
         self.cluster = ClusterService(access)
         self.watches = WatchService(access, self.clock)
         self.maintenance = MaintenanceService(access)

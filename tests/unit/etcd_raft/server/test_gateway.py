@@ -16,7 +16,7 @@ from component_base.http2.server import GrpcServer
 from component_base.rng import seeded
 from etcd_raft.front.cors import CorsPolicy
 from etcd_raft.front.server import create_services
-from etcd_raft.front.server.gateway import Gateway
+from etcd_raft.front.server.gateway import GrpcJsonGateway
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
 from tests.manual_clock import ManualClock
@@ -43,7 +43,7 @@ async def store() -> AsyncIterator[Store]:
     machine, clock = StoreMachine(), ManualClock()
     hosted = create_services(SingleNode(machine), machine, clock, seeded(1))
     host = GrpcServer(hosted, max_message_bytes=100_000)
-    gateway = Gateway(hosted, host, lambda: machine.accounts.is_enabled, not_found)
+    gateway = GrpcJsonGateway(hosted, host, lambda: machine.accounts.is_enabled, not_found)
     host.http_handler = CorsPolicy(("https://good",), ("127.0.0.1",)).wrap(gateway.handle)
     port = host.add_listener("127.0.0.1:0")
     await host.start()

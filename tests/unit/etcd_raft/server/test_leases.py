@@ -13,7 +13,7 @@ from etcd_raft.front.server.lease import LeaseService, Lessor
 from etcd_raft.interfaces import AppliedEntry, EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.auth.credentials import SimpleTokens
-from etcd_raft.store.lease.expiry import LeaseClock
+from etcd_raft.store.lease.expiry import LeaseExpiryTracker
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
 from tests.manual_clock import ManualClock
@@ -29,7 +29,7 @@ class Member:
         access = ServiceBackend(
             self.node, self.store, StoreLimits(), SimpleTokens(self.store.accounts, self.clock, seeded(1))
         )
-        self.leases = LeaseClock(self.store.leases, self.clock)
+        self.leases = LeaseExpiryTracker(self.store.leases, self.clock)
         self.service = LeaseService(access, self.leases, seeded(1))
         self.lessor = Lessor(access, self.leases, self.clock)
         self.client = StoreClient(self.store)

@@ -406,10 +406,10 @@ async def test_a_saved_snapshot_can_be_read_and_carries_its_own_checksum(
     assert capsys.readouterr().out == f"revision 21, 20 keys, hash {status.hash}, {len(fetched)} bytes\n"
     file.write_bytes(fetched[:100] + b"x" + fetched[101:])
     with pytest.raises(SnapshotFileError, match="damaged"):
-        snapshot_file.read(file, 0)
+        snapshot_file.read_snapshot_file(file, 0)
     file.write_bytes(fetched[:512])
     with pytest.raises(SnapshotFileError, match="truncated"):
-        snapshot_file.read(file, 0)
+        snapshot_file.read_snapshot_file(file, 0)
 
 
 async def test_unknown_alarms_are_not_raised(store: Connected) -> None:

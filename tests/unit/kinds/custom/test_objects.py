@@ -15,19 +15,19 @@ from apimachinery.patch.type_check import schema_errors
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema.nodes import DecodeError, DecodeReport
 from kinds import write_strategy
+from kinds.custom.crd_version import CustomResourceVersion
 from kinds.custom.schema import INT_OR_STRING
-from kinds.custom.version import CustomVersion
 
 TEXT: Obj = {"type": "string"}
 OBJECT: Obj = {"type": "object"}
 
 
-def kind(**spec: Obj) -> CustomVersion:
+def kind(**spec: Obj) -> CustomResourceVersion:
     root = {"type": "object", "properties": {"spec": {"type": "object", "properties": spec}}}
-    return CustomVersion("example.com", "Thing", {"name": "v1"}, lambda: root, "1")
+    return CustomResourceVersion("example.com", "Thing", {"name": "v1"}, lambda: root, "1")
 
 
-def spec(version: CustomVersion, **given: Any) -> tuple[Obj, list[str]]:
+def spec(version: CustomResourceVersion, **given: Any) -> tuple[Obj, list[str]]:
     """The spec after pruning and defaulting, and its unknown fields."""
     findings = DecodeReport()
     obj = version.prune({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": given}, findings)
@@ -143,11 +143,11 @@ def test_an_old_object_is_read_as_if_written_today() -> None:
 
 
 def test_a_version_without_schema_knows_only_metadata() -> None:
-    version = CustomVersion("example.com", "Thing", {"name": "v1"}, lambda: None, "1")
+    version = CustomResourceVersion("example.com", "Thing", {"name": "v1"}, lambda: None, "1")
     assert spec_less(version) == {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}}
 
 
-def spec_less(version: CustomVersion) -> Obj:
+def spec_less(version: CustomResourceVersion) -> Obj:
     return version.prune({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": {}}, DecodeReport())
 
 

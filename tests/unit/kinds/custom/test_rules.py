@@ -10,8 +10,8 @@ from apimachinery import Obj
 from apimachinery.cel import values
 from apimachinery.fields import Path
 from kinds.apiextensions.custom_resource_definition.schemas import validate_openapi_schema
-from kinds.custom.rules.compiled import RuleNode
-from kinds.custom.rules.decl_types import escape
+from kinds.custom.rules.compiled_rules import SchemaNodeRules
+from kinds.custom.rules.decl_types import escape_cel_field_name
 from kinds.custom.rules.evaluate import evaluate_rules
 from kinds.custom.schema import Schema
 from kinds.custom.validate import ABSENT
@@ -41,15 +41,15 @@ def complaints(schema: Obj, value: Obj, old: Any = ABSENT) -> list[str]:
 
 
 def costs(schema: Obj) -> list[int]:
-    return [rule.cost for rule in RuleNode(Schema(schema), root=False).rules]
+    return [rule.cost for rule in SchemaNodeRules(Schema(schema), root=False).rules]
 
 
 def test_names_are_escaped() -> None:
-    assert escape("a-b.c/d__e") == "a__dash__b__dot__c__slash__d__underscores__e"
-    assert escape("namespace") == "__namespace__"
-    assert escape("plain_1") == "plain_1"
-    assert escape("1st") is None
-    assert escape("a b") is None
+    assert escape_cel_field_name("a-b.c/d__e") == "a__dash__b__dot__c__slash__d__underscores__e"
+    assert escape_cel_field_name("namespace") == "__namespace__"
+    assert escape_cel_field_name("plain_1") == "plain_1"
+    assert escape_cel_field_name("1st") is None
+    assert escape_cel_field_name("a b") is None
 
 
 @pytest.mark.parametrize(
@@ -262,7 +262,7 @@ def test_an_object_with_a_null_differs_from_one_without_the_field() -> None:
 def test_names_are_as_long_as_names_can_be() -> None:
     def cost(**named: Obj) -> int:
         schema = node("object", "self.metadata.name.contains('x')", properties=named)
-        return RuleNode(Schema(schema), root=True).rules[0].cost
+        return SchemaNodeRules(Schema(schema), root=True).rules[0].cost
 
     assert cost() < 200
     assert cost(metadata={"type": "object", "properties": {"name": {"type": "string", "maxLength": 10}}}) < cost()

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
+from kinds.custom.crd_version import CustomResourceVersion
 from kinds.custom.schema import Schema
 from kinds.custom.validate import ABSENT, validate
-from kinds.custom.version import CustomVersion
 from tests.steps import lines_run
 
 
@@ -182,9 +182,9 @@ def test_a_keyed_list_in_another_order_is_unchanged() -> None:
     assert complaints({"type": "array", "maxItems": 1, "items": item}, moved["f"]["all"], old["f"]["all"])
 
 
-def version(schema: Obj, **more: Any) -> CustomVersion:
+def version(schema: Obj, **more: Any) -> CustomResourceVersion:
     root = {"type": "object", "properties": schema}
-    return CustomVersion("example.com", "Thing", {"name": "v1", **more}, lambda: root, "1")
+    return CustomResourceVersion("example.com", "Thing", {"name": "v1", **more}, lambda: root, "1")
 
 
 def test_sets_and_maps_hold_nothing_twice() -> None:

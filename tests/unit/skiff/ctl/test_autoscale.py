@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skiff.ctl.commands.scale import autoscaler_for
+from skiff.ctl.commands.scale import build_hpa
 
 WEB = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
 
@@ -30,7 +30,7 @@ WEB = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"
     ],
 )
 def test_flags_become_targets(flags: dict[str, Any], spec: dict[str, Any]) -> None:
-    created = autoscaler_for(WEB, {"max_replicas": 5, "min_replicas": -1, "cpu": "", "memory": "", "name": "", **flags})
+    created = build_hpa(WEB, {"max_replicas": 5, "min_replicas": -1, "cpu": "", "memory": "", "name": "", **flags})
     assert created["metadata"] == {"name": "web"}
     if "metrics" in spec:
         metrics = [{"type": "Resource", "resource": {"name": name, "target": aim}} for name, aim in spec["metrics"]]

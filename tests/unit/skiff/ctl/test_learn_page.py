@@ -20,7 +20,7 @@ from websockets.asyncio.client import ClientConnection, connect
 
 from component_base.listening.listener import start_stream_server
 from skiff.ctl.commands import learn_app, learn_page
-from skiff.ctl.streams import RESIZE, STDIN, frame, parse
+from skiff.ctl.streams import RESIZE, STDIN, decode_channel_message, encode_channel_message
 
 #: Its server asks the cluster for nothing: nobody listens there.
 SESSION: Any = SimpleNamespace(
@@ -85,7 +85,7 @@ async def terminal() -> AsyncIterator[ClientConnection]:
         stack.enter_context(patch.object(learn_app, "_serve_shell", shell))
         # Without a limit: the reply to a close is queued behind all that nobody has read.
         browser = await connect(f"ws://127.0.0.1:{server.port}/secret/learn/shell", max_queue=None)
-        await browser.send(frame(RESIZE, json.dumps({"Width": 80, "Height": 24}).encode()))
+        await browser.send(encode_channel_message(RESIZE, json.dumps({"Width": 80, "Height": 24}).encode()))
         async with asyncio.timeout(30):
             yield browser
             await (await begun.get())
@@ -94,7 +94,7 @@ async def terminal() -> AsyncIterator[ClientConnection]:
 async def shown(browser: ClientConnection, text: bytes) -> None:
     screen = b""
     while text not in screen:
-        screen += parse(await browser.recv())[1]
+        screen += decode_channel_message(await browser.recv())[1]
 
 
 @pytest.fixture(autouse=True)
@@ -107,7 +107,7 @@ def plain_shell(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("work", ["while echo busy; do :; done", "while sleep 1; do :; done", "trap '' HUP"])
 async def test_shell_exits_with_terminal(work: str, end: str) -> None:
     async with terminal() as browser:
-        await browser.send(frame(STDIN, f"echo $((6 * 7)); {work}\n".encode()))
+        await browser.send(encode_channel_message(STDIN, f"echo $((6 * 7)); {work}\n".encode()))
         await shown(browser, b"42")
         if end == "closed tab":
             await browser.close()
@@ -126,14 +126,14 @@ async def test_shell_exits_if_tab_closes_during_start(tmp_path: Path, monkeypatc
 
 async def test_shell_exits_despite_unread_paste() -> None:
     async with terminal() as browser:
-        await browser.send(frame(STDIN, b"echo $((6 * 7)); while sleep 1; do :; done\n"))
+        await browser.send(encode_channel_message(STDIN, b"echo $((6 * 7)); while sleep 1; do :; done\n"))
         await shown(browser, b"42")
-        await browser.send(frame(STDIN, b"# a line\n" * 20_000))
+        await browser.send(encode_channel_message(STDIN, b"# a line\n" * 20_000))
         await browser.close()
 
 
 async def test_long_paste_is_complete_and_terminal_closes_on_exit() -> None:
     async with terminal() as browser:
-        await browser.send(frame(STDIN, b"n=0\n" + b"n=$((n + 1))\n" * 5000 + b'echo "<$n>"; exit\n'))
+        await browser.send(encode_channel_message(STDIN, b"n=0\n" + b"n=$((n + 1))\n" * 5000 + b'echo "<$n>"; exit\n'))
         await shown(browser, b"<5000>")
         await browser.wait_closed()

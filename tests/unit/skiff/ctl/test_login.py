@@ -14,7 +14,7 @@ from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
-from skiff.ctl.session import Flags, Session
+from skiff.ctl.session import GlobalFlags, Session
 from tests.manual_clock import ManualClock
 
 V1 = "client.authentication.k8s.io/v1"
@@ -45,7 +45,7 @@ def credential(**status: str) -> dict[str, Any]:
 def chosen(path: Path, **flags: Any) -> KubeConfig:
     """The configuration that requests use."""
     nowhere = httpx.MockTransport(lambda _: httpx.Response(503))
-    client = ExecAuthClient(Session(Flags(kubeconfig=str(path), **flags)).config, transport=nowhere)
+    client = ExecAuthClient(Session(GlobalFlags(kubeconfig=str(path), **flags)).config, transport=nowhere)
     return asyncio.run(client.refresh_credentials())
 
 
@@ -71,7 +71,7 @@ async def test_exec_plugin_reruns_on_expiry_or_rejection(tmp_path: Path) -> None
         seen.append(request.headers["Authorization"])
         return httpx.Response(200 if seen[-1] == good else 401, json={})
 
-    config = Session(Flags(kubeconfig=str(kubeconfig(tmp_path, credential(token="t-1"))))).config
+    config = Session(GlobalFlags(kubeconfig=str(kubeconfig(tmp_path, credential(token="t-1"))))).config
     async with ExecAuthClient(config, clock=clock, transport=httpx.MockTransport(serve)) as client:
         await client.get("/version")
         kubeconfig(tmp_path, credential(token="t-2", expirationTimestamp=timestamps.format(clock.now() + 60)))

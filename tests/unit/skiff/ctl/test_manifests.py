@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from skiff.ctl.failures import CommandError, ErrorCollector
-from skiff.ctl.manifests import load
+from skiff.ctl.manifest_loader import load
 
 
 def test_selector_filters_directory_manifests(tmp_path: Path) -> None:

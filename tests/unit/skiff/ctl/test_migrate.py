@@ -208,7 +208,10 @@ async def test_responses_are_compared(capsys: pytest.CaptureFixture[str]) -> Non
         try:
             addresses = [f"127.0.0.1:{server.server_port}" for server in (old, new)]
             one = ingress(path("/a")) | {"status": {"loadBalancer": {"ingress": [{"ip": addresses[0]}]}}}
-            assert await command.compare([one], {"status": {"addresses": [{"value": addresses[1]}]}}) == 1
+            assert (
+                await command.compare_gateway_to_ingresses([one], {"status": {"addresses": [{"value": addresses[1]}]}})
+                == 1
+            )
         finally:
             old.shutdown()
             new.shutdown()

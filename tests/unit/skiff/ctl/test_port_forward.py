@@ -16,7 +16,7 @@ import pytest
 from cri_shim.streaming.channels import RequestedStreams
 from cri_shim.streaming.server import StreamingServer
 from serving.byte_streams import Connection
-from serving.streaming.pipes import reset
+from serving.streaming.pipes import reset_tcp_connection
 from skiff.ctl.commands import port_forward
 from tests.manual_clock import ManualClock
 from tests.unit.skiff.ctl.test_streams import session_for
@@ -66,7 +66,7 @@ async def test_a_reset_arrives_as_a_reset(order: int, tmp_path: Path) -> None:
         (_, writer), (reader, _) = ends[::order]
         writer.write(b"x")
         assert await reader.read(1) == b"x"
-        reset(writer)
+        reset_tcp_connection(writer)
         with pytest.raises(ConnectionResetError):
             await reader.read()
 
@@ -79,7 +79,7 @@ async def test_a_server_without_the_tunnel(is_reset: bool, tmp_path: Path, monke
         client[1].write_eof()
         assert await pod[0].read(1) == b"x"
         pod[1].write(DATA)
-        reset(pod[1]) if is_reset else pod[1].close()
+        reset_tcp_connection(pod[1]) if is_reset else pod[1].close()
         with pytest.raises(ConnectionResetError) if is_reset else contextlib.nullcontext():
             assert hash(await client[0].read()) == hash(DATA)
 

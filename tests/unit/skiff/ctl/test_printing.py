@@ -10,12 +10,12 @@ import yaml
 from apimachinery.schema import yaml_body
 from kubeclient.discovery import Resource
 from skiff.ctl.failures import CommandError
-from skiff.ctl.printing.columns import Columns, align_tabs
-from skiff.ctl.printing.documents import to_json, to_kyaml, to_yaml, without_managed_fields
-from skiff.ctl.printing.formats import list_of
+from skiff.ctl.printing.columns import StreamingTableFormatter, align_tabs
+from skiff.ctl.printing.formats import wrap_in_v1_list
 from skiff.ctl.printing.go_template import GoTemplate
+from skiff.ctl.printing.jsonpath_template import CustomColumns, JSONPathTemplate
 from skiff.ctl.printing.server_table import TablePrinter, sort_key
-from skiff.ctl.printing.template import CustomColumns, JSONPathTemplate
+from skiff.ctl.printing.yaml_json import to_json, to_kyaml, to_yaml, without_managed_fields
 
 #: The flags of a simple `get`.
 PLAIN: dict[str, Any] = {"output": "", "label_columns": ()}
@@ -94,7 +94,7 @@ def test_a_cell_below_a_title_stands_in_the_title_s_column() -> None:
 
 
 def test_a_growing_table_never_narrows() -> None:
-    columns = Columns()
+    columns = StreamingTableFormatter()
     assert columns.lines([["NAME", "AGE"], ["a-long-name", "1s"]]) == ["NAME          AGE", "a-long-name   1s"]
     assert columns.lines([["b", "2s"]]) == ["b             2s"]
 
@@ -122,7 +122,7 @@ def test_json_is_indented_and_in_order() -> None:
 def test_managed_fields_are_left_out_everywhere() -> None:
     obj = {"metadata": {"name": "a", "managedFields": [{}]}}
     assert without_managed_fields(obj) == {"metadata": {"name": "a"}}
-    assert without_managed_fields(list_of([obj]))["items"] == [{"metadata": {"name": "a"}}]
+    assert without_managed_fields(wrap_in_v1_list([obj]))["items"] == [{"metadata": {"name": "a"}}]
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,8 @@ from component_base.clock import SystemClock
 from component_base.pki import private_pem, subject_name
 from component_base.tls_contexts import load_key_pair
 from kubeclient.kubeconfig import KubeConfig
-from skiff.ctl.client import Client
-from skiff.ctl.session import Flags
+from skiff.ctl.client import CliRestClient
+from skiff.ctl.session import GlobalFlags
 
 
 def test_get_imports_no_large_library() -> None:
@@ -52,9 +52,9 @@ async def test_server_verification(subject: str) -> None:
     async with await asyncio.start_server(respond, "127.0.0.1", 0, ssl=tls) as server:
         url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
-        def client(trusted: ec.EllipticCurvePrivateKey, name: str) -> Client:
+        def client(trusted: ec.EllipticCurvePrivateKey, name: str) -> CliRestClient:
             config = KubeConfig(url, certificate("ca", trusted, trusted), tls_server_name=name)
-            return Client(config, Flags(), SystemClock())
+            return CliRestClient(config, GlobalFlags(), SystemClock())
 
         async with client(ca_key, "api") as valid:
             assert [*await asyncio.gather(valid.get("/a"), valid.get("/b"))] == [{}, {}]

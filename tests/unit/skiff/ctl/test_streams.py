@@ -17,19 +17,19 @@ from websockets.typing import Subprotocol
 
 from kubeclient.kubeconfig import KubeConfig
 from skiff.ctl import streams
-from skiff.ctl.commands.cp import parse_remote_path, unpack
+from skiff.ctl.commands.cp import extract_tar, parse_remote_path
 from skiff.ctl.failures import CommandError
-from skiff.ctl.session import Flags, Session
+from skiff.ctl.session import GlobalFlags, Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
 
 
 def test_frames() -> None:
-    assert streams.frame(streams.STDIN, b"x") == b"\0x"
-    assert streams.parse(b"\1out") == (streams.STDOUT, b"out")
-    assert streams.parse("\2text") == (streams.STDERR, b"text")
+    assert streams.encode_channel_message(streams.STDIN, b"x") == b"\0x"
+    assert streams.decode_channel_message(b"\1out") == (streams.STDOUT, b"out")
+    assert streams.decode_channel_message("\2text") == (streams.STDERR, b"text")
     assert streams.END_OF_INPUT == b"\xff\0"
     with pytest.raises(ValueError):
-        streams.parse(b"")
+        streams.decode_channel_message(b"")
 
 
 def test_exit_codes() -> None:
@@ -55,14 +55,14 @@ async def echo(socket: ServerConnection) -> None:
         assert isinstance(message, bytes)
         if message == streams.END_OF_INPUT:
             break
-        await socket.send(streams.frame(streams.STDOUT, message[1:].upper()))
+        await socket.send(streams.encode_channel_message(streams.STDOUT, message[1:].upper()))
     details = {"causes": [{"reason": "ExitCode", "message": "3"}]}
     status = {"status": "Failure", "reason": "NonZeroExitCode", "details": details}
-    await socket.send(streams.frame(streams.ERROR, json.dumps(status).encode()))
+    await socket.send(streams.encode_channel_message(streams.ERROR, json.dumps(status).encode()))
 
 
 def session_for(port: int, tmp_path: Path) -> Session:
-    session = Session(Flags(kubeconfig=str(tmp_path / "none"), server=f"http://127.0.0.1:{port}", token="secret"))
+    session = Session(GlobalFlags(kubeconfig=str(tmp_path / "none"), server=f"http://127.0.0.1:{port}", token="secret"))
     session.config = KubeConfig(f"http://127.0.0.1:{port}", token="secret")
     return session
 
@@ -106,7 +106,7 @@ def test_cp_uses_container_working_directory(tmp_path: Path) -> None:
             for name in ("./a/b", "../outside", f"{tmp_path}/outside"):
                 archive.addfile(tarfile.TarInfo(name))
         packed.seek(0)
-        unpack(packed, ".", tmp_path / "copy")
+        extract_tar(packed, ".", tmp_path / "copy")
     assert [entry for entry in tmp_path.rglob("*") if entry.is_file()] == [tmp_path / "copy/a/b"]
 
 

@@ -49,8 +49,10 @@ def event(reason: str, message: str) -> dict[str, Any]:
 
 def cause(pod: dict[str, Any], *warnings: dict[str, Any]) -> str:
     """As the command chooses it."""
-    words, container = min(causes.pod_problems(pod, warnings, NOW), key=lambda problem: causes.rank(problem[0]))
-    return causes.explain(words, causes.pod_placeholders(pod, container))
+    words, container = min(
+        causes.pod_problems(pod, warnings, NOW), key=lambda problem: causes.rank_error_message(problem[0])
+    )
+    return causes.explain(words, causes.pod_message_placeholders(pod, container))
 
 
 @pytest.mark.parametrize(
@@ -156,7 +158,7 @@ def test_unschedulable_pod_diagnosis(more: dict[str, Any], nodes: list[dict[str,
     there["spec"]["nodeName"] = "n1"
     output = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
     words = causes.unschedulable_reason(asking("3"), output, nodes, causes.sum_requests([there]))
-    assert causes.explain(words, causes.pod_placeholders(asking("3"))).startswith(sentence)
+    assert causes.explain(words, causes.pod_message_placeholders(asking("3"))).startswith(sentence)
 
 
 def test_a_device_that_no_node_has() -> None:
@@ -165,7 +167,7 @@ def test_a_device_that_no_node_has() -> None:
     words = causes.unschedulable_reason(
         there, "0/1 nodes are available: 1 Insufficient example.com/gpu", [node("n1")], {}
     )
-    assert causes.explain(words, causes.pod_placeholders(there)).startswith(
+    assert causes.explain(words, causes.pod_message_placeholders(there)).startswith(
         "no node offers example.com/gpu; see whether the device"
     )
 
@@ -277,7 +279,7 @@ def test_a_missing_volume_explains_why_a_lost_container_does_not_restart() -> No
     lost = {"name": "db", "state": {"terminated": {"reason": "ContainerStatusUnknown", "exitCode": 137}}}
     restored = {"spec": {}, "status": {"phase": "Running", "containerStatuses": [lost]}}
     event = {"reason": "FailedMount", "message": 'volume "v" : path "/data/v" does not exist', "involvedObject": {}}
-    words = min((words for words, _ in causes.pod_problems(restored, [event], 0)), key=causes.rank)
+    words = min((words for words, _ in causes.pod_problems(restored, [event], 0)), key=causes.rank_error_message)
     assert causes.explain(words, {"node": "a"}).startswith("the volume's directory /data/v is missing on node a; ")
 
 

@@ -1,0 +1,222 @@
+"""The rules of `x-kubernetes-validations`, compiled for their place in the schema and evaluated for values."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from apimachinery import Obj, features
+from apimachinery.cel import types
+from apimachinery.cel.ast import CelNode, Ident, walk_nodes
+from apimachinery.cel.environment import Budget, Environment, Program
+from apimachinery.cel.errors import CelCompileError, CelError, CostExceededError, OutOfBudgetError
+from apimachinery.cel.types import ObjectTypes, Type
+from apimachinery.cel.values import NONE, Optional
+from apimachinery.fields import OMITTED, ErrorKind, FieldError, Path, invalid
+from kinds.custom.rules.cost_estimator import UNBOUNDED, estimate_cost
+from kinds.custom.rules.decl_types import DeclType, register_types, schema_decl_type, value_converter
+from kinds.custom.schema import Schema
+
+SELF, OLD = "self", "oldSelf"
+MAX_MESSAGE_BYTES = 5 * 1024
+_PART = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
+_ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "'": "'", "\\": "\\"}
+
+
+class AbortValidationError(Exception):
+    """Aborts the evaluation of an object's remaining CEL rules after a cost limit was exceeded."""
+
+
+class CompiledRule:
+    """A compiled CEL validation rule with its worst-case costs; `error` and `message_error` hold compile errors."""
+
+    def __init__(self, raw: Obj, schema: Schema, node: "SchemaNodeRules") -> None:
+        self.raw = raw
+        self.optional_old = bool(raw.get("optionalOldSelf"))
+        self.message_error = ""
+        self.message: Program | None = None
+        self.cost = self.message_cost = 0
+        env = node.environment(optional_old=self.optional_old)
+        self.program, self.error = _compile(
+            env, raw["rule"], types.BOOL, "compilation failed: ", "cel expression must evaluate to a bool"
+        )
+        self.uses_old = self.program is not None and references_identifier(self.program.tree, OLD)
+        if self.program is not None and node.declared is not None:
+            self.cost = _max_cost(self.program, node.declared)
+        text = raw.get("messageExpression") or ""
+        if text and self.program is not None:
+            self.message, self.message_error = _compile(
+                env,
+                text,
+                types.STRING,
+                "messageExpression compilation failed: ",
+                "messageExpression must evaluate to a string",
+            )
+            if self.message is not None and node.declared is not None:
+                self.message_cost = _max_cost(self.message, node.declared)
+        try:
+            self.field = resolve_field_path(raw.get("fieldPath") or "", schema)
+        except ValueError:
+            self.field = ""
+
+    @property
+    def display_text(self) -> str:
+        """The text that identifies this CEL validation rule in errors: its `message`, or else its expression."""
+        message: str = self.raw.get("message") or self.raw["rule"]
+        return message.strip()
+
+
+def _max_cost(program: Program, declared: DeclType) -> int:
+    try:
+        return estimate_cost(program.tree, declared)
+    except RecursionError:
+        return UNBOUNDED
+
+
+def _compile(
+    env: Environment, text: str, result_type: Type, error_prefix: str, type_error: str
+) -> tuple[Program | None, str]:
+    try:
+        program = env.compile(text)
+    except CelCompileError as error:
+        return None, f"{error_prefix}{error}"
+    return (program, "") if program.type == result_type else (None, type_error)
+
+
+def references_identifier(tree: CelNode, name: str) -> bool:
+    """Returns whether a parsed CEL expression refers to the identifier `name`."""
+    return any(isinstance(node, Ident) and node.name.removeprefix(".") == name for node in walk_nodes(tree))
+
+
+class SchemaNodeRules:
+    """The compiled CEL validation rules of one schema node."""
+
+    def __init__(self, schema: Schema, *, root: bool) -> None:
+        self.schema = schema
+        self.declared = schema_decl_type(schema, root=root)
+        self._provider = ObjectTypes()
+        self._self_type = (
+            register_types(self.declared, "selfType", self._provider) if self.declared is not None else types.DYN
+        )
+        self._environments: dict[bool, Environment] = {}
+        self._convert = value_converter(schema)
+        self.rules = [CompiledRule(raw, schema, self) for raw in schema.rules if (raw.get("rule") or "").strip()]
+
+    def environment(self, *, optional_old: bool) -> Environment:
+        env = self._environments.get(optional_old)
+        if env is None:
+            old = types.optional_of(self._self_type) if optional_old else self._self_type
+            env = self._environments[optional_old] = Environment({SELF: self._self_type, OLD: old}, self._provider)
+        return env
+
+    def to_cel_value(self, json_value: Any) -> Any:
+        """Converts a JSON value for use in expressions."""
+        return json_value if self._convert is None or json_value is None else self._convert(json_value)
+
+    def run(self, value: Any, old: Any, path: Path, budget: Budget, *, unchanged: bool) -> Iterator[FieldError]:
+        """Evaluates the rules for one value and yields errors; `old` is None without an old value.
+
+        For an unchanged value, errors of all but transition rules are `tolerated` (ratcheting). Raises
+        `AbortValidationError` after the last error if no further rule may run.
+        """
+        kind = self.schema.types[0] if self.schema.types else ""
+        if budget.remaining <= 0:
+            yield invalid(path, kind, str(OutOfBudgetError()))
+            raise AbortValidationError
+        current = self.to_cel_value(value)
+        former = self.to_cel_value(old)
+        plain = {SELF: current, OLD: former}
+        optional = {SELF: current, OLD: NONE if old is None else Optional(former)}
+        bad_value = OMITTED if kind in {"object", "array"} else value
+        if features.is_before("1.35"):
+            bad_value = kind
+        for rule in self.rules:
+            if rule.program is None:
+                yield invalid(path, kind, f"rule compile error: {rule.error}")
+                continue
+            if rule.uses_old and old is None and not rule.optional_old:
+                continue
+            bindings = optional if rule.optional_old else plain
+            try:
+                result = rule.program.run(bindings, budget)
+            except CelError as error:
+                yield invalid(path, kind, _evaluation_error_message(error, rule))
+                if isinstance(error, CostExceededError | OutOfBudgetError):
+                    raise AbortValidationError from None
+                continue
+            if result is True:
+                continue
+            error_path = path.child(rule.field) if rule.field else path
+            errors = self._violation_errors(rule, bindings, budget, error_path, bad_value)
+            if unchanged and not rule.uses_old:
+                # Take only the error, not the abort: a costly message must not let changed values pass unchecked.
+                yield replace(next(errors), tolerated=True)
+            else:
+                yield from errors
+
+    def _violation_errors(
+        self, rule: CompiledRule, bindings: dict[str, Any], budget: Budget, path: Path, value: Any
+    ) -> Iterator[FieldError]:
+        detail = ""
+        if rule.message is not None:
+            try:
+                detail = rule.message.run(bindings, budget).strip()
+            except OutOfBudgetError:
+                reason = "messageExpression evaluation failed due to running out of cost budget"
+                yield invalid(path, value, f"{reason}, no further validation rules will be run")
+                raise AbortValidationError from None
+            except CostExceededError:
+                reason = "no further validation rules will be run due to call cost exceeds limit for messageExpression"
+                yield invalid(path, value, f'{reason}: "{rule.raw["messageExpression"]}"')
+                raise AbortValidationError from None
+            except CelError:
+                detail = ""
+            if len(detail.encode()) > MAX_MESSAGE_BYTES or "\n" in detail:
+                detail = ""
+        if not detail:
+            detail = rule.display_text if rule.raw.get("message") else f"failed rule: {rule.display_text}"
+        yield FieldError(ErrorKind(rule.raw.get("reason") or ErrorKind.INVALID), str(path), value, detail)
+
+
+def _evaluation_error_message(error: CelError, rule: CompiledRule) -> str:
+    if isinstance(error, OutOfBudgetError):
+        return str(error)
+    if isinstance(error, CostExceededError):
+        reason = "no further validation rules will be run due to call cost exceeds limit for rule"
+        return f"'{error}': {reason}: {rule.display_text}"
+    if str(error).startswith("no such overload"):
+        reason = "call arguments did not match a supported operator, function or macro signature for rule"
+        return f"'{error}': {reason}: {rule.display_text}"
+    return f"{error} evaluating rule: {rule.display_text}"
+
+
+def resolve_field_path(text: str, schema: Schema) -> str:
+    """Converts the `fieldPath` of a CEL validation rule, such as `.a['b']`, to a field path for errors.
+
+    Raises ValueError if the schema has no such field.
+    """
+    path: Path | None = None
+    current: Schema | bool | None = schema
+    offset = 0
+    while offset < len(text):
+        match = _PART.match(text, offset)
+        if match is None or not isinstance(current, Schema):
+            raise ValueError(text)
+        offset = match.end()
+        name = match[1] if match[1] is not None else re.sub(r"\\(.)", _unescape, match[2])
+        if current.properties:
+            current = current.properties.get(name)
+            path = path.child(name) if path is not None else Path(name)
+        else:
+            current = current.additional
+            path = (path if path is not None else Path()).key(name)
+        if not isinstance(current, Schema):
+            raise ValueError(text)
+    return str(path) if path is not None else ""
+
+
+def _unescape(match: re.Match[str]) -> str:
+    if match[1] not in _ESCAPES:
+        raise ValueError(match[0])
+    return _ESCAPES[match[1]]

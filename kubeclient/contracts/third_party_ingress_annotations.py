@@ -1,0 +1,60 @@
+"""Recognizes the annotations of other ingress controllers, and those among them that restrict access. Pure.
+
+skiff cannot enforce such a restriction, so it closes the route instead of serving it to everybody. Names are matched by
+keyword, since controllers keep adding annotations and a missed one would publish a protected application.
+"""
+
+import re
+
+#: Prefixes of annotations that configure an ingress controller.
+_CONTROLLER_PREFIX = re.compile(
+    r"ingress|traefik|haproxy|nginx|konghq|apisix|contour|pomerium|higress|ambassador|ngrok|bunkerweb|caddy|citrix"
+    r"|netscaler|voyager|f5\.com|tyk\.io|^zalando\.org$|\.gke\.io$"
+)
+#: Names that restrict access, whatever their prefix is.
+_ALWAYS_RESTRICTS = re.compile(
+    r"(white|allow|black|block|deny)-?list-source|^auth-(type|url|tls-secret)$|(basic|forward)-auth"
+)
+#: Names that restrict access if the prefix is a controller's. Middlewares, plugins and policies refer to objects that
+#: skiff cannot read, so they count even if they only redirect or compress.
+_RESTRICTS = re.compile(
+    r"auth|jwt|oidc|saml|ldap|(white|allow|black|block|deny)-?list|source-?range|cidrs|security-?group|prefix-lists"
+    r"|client-?(ca|cert)|mtls|tls\.options|middleware|plugin|modules|skipper-(filter|predicate|routes)"
+    r"|policies|^(traffic-)?policy$|^allowed-(users|groups|domains|idp)|http-(allow|block)-methods|\bacl\b"
+)
+#: Names with one of those keywords that only tune another annotation.
+_TUNING_ONLY = re.compile(
+    r"^auth-(cache|keepalive|realm|snippet|proxy-set-headers|always-set-cookie|request-redirect|signin|response-headers)"
+    r"|^auth-tls-(verify-depth|error-page|pass-certificate)|limit-(white|allow)list|unauthenticated"
+)
+_RAW_CONFIGURATION = re.compile(r"snippet|^config-")
+#: Directives of nginx and HAProxy that deny requests.
+_DENY_DIRECTIVES = re.compile(
+    r"(^|[;{}])[ \t]*(deny|auth_\w+|return\s+4\d\d|access_by_lua\w*|limit_except|internal|ssl_verify_client"
+    r"|(http-request|tcp-request[ \t]+\w+)[ \t]+(deny|auth|reject|tarpit|silent-drop|return|lua))\b",
+    re.MULTILINE,
+)
+_DISABLED = {"", "false", "off", "no", "none"}
+_EVERY_ADDRESS = {"0.0.0.0/0", "::/0"}
+
+
+def is_ingress_controller_annotation(key: str) -> bool:
+    """Returns whether the annotation `key` configures an ingress controller."""
+    prefix = key.rpartition("/")[0]
+    return bool(_CONTROLLER_PREFIX.search(prefix)) or key.startswith(
+        "traefik."
+    )  # Traefik 1 used names without a prefix
+
+
+def restricts_access(key: str, value: str) -> bool:
+    """Returns whether an annotation requests authentication, an allow-list or a deny-list."""
+    name = key.rpartition("/")[2].lower().replace("_", "-")
+    if value.strip().lower() in _DISABLED:
+        return False
+    if set(value.replace(",", " ").split()) <= _EVERY_ADDRESS and not re.search("black|block|deny", name):
+        return False  # as on cert-manager's HTTP-01 solver
+    if not is_ingress_controller_annotation(key):
+        return bool(_ALWAYS_RESTRICTS.search(name))
+    if _RAW_CONFIGURATION.search(name):
+        return bool(_DENY_DIRECTIVES.search(value))
+    return bool(_RESTRICTS.search(name)) and not _TUNING_ONLY.search(name)

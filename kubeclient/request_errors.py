@@ -1,0 +1,26 @@
+"""What requests to the apiserver can raise."""
+
+import sys
+from contextlib import AbstractContextManager
+from types import ModuleType
+
+from apimachinery.errors import StatusError
+
+
+def failures(*others: type[Exception]) -> tuple[type[Exception], ...]:
+    """Returns the exception types that an apiserver request can raise, plus `others`, for use in an `except` clause.
+
+    These are StatusError, OSError and httpx.HTTPError. The last is included only once httpx has been imported, since
+    importing it costs 3 MB.
+    """
+    httpx = sys.modules.get("httpx")
+    return (StatusError, OSError, *others, *([httpx.HTTPError] if type(httpx) is ModuleType else []))
+
+
+class SuppressRequestErrors(AbstractContextManager["SuppressRequestErrors"]):
+    """Suppresses API request errors. `contextlib.suppress` would list their types before httpx is imported, and miss
+    its first error.
+    """
+
+    def __exit__(self, kind: object, error: object, trace: object) -> bool:
+        return isinstance(error, failures())

@@ -72,7 +72,10 @@ def populate(machine: StoreMachine, content: Iterable[tuple[bytes, bytes]]) -> N
 
 
 def start_datastore(loop: ForkableEventLoop, clock: Clock, rng: Rng, machine: StoreMachine) -> GrpcServer:
-    """Starts a datastore that this loop reaches at the host `STORE`. The returned server can also listen on ports."""
+    """Starts an in-memory etcd server. Clients on `loop` connect to the host name `STORE`, without a socket.
+
+    The returned server can also listen on ports.
+    """
     served = GrpcServer(create_services(InMemoryEtcdMember(machine), machine, clock, rng, StoreLimits()))
     loop.register_server(STORE, lambda: ServerConnection(served))
     return served

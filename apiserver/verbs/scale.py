@@ -121,7 +121,7 @@ async def _write(
 
 
 def validate_scale(info: ResourceInfo, old: Obj, scale: Obj, replicas: int) -> None:
-    """Raises StatusError 422 for an invalid Scale, and 409 if it is that of another object."""
+    """Validates an update of the scale subresource. Raises StatusError: 422 if invalid, 409 for a UID mismatch."""
     if info.custom is not None:
         return
     metadata, name = scale["metadata"], old["metadata"]["name"]

@@ -27,7 +27,7 @@ NANOS_PER_MILLI = 10**6
 
 @dataclass(frozen=True, slots=True)
 class ScaleTargetState:
-    """The state of an HPA's scale target."""
+    """The pods, replica counts and settings from which an HPA computes the desired replicas of its workload."""
 
     namespace: str
     selector: str

@@ -84,7 +84,10 @@ class RevocationList:
         return entry.generation if entry is not None else 0
 
     def groups_for(self, user_name: str) -> tuple[str, ...]:
-        """Returns the groups to add to a new certificate of a user; none if the user was never revoked."""
+        """Returns the group `skiff:generation:N`, which marks a new certificate as issued after the user's revocation.
+
+        The result is empty if the user's certificates were never revoked.
+        """
         generation = self.generation(user_name)
         return (f"skiff:generation:{generation}",) if generation else ()
 

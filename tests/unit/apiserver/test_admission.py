@@ -236,7 +236,7 @@ class TestServiceAccount:
             request("pods", pod(initContainers=containers)),
             request("pods", debugged, old=pod(), operation=Operation.UPDATE, subresource="ephemeralcontainers"),
         ):
-            assert "does not reference the secrets no" in (await expect_rejection(chain, denied)).message
+            assert 'secret.secretName="no" is not allowed' in (await expect_rejection(chain, denied)).message
 
     async def test_mirror_pods_reach_nothing(self, chain: AdmissionChain) -> None:
         mirror = {"annotations": {"kubernetes.io/config.mirror": "x"}}

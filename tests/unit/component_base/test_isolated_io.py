@@ -31,7 +31,7 @@ async def test_stuck_calls_block_only_their_keys_and_retries_add_no_threads() ->
 
 
 def test_a_stuck_call_does_not_prevent_the_exit() -> None:
-    program = "import asyncio, signal; from component_base.isolated_io import probe\n"
+    program = "import asyncio, signal; from component_base.isolated_io import run_isolated_with_timeout\n"
     program += "asyncio.run(run_isolated_with_timeout('/nas', signal.pause, timeout=0.01))"
     assert (
         b"not responding"

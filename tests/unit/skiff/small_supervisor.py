@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from typing import Any
+from unittest.mock import patch
 
 from skiff.cluster.config import component_processes
 from skiff.cluster.config.component_processes import ComponentProcess, Probe
@@ -27,9 +27,8 @@ class AlwaysReady:
 
 
 if __name__ == "__main__":
-    replaced: Any = daemon
-    replaced.Prober = AlwaysReady
-    replaced = component_processes
-    replaced.processes = processes
+    # Unlike an assignment, this fails if a name no longer exists.
+    patch.object(daemon, "ReadinessProber", AlwaysReady).start()
+    patch.object(component_processes, "processes", processes).start()
     launch.supervisor_command = command
     sys.exit(daemon.main())

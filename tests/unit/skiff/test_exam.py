@@ -42,7 +42,7 @@ def test_log_yields_commands_durations_and_retries() -> None:
     assert reported.splitlines() == [
         "4 of 10 points: 40 %. CKA and CKAD require 66 %.",
         "",
-        "✓  1  Repair: a Service that leads nowhere: 4 points, in 0:07:00",
+        "✓  1  Repair: an unreachable Service: 4 points, in 0:07:00",
         "      0:00:10  looked at pods, events",
         "      0:00:20  patch services: rejected (422)",
         "      0:06:30  service/shop: spec.selector.app: shopp → shap",
@@ -50,7 +50,7 @@ def test_log_yields_commands_durations_and_retries() -> None:
         "      2 tries: service/shop",
         "      The longest pause: 0:06:10, after 0:00:20",
         "",
-        "✗  2  One name for many pods: 0 of 6 points, in 0:01:00",
+        "✗  2  Expose pods with a Service: 0 of 6 points, in 0:01:00",
         "      Missing: A Service.",
     ]
 

@@ -172,8 +172,8 @@ async def test_a_supervisor_that_completes_the_start_stays(
     replace, nothing = AsyncMock(), AsyncMock(return_value=[])
     for module, name, value in (
         (launch, "supervisor_pid", lambda _: NO_SUCH_PID),
-        (launch, "changed", lambda *_: []),
-        (launch, "stale", lambda _: [failed]),
+        (launch, "changed_components", lambda *_: []),
+        (launch, "stale_components", lambda _: [failed]),
         (launch, "replace_supervisor", replace),
         (startup, "prepare", nothing),
     ):
@@ -189,8 +189,8 @@ async def test_the_kubelet_of_a_node_that_was_deleted_starts_again(
     there, nothing, restart = AsyncMock(), AsyncMock(return_value=[]), Mock()
     for module, name, value in (
         (launch, "supervisor_pid", lambda _: NO_SUCH_PID),
-        (launch, "changed", lambda *_: []),
-        (launch, "restart_readers", restart),
+        (launch, "changed_components", lambda *_: []),
+        (launch, "restart_kubeconfig_users", restart),
         (KubeConfig, "load", lambda _: KubeConfig("https://192.0.2.1")),
         (RestClient, "find", there),
         (startup, "prepare", nothing),
@@ -273,7 +273,7 @@ def test_supervisor_continues_if_successor_fails(layout: Layout, caplog: pytest.
 
 
 async def test_a_supervisor_whose_python_is_gone_is_not_waited_for(layout: Layout) -> None:
-    with pytest.raises(SettingsError, match="/removed/bin/python is gone"):
+    with pytest.raises(SettingsError, match="/removed/bin/python no longer exists"):
         await launch.replace_supervisor(layout, QuickClock(), ["/removed/bin/python"])
 
 
@@ -403,8 +403,8 @@ async def test_services_get_their_new_certificates_also_after_an_interrupted_sta
     restart = Mock(side_effect=[InterruptedError, [], []])
     for module, name, value in (
         (launch, "supervisor_pid", lambda _: NO_SUCH_PID),
-        (launch, "changed", lambda *_: []),
-        (launch, "restart_readers", restart),
+        (launch, "changed_components", lambda *_: []),
+        (launch, "restart_kubeconfig_users", restart),
         (startup, "prepare", AsyncMock(side_effect=[["scheduler.conf"], [], []])),
     ):
         monkeypatch.setattr(module, name, value)

@@ -80,7 +80,9 @@ def test_only_own_firewall_rules_are_removed(network: list[str], tmp_path: Path)
     begin = f"from skiff.cluster.host.network import *; from pathlib import Path; node = Layout.of(Path('{tmp_path}'))"
     listen = "kubelet = socket.create_server(('0.0.0.0', 10250))"
     undo = "release(node); remove(node)"
-    python(f"{begin}; {undo}; claim(node); {listen}; {undo}")  # not recorded; then taken over by another node
+    python(
+        f"{begin}; {undo}; record_network_resources(node); {listen}; {undo}"
+    )  # not recorded; then taken over by another node
     assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 3
     assert iptables("-t", "nat", "-S") == before[1]
     python(f"{begin}; {undo}")

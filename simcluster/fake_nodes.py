@@ -49,8 +49,13 @@ class FakeNodes:
         clock: ClusterClock,
         heartbeat_seconds: float = HEARTBEAT_SECONDS,
         has_events: bool = False,
+        checks_references: bool = True,
     ) -> None:
-        """With `has_events`, failing pods get the Events that a kubelet would record."""
+        """With `has_events`, failing pods get the Events that a kubelet would record.
+
+        With `checks_references`, pods wait for the Secrets, ConfigMaps and PVCs that they use.
+        """
+        self._checks_references = checks_references
         self._client = client
         self._has_events = has_events
         #: By node, made at its first Event.
@@ -141,7 +146,7 @@ class FakeNodes:
         for volume, request in local_path_volumes.parse_annotations(new.metadata.annotations).items():
             if request in local_path_volumes.REQUESTS:
                 reply = (
-                    local_path_volumes.format_created(f"/played/{volume}")
+                    local_path_volumes.format_created(f"/simulated/{volume}")
                     if request == local_path_volumes.MAKE
                     else local_path_volumes.GONE
                 )
@@ -301,7 +306,8 @@ class FakeNodes:
         is_local = isinstance(lifecycle, LocalPodLifecycle)
         # An earlier image may have been the toolbox.
         is_toolbox = lifecycle.inferred or any(c.image.startswith(toolbox_image.REGISTRY) for c in pod.spec.containers)
-        if not is_local and not (lifecycle.phase == "Pending" and (is_toolbox or pod.has_references)):
+        has_references = self._checks_references and pod.has_references
+        if not is_local and not (lifecycle.phase == "Pending" and (is_toolbox or has_references)):
             return None
         from simcluster import pod_config  # the kubelet's modules take long to import
 

@@ -24,9 +24,9 @@ async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monke
     )
     api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
     before = asyncio.all_tasks()
-    players = FakeNodes(api, clock)  # type: ignore[arg-type]
-    await players.start()
-    await players.add(["node-1"], {}, {})
+    fake_nodes = FakeNodes(api, clock)  # type: ignore[arg-type]
+    await fake_nodes.start()
+    await fake_nodes.add(["node-1"], {}, {})
     path = api.pod("web", {"containers": [{"name": "main", "image": "skiff.local/toolbox"}]})
     await settled()
     clock.shift(RETRY_SECONDS)
@@ -37,15 +37,15 @@ async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monke
     assert api.status(path).get("phase") == "Running"
 
 
-@pytest.mark.parametrize(("later", "answer"), [(MAKE, format_created("/played/pvc-1")), (DISCARD, GONE)])
+@pytest.mark.parametrize(("later", "answer"), [(MAKE, format_created("/simulated/pvc-1")), (DISCARD, GONE)])
 async def test_volume_directory_reflects_latest_request(
     later: str, answer: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
     before = asyncio.all_tasks()
-    players = FakeNodes(api, clock)  # type: ignore[arg-type]
-    await players.start()
-    await players.add(["node-1"], {}, {})
+    fake_nodes = FakeNodes(api, clock)  # type: ignore[arg-type]
+    await fake_nodes.start()
+    await fake_nodes.add(["node-1"], {}, {})
     path, key, write = "/api/v1/nodes/node-1", f"{PREFIX}pvc-1", api.patch
     patch = AsyncMock(side_effect=internal("a webhook does not answer"))
     monkeypatch.setattr(api, "patch", patch)

@@ -106,7 +106,10 @@ class ScenarioCluster:
     def __init__(self, client: RestClient) -> None:
         self.client = client
         self.trackers: defaultdict[str, ObjectTracker] = defaultdict(ObjectTracker)
-        self.fake_nodes = FakeNodes(client, ClusterClock(asyncio.get_running_loop()), HEARTBEAT_SECONDS)
+        # A vendor's build adds a ConfigMap to every pod's token volume, and nothing here fills it.
+        self.fake_nodes = FakeNodes(
+            client, ClusterClock(asyncio.get_running_loop()), HEARTBEAT_SECONDS, checks_references=False
+        )
 
     async def watch(self) -> None:
         for info in WATCHED.values():

@@ -24,6 +24,7 @@ REPORTED_LINES = 20
 START_ERROR = 128
 #: For this many seconds of real time, a container that is expected to exit keeps the cluster from being idle.
 BUSY_SECONDS = 30.0
+MAX_REPORTED_FAILURES = 10
 
 
 class LocalContainers:
@@ -41,8 +42,8 @@ class LocalContainers:
         self._runs: dict[str, dict[str, asyncio.Task[None]]] = {}
         #: The runs that are expected to exit, each with the loop time until which they are waited for.
         self._busy_until: dict[asyncio.Task[None], float] = {}
-        #: For a failed test's report, by container name: its last failure with the end of its output.
-        self.failures: dict[str, str] = {}
+        #: For a failed test's report, by pod key and container name: its last failure with the end of its output.
+        self.failures: dict[tuple[str, str], str] = {}
 
     def register(self, patterns: list[str], address: str) -> None:
         """Sets the image patterns, of which later ones take precedence, and the unix socket of the test's runtime."""
@@ -108,7 +109,10 @@ class LocalContainers:
             code = START_ERROR
         if code:
             heading = f"Container {name} of pod {lifecycle.pod.metadata.key} exited with code {code}:"
-            self.failures[name] = "\n  ".join([heading, *lifecycle.logs[name].splitlines()[-REPORTED_LINES:]])
+            key = lifecycle.pod.metadata.key, name
+            self.failures[key] = "\n  ".join([heading, *lifecycle.logs[name].splitlines()[-REPORTED_LINES:]])
+            if len(self.failures) > MAX_REPORTED_FAILURES:
+                del self.failures[next(iter(self.failures))]
         lifecycle.exit_codes[name] = code
         self._on_exit(lifecycle)
 

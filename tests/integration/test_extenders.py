@@ -122,7 +122,7 @@ async def test_extender_filters_and_scores_nodes(start: Start, caches: bool) -> 
         ),
         ({}, f"0/3 nodes are available: {NOT_HELPFUL}"),
         ({"Error": "out of order"}, "out of order"),
-        ({"NodeNames": ["z"]}, 'an extender lets the node "z" pass, about which it was not asked'),
+        ({"NodeNames": ["z"]}, 'extender returned the node "z", which was not in the request'),
         (StubResponse(201, {}), "failed filter with extender at URL URL/x/filter, code 201"),
         (StubResponse(500, {}), "failed filter with extender at URL URL/x/filter, code 500"),
         (StubResponse(200, b"["), 'Post "URL/x/filter": Expecting value: line 1 column 2 (char 1)'),

@@ -147,7 +147,8 @@ async def test_the_audit_log_rotates_in_a_directory_that_stays_private(layout: L
     writer = f"""
 import log_file, component_base.clock
 log_file.BROKER_SECONDS = 60
-file = log_file.BrokeredFile("{AUDIT_SOCKET}", None, log_file.RotationPolicy(1), component_base.clock.SystemClock())
+clock = component_base.clock.SystemClock()
+file = log_file.SupervisorManagedLogFile("{AUDIT_SOCKET}", None, log_file.RotationPolicy(1), clock)
 for number in range(2500):
     file.write(b"%999d\\n" % number)"""
     async with running(layout, "apiserver", f"--audit-log-path={path}", "--audit-log-maxsize=1") as pid:

@@ -74,7 +74,7 @@ def objects(server: ApiServer) -> None:
         ("POST", DEPLOYMENTS, "", {**DEPLOYMENT, "apiVersion": "apps/v2", "kind": "Deployment"}, 400, "BadRequest",
          'no kind "Deployment" is registered for version "apps/v2"'),
         ("DELETE", f"{DEPLOYMENTS}/words", "", {"preconditions": {"resourceVersion": "1"}}, 409, "Conflict",
-         "Precondition failed: ResourceVersion in precondition: "),
+         "the ResourceVersion in the precondition (1) does not match"),
         ("PATCH", f"{MAPS}/words", MERGE, {"metadata": {"uid": "x", "deletionGracePeriodSeconds": 5}}, 422, "Invalid",
          "metadata.deletionGracePeriodSeconds: Invalid value: 5: field is immutable]"),
         ("POST", "/api/v1/namespaces/default/bindings", "", {"metadata": {"name": "a/b"}, "target": {"name": "n"}}, 400,

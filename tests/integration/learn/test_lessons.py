@@ -51,12 +51,12 @@ def stage(directory: Path, cluster: Cluster) -> LessonEnvironment:
 
 @pytest.mark.parametrize("name", learn.lesson_names())
 def test_a_lesson(cluster: Cluster, name: str) -> None:
-    played = stage(LESSONS_DIRECTORY / name, cluster)
-    if lacking := played.lesson.missing_prerequisite(cluster):
+    lesson_env = stage(LESSONS_DIRECTORY / name, cluster)
+    if lacking := lesson_env.lesson.missing_prerequisite(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
     cluster.simulate_pods(cpu="1m", memory="1Mi")  # without it, there would be no metrics
     before = outside(cluster)
-    played.self_test(cluster)
+    lesson_env.self_test(cluster)
     cluster.wait_until_idle()
     assert outside(cluster) == before
 
@@ -214,10 +214,10 @@ def kubeconfig_of_eve(cluster: Cluster) -> Path:
 
 def test_unreadable_state_counts_as_unmet_goal(cluster: Cluster) -> None:
     """An exam has to come to its report, whatever the learner has left."""
-    played = stage(LESSONS_DIRECTORY / "old-certificate", cluster)
-    played.open()
-    played.learner_client.patch("secret/shop-tls", {"stringData": {"tls.crt": "build/tls.crt"}})
-    assert played.lesson.run_check(played.learner_client)[1]
+    lesson_env = stage(LESSONS_DIRECTORY / "old-certificate", cluster)
+    lesson_env.open()
+    lesson_env.learner_client.patch("secret/shop-tls", {"stringData": {"tls.crt": "build/tls.crt"}})
+    assert lesson_env.lesson.run_check(lesson_env.learner_client)[1]
 
 
 @pytest.mark.parametrize(
@@ -232,18 +232,18 @@ def test_unreadable_state_counts_as_unmet_goal(cluster: Cluster) -> None:
     ],
 )
 def test_other_solutions(cluster: Cluster, name: str, instead: str, other: str, is_right: bool) -> None:
-    played = stage(LESSONS_DIRECTORY / name, cluster)
-    if lacking := played.lesson.missing_prerequisite(cluster):
+    lesson_env = stage(LESSONS_DIRECTORY / name, cluster)
+    if lacking := lesson_env.lesson.missing_prerequisite(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
     cluster.simulate_pods(cpu="1m", memory="1Mi")
-    played.open()
-    assert instead in played.lesson.commands("Solution")
-    played.run_commands(played.lesson.commands("Solution").replace(instead, other))
+    lesson_env.open()
+    assert instead in lesson_env.lesson.commands("Solution")
+    lesson_env.run_commands(lesson_env.lesson.commands("Solution").replace(instead, other))
     verdicts = []
     for seconds in (0, 20, 100):
         cluster.wait_until_idle()
         cluster.advance_clock(seconds=seconds)
-        verdicts.append(not played.lesson.run_check(played.cluster)[1])
+        verdicts.append(not lesson_env.lesson.run_check(lesson_env.cluster)[1])
     assert any(verdicts) == is_right
 
 

@@ -313,7 +313,7 @@ async def test_stalled_reader_blocks_only_its_stream(site: Site, client: Connect
 
 async def test_broken_response_looks_incomplete(site: Site, client: ConnectionPool) -> None:
     watch, broken = await get(client, "/watch"), await get(client, "/breaks")
-    with pytest.raises(httpx.RemoteProtocolError, match="broke"):
+    with pytest.raises(httpx.RemoteProtocolError, match="reset the stream"):
         await broken.body()
     await site.server.stop(0)
     assert await watch.chunk() == b"first"

@@ -165,7 +165,7 @@ ENDS = {
     "killed": ("one.start()", "input()"),
     "an error before it has stopped the programs": ("one.start()", "raise SystemExit(1)"),
     "killed before the first program has begun its work": (
-        "one.etcd = subprocess.Popen([one.programs / 'etcd', f'--data-dir={one.folder}']); one.apiserver = one.etcd",
+        "one.etcd = subprocess.Popen([one.programs / 'etcd', f'--data-dir={one.directory}']);one.apiserver = one.etcd",
         "os.kill(os.getpid(), 9)",
     ),
 }

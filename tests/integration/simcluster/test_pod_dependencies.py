@@ -119,7 +119,7 @@ def test_containers_stop_with_their_pod_or_cluster(cluster: Cluster, tmp_path: P
         assert alive.read() == "", "returns once the command's child has exited"
 
 
-@pytest.mark.skipif(not shutil.which("helm"), reason="needs helm")
+@pytest.mark.skipif(not shutil.which("helm"), reason="this host has no helm")
 def test_helm_test_of_a_new_chart_ends(cluster: Cluster, tmp_path: Path) -> None:
     for arguments in (
         "create site",

@@ -1,7 +1,7 @@
 # The commands of the project; `make help` lists them. Every target works from a fresh clone on Debian or Ubuntu.
 SHELL := /bin/bash
 PY    := .venv/bin/python
-PYTEST = $(PY) -m pytest $(if $(REPORTS),--junitxml=$(REPORTS)/$@.xml)
+PYTEST = $(PY) -m pytest $(if $(REPORTS),--junitxml=$(REPORTS)/$@.xml -m 'not long')
 SEED ?=
 LAB ?= workers
 RELEASE ?= trixie
@@ -84,6 +84,10 @@ test: setup           ## the whole default suite
 	@$(MAKE) --no-print-directory sim compiled test-integration
 	@$(MAKE) --no-print-directory -j2 e2e-rest e2e-first chaos-lifecycle-short test-browser test-wheel-pinned
 	@$(PY) -m tests.summary $(SUITES:%=$(REPORTS)/%.xml)
+
+.PHONY: test-long
+test-long: setup      ## the tests that `make test` leaves out for their duration (root, ten minutes)
+	$(PYTEST) -q -o faulthandler_timeout=0 -m long tests/integration tests/e2e tests/chaos/lifecycle
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
 	.venv/bin/ruff format --check .

@@ -37,13 +37,14 @@ def summarize(reports: list[Path], allow_skips: bool = False) -> tuple[list[str]
         total_skipped += reasons.total()
         failed |= failures > 0
         incomplete |= passed == 0 or any(MISSING_PREREQUISITE.match(reason) for reason in reasons)
+    lines.append("Not included, for their duration: `make test-long` and the other suites of `make help`.")
     if failed:
         return [*lines, "make test: FAILED"], 1
     if incomplete:
         lines.append(f"make test: INCOMPLETE: {total_skipped} tests did not run, for the reasons above.")
         lines.append("Run `sudo make test` on Debian or Ubuntu, or accept a partial run with ALLOW_SKIPS=1.")
         return lines, 0 if allow_skips else 1
-    return [*lines, f"make test: passed; {total_skipped} tests did not run. `make help` lists the longer suites."], 0
+    return [*lines, f"make test: passed; {total_skipped} tests were skipped."], 0
 
 
 if __name__ == "__main__":

@@ -12,7 +12,10 @@ from tests.e2e.cluster import ROOT, need
 
 @pytest.mark.root
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("nodes", "steps"), [(1, "load-image/power=1 unmount-etcd empty-etcd"), (3, "empty-etcd:1")])
+@pytest.mark.parametrize(
+    ("nodes", "steps"),
+    [(1, "load-image/power=1 unmount-etcd empty-etcd"), pytest.param(3, "empty-etcd:1", marks=pytest.mark.long)],
+)
 def test_no_acknowledged_data_are_lost(nodes: int, steps: str) -> None:
     need(os.geteuid() == 0, "namespaces and loop devices need root")
     command = [sys.executable, "-m", "tests.chaos.lifecycle", f"--nodes={nodes}", *steps.split()]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.e2e.cluster import eventually
 from tests.e2e.software.images import PYTHON, debian, python, version
 from tests.e2e.software.trial import Trial
@@ -55,6 +57,7 @@ items:
 """
 
 
+@pytest.mark.long
 def test_redis(trial: Trial) -> None:
     """Replicates from a primary with a volume to two replicas. Data and replication survive deleting the primary's
     pod.
@@ -249,6 +252,7 @@ spec:
 """
 
 
+@pytest.mark.long
 def test_kopf(trial: Trial) -> None:
     """The tutorial's operator creates PVCs and propagates labels. A deletion while it is down completes when it
     returns.

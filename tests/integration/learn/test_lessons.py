@@ -49,7 +49,13 @@ def stage(directory: Path, cluster: Cluster) -> LessonEnvironment:
     return LessonEnvironment(Lesson.read(directory), json.loads(cluster.kubeconfig.read_text()), True)
 
 
-@pytest.mark.parametrize("name", learn.lesson_names())
+#: `make test` runs every third lesson; `make test-lessons` runs all.
+LESSONS = [
+    pytest.param(name, marks=[pytest.mark.long] if index % 3 else []) for index, name in enumerate(learn.lesson_names())
+]
+
+
+@pytest.mark.parametrize("name", LESSONS)
 def test_a_lesson(cluster: Cluster, name: str) -> None:
     lesson_env = stage(LESSONS_DIRECTORY / name, cluster)
     if lacking := lesson_env.lesson.missing_prerequisite(cluster):

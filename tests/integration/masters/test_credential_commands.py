@@ -55,6 +55,7 @@ def test_each_kubeconfig_has_its_own_role_and_is_revoked_alone(host: Host) -> No
     assert {row[2]: row[-1] for row in rows} == {"view": "Revoked", "edit": "Active"}
 
 
+@pytest.mark.long
 def test_secrets_outlive_both_rotations_and_old_kubeconfigs_do_not(host: Host) -> None:
     old = (host.kubeconfigs / "super-admin.conf").read_text()
     assert error_of(host, old, "create", "secret", "generic", "password", "--from-literal=value=abc") == ""

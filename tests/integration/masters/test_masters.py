@@ -114,6 +114,7 @@ def test_control_plane_node_loss_keeps_writes(masters: list[Host]) -> None:
     assert not any(line.startswith("etcd ") and " m1 " in line.partition("members")[0] for line in shown.splitlines())
 
 
+@pytest.mark.long
 def test_control_plane_nodes_change_ip_and_leave(masters: list[Host]) -> None:
     first, second, third = masters
     rejected = third.skiff("down", "--purge", "--yes", check=False)  # m1 is off.

@@ -17,6 +17,7 @@ from tools.lab.installations import get_installation
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 
 
+@pytest.mark.long
 def test_node_and_external_etcd_member_loss_keeps_writes() -> None:
     if os.geteuid() != 0 or shutil.which("nft") is None or shutil.which("haproxy") is None:
         pytest.skip("masters need root, nftables and HAProxy")

@@ -67,6 +67,7 @@ SIZE, ROUNDS = 40, 14
 
 
 @pytest.mark.timeout(300)  # 30 s of CPU time
+@pytest.mark.long
 def test_deleted_objects_free_memory() -> None:
     command = [sys.executable, "-c", PROGRAM, *[str(SIZE)] * ROUNDS]
     result = subprocess.run(command, capture_output=True, text=True, check=True)

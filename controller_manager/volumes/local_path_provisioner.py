@@ -46,9 +46,9 @@ class LocalPathProvisioner(Controller):
         self._classes = informers.informer_for(volumes.CLASSES, volumes.StorageClass)
         self._nodes = informers.informer_for(NODES, Node)
         self._claims.add_index("volume to be made", _volumes_to_provision)
-        self._volumes.add_index("node with folder", lambda volume: [node_of_volume(volume)])
+        self._volumes.add_index("local volume node", lambda volume: [node_of_volume(volume)])
         self._nodes.add_index(
-            "folder", lambda node: list(local_path_volumes.parse_annotations(node.metadata.annotations))
+            "local volume", lambda node: list(local_path_volumes.parse_annotations(node.metadata.annotations))
         )
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -66,13 +66,13 @@ class LocalPathProvisioner(Controller):
                 if before.get(name) != after.get(name) or (old and new and old.is_unreachable != new.is_unreachable):
                     enqueue(name)
             if old is None and new is not None:  # a node that rejoins may have pending volume operations
-                for volume in self._volumes.by_index("node with folder", new.metadata.name):
+                for volume in self._volumes.by_index("local volume node", new.metadata.name):
                     enqueue(volume.metadata.name)
 
         self._nodes.add_handler(on_node)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        states = {node.metadata.name: _volume_states(node)[key] for node in self._nodes.by_index("folder", key)}
+        states = {node.metadata.name: _volume_states(node)[key] for node in self._nodes.by_index("local volume", key)}
         volume = self._volumes.get(key)
         if volume is not None:
             if not is_local_path_volume(volume):

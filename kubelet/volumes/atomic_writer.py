@@ -80,10 +80,10 @@ def _matches_payload(directory: Path, payload: Mapping[str, FileProjection]) -> 
     return present == set(payload) and all((directory / path).read_bytes() == payload[path].data for path in present)
 
 
-def _write_file(folder: Path, path: str, file: FileProjection, fs_group: int | None) -> None:
-    full_path = folder / path
-    for parent in reversed(full_path.relative_to(folder).parents[:-1]):
-        directory = folder / parent
+def _write_file(payload_dir: Path, path: str, file: FileProjection, fs_group: int | None) -> None:
+    full_path = payload_dir / path
+    for parent in reversed(full_path.relative_to(payload_dir).parents[:-1]):
+        directory = payload_dir / parent
         if not directory.exists():
             directory.mkdir()
             directory.chmod(0o755)

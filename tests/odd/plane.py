@@ -1,4 +1,4 @@
-"""`python -m tests.odd.plane FD FOLDER`: like `python -m simcluster`, with the services' logs on standard error."""
+"""`python -m tests.odd.plane FD DIRECTORY`: like `python -m simcluster`, with the services' logs on standard error."""
 
 from __future__ import annotations
 

@@ -135,7 +135,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 
 
 @pytest.fixture
-async def stranger(site: Site) -> AsyncIterator[RawClient]:
+async def raw_client(site: Site) -> AsyncIterator[RawClient]:
     loop = asyncio.get_running_loop()
     transport, created = await loop.create_connection(RawClient, "127.0.0.1", site.server.port, ssl=site.tls("h2"))
     await created.event(0, events.RemoteSettingsChanged)
@@ -197,47 +197,47 @@ async def test_both_versions_show_the_application_the_same(site: Site) -> None:
     ],
 )
 async def test_malformed_headers_fail_only_their_request(
-    site: Site, stranger: RawClient, method: str, path: str, fields: Fields, outcome: int
+    site: Site, raw_client: RawClient, method: str, path: str, fields: Fields, outcome: int
 ) -> None:
-    assert await stranger.outcome(stranger.ask(path, fields, method)) == outcome
-    assert (await stranger.outcome(stranger.ask("/")), len(site.scopes)) == (200, 1)
+    assert await raw_client.outcome(raw_client.ask(path, fields, method)) == outcome
+    assert (await raw_client.outcome(raw_client.ask("/")), len(site.scopes)) == (200, 1)
 
 
 @pytest.mark.parametrize("body", [b"ab", b"abcd"])
-async def test_a_body_of_another_length_is_never_complete(site: Site, stranger: RawClient, body: bytes) -> None:
-    stream = stranger.ask("/", [("content-length", "3")], "POST")
-    stranger.h2.send_data(stream, body, end_stream=True)
-    assert await stranger.outcome(stream) == ErrorCodes.PROTOCOL_ERROR
+async def test_a_body_of_another_length_is_never_complete(site: Site, raw_client: RawClient, body: bytes) -> None:
+    stream = raw_client.ask("/", [("content-length", "3")], "POST")
+    raw_client.h2.send_data(stream, body, end_stream=True)
+    assert await raw_client.outcome(stream) == ErrorCodes.PROTOCOL_ERROR
     await until(lambda: not site.state.tasks)
     assert not site.bodies
 
 
-async def test_cookies_trailers_and_a_client_that_waits_to_send(site: Site, stranger: RawClient) -> None:
-    stranger.h2.update_settings({SettingCodes.HEADER_TABLE_SIZE: 0})
-    stream = stranger.ask("/", [("cookie", "a=1"), ("expect", "100-continue"), ("cookie", "b=2")], "POST")
-    await stranger.event(stream, events.InformationalResponseReceived)
-    stranger.h2.send_data(stream, b"abc", pad_length=7)
-    stranger.h2.send_headers(stream, [("late", "a")], end_stream=True)
-    assert (await stranger.outcome(stream), site.bodies) == (200, [b"abc"])
+async def test_cookies_trailers_and_a_client_that_waits_to_send(site: Site, raw_client: RawClient) -> None:
+    raw_client.h2.update_settings({SettingCodes.HEADER_TABLE_SIZE: 0})
+    stream = raw_client.ask("/", [("cookie", "a=1"), ("expect", "100-continue"), ("cookie", "b=2")], "POST")
+    await raw_client.event(stream, events.InformationalResponseReceived)
+    raw_client.h2.send_data(stream, b"abc", pad_length=7)
+    raw_client.h2.send_headers(stream, [("late", "a")], end_stream=True)
+    assert (await raw_client.outcome(stream), site.bodies) == (200, [b"abc"])
     headers = dict(site.scopes[0]["headers"])
     assert (headers[b"cookie"], headers.get(b"late")) == (b"a=1; b=2", None)
 
 
-async def test_a_body_waits_at_the_client_until_it_is_read(site: Site, stranger: RawClient) -> None:
-    stream = stranger.ask("/waits", method="POST")
+async def test_a_body_waits_at_the_client_until_it_is_read(site: Site, raw_client: RawClient) -> None:
+    stream = raw_client.ask("/waits", method="POST")
     for _ in range(http2.STREAM_WINDOW_BYTES // 16384):
-        stranger.h2.send_data(stream, b"x" * 16384)
-    assert await stranger.outcome(stranger.ask("/")) == 200
-    assert stranger.h2.local_flow_control_window(stream) == 0
+        raw_client.h2.send_data(stream, b"x" * 16384)
+    assert await raw_client.outcome(raw_client.ask("/")) == 200
+    assert raw_client.h2.local_flow_control_window(stream) == 0
     site.go_on.set()
-    await stranger.event(stream, events.WindowUpdated)
+    await raw_client.event(stream, events.WindowUpdated)
 
 
-async def test_early_response_frees_stream(stranger: RawClient) -> None:
+async def test_early_response_frees_stream(raw_client: RawClient) -> None:
     for _ in range(2 * STREAMS):
-        stream = stranger.ask("/early", method="POST")
-        assert await stranger.outcome(stream) == 200
-        stranger.h2.send_data(stream, b"the rest", end_stream=True)
+        stream = raw_client.ask("/early", method="POST")
+        assert await raw_client.outcome(stream) == 200
+        raw_client.h2.send_data(stream, b"the rest", end_stream=True)
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
@@ -247,34 +247,34 @@ async def test_curl_gets_response_during_upload(site: Site) -> None:
     assert ((await curl.communicate(PIECE * 10))[0], curl.returncode) == (b"ok", 0)
 
 
-async def test_small_response_overtakes_large(stranger: RawClient) -> None:
-    stranger.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1 << 24})
-    await stranger.outcome(stranger.ask("/large"))
-    await stranger.outcome(small := stranger.ask("/"))
+async def test_small_response_overtakes_large(raw_client: RawClient) -> None:
+    raw_client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1 << 24})
+    await raw_client.outcome(raw_client.ask("/large"))
+    await raw_client.outcome(small := raw_client.ask("/"))
     for _ in range(2):
-        stranger.h2.increment_flow_control_window(1000)
-    await stranger.event(small, events.StreamEnded)
+        raw_client.h2.increment_flow_control_window(1000)
+    await raw_client.event(small, events.StreamEnded)
 
 
-async def test_repeatedly_rejected_client_gets_goaway(stranger: RawClient, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_repeatedly_rejected_client_gets_goaway(raw_client: RawClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("component_base.http2.connection._RESETS_PER_SECOND", 1)
     for _ in range(STREAMS):
-        stranger.ask("/", method="SING")
-    assert (await stranger.event(0, events.ConnectionTerminated)).error_code == ErrorCodes.ENHANCE_YOUR_CALM
+        raw_client.ask("/", method="SING")
+    assert (await raw_client.event(0, events.ConnectionTerminated)).error_code == ErrorCodes.ENHANCE_YOUR_CALM
 
 
-async def test_requests_that_were_given_up_count_while_they_run(site: Site, stranger: RawClient) -> None:
+async def test_requests_that_were_given_up_count_while_they_run(site: Site, raw_client: RawClient) -> None:
     for _ in range(4 * STREAMS):
-        stranger.h2.reset_stream(stranger.ask("/waits"))
-    assert await stranger.outcome(stranger.ask("/")) == ErrorCodes.REFUSED_STREAM
+        raw_client.h2.reset_stream(raw_client.ask("/waits"))
+    assert await raw_client.outcome(raw_client.ask("/")) == ErrorCodes.REFUSED_STREAM
     site.go_on.set()
     await until(lambda: len(site.scopes) == 4 * STREAMS and not site.state.tasks)
-    assert await stranger.outcome(stranger.ask("/")) == 200
+    assert await raw_client.outcome(raw_client.ask("/")) == 200
 
 
-async def test_unread_response_is_dropped(stranger: RawClient, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unread_response_is_dropped(raw_client: RawClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http2_cycle, "KEEP_ALIVE_SECONDS", 0.05)
-    await stranger.event(stranger.ask("/large"), events.StreamReset)
+    await raw_client.event(raw_client.ask("/large"), events.StreamReset)
 
 
 async def test_only_idle_connections_are_closed(

@@ -13,7 +13,7 @@ from serving.log_files import add_log_file_routes
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def log_dir(tmp_path: Path) -> Path:
     logs = tmp_path / "log"
     (logs / "pods" / "a:b").mkdir(parents=True)
     (logs / "containers").mkdir()
@@ -34,23 +34,23 @@ async def send_request(directory: Path, path: str, **headers: str) -> httpx.Resp
         return await client.get(path, headers=headers)
 
 
-async def test_serves_directories_and_files(folder: Path) -> None:
-    top = await send_request(folder, "/logs/")
+async def test_serves_directories_and_files(log_dir: Path) -> None:
+    top = await send_request(log_dir, "/logs/")
     assert '<a href="containers/">containers/</a>\n' in top.text
-    assert '<a href="%3Ci%3E">&lt;i&gt;</a>' in (await send_request(folder, "/logs/pods/")).text
-    led = await send_request(folder, "/logs/pods")
+    assert '<a href="%3Ci%3E">&lt;i&gt;</a>' in (await send_request(log_dir, "/logs/pods/")).text
+    led = await send_request(log_dir, "/logs/pods")
     assert (led.status_code, led.headers["location"]) == (301, "pods/")
-    file = await send_request(folder, "/logs/containers/web.log")
+    file = await send_request(log_dir, "/logs/containers/web.log")
     assert (file.text, file.headers["content-type"]) == ("line 1\nline 2\n", "text/plain; charset=utf-8")
-    end = await send_request(folder, "/logs/containers/web.log", Range="bytes=-7")
+    end = await send_request(log_dir, "/logs/containers/web.log", Range="bytes=-7")
     assert (end.status_code, end.text) == (206, "line 2\n")
-    assert (await send_request(folder, "/logs/pods/%3Ci%3E")).headers["content-type"] == "application/octet-stream"
+    assert (await send_request(log_dir, "/logs/pods/%3Ci%3E")).headers["content-type"] == "application/octet-stream"
 
 
 @pytest.mark.parametrize("name", ["way-out", "way-up/secret", "way-up/", "pipe", "none", "%2e%2e/secret", "a%00b"])
-async def test_path_traversal_is_denied(folder: Path, name: str) -> None:
+async def test_path_traversal_is_denied(log_dir: Path, name: str) -> None:
     before = len(os.listdir("/proc/self/fd"))
-    response = await send_request(folder, f"/logs/{name}")
+    response = await send_request(log_dir, f"/logs/{name}")
     assert (response.status_code, response.text) == (404, "404 page not found\n")
     assert len(os.listdir("/proc/self/fd")) == before
 

@@ -28,17 +28,21 @@ def pod(owner: str = "", **notes: str) -> Pod:
     return Pod(meta, Spec("node-1", [Container("main", "web")], [Container("before")]))
 
 
-def lived(played: Pod, seconds: float = 0.0, rules: list[BehaviorRule] | None = None) -> tuple[list[str], PodLifecycle]:
+def lived(
+    simulated_pod: Pod, seconds: float = 0.0, rules: list[BehaviorRule] | None = None
+) -> tuple[list[str], PodLifecycle]:
     """The pod's phases in this time."""
-    life, now, phases = PodLifecycle(played, "10.244.0.1"), 1000.0, []
-    while (due := life.step(resolve_behavior(played, rules or []), now)) is not None and now + due <= 1000.0 + seconds:
+    life, now, phases = PodLifecycle(simulated_pod, "10.244.0.1"), 1000.0, []
+    while (
+        due := life.step(resolve_behavior(simulated_pod, rules or []), now)
+    ) is not None and now + due <= 1000.0 + seconds:
         phases.append(life.phase)
         now += due
     return [*phases, life.phase], life
 
 
 @pytest.mark.parametrize(
-    ("played", "phases"),
+    ("simulated_pod", "phases"),
     [
         (pod(), ["Running"]),
         (pod("ReplicaSet"), ["Running"]),
@@ -48,8 +52,8 @@ def lived(played: Pod, seconds: float = 0.0, rules: list[BehaviorRule] | None = 
         (pod(**{STATE_ANNOTATION: "Pending"}), ["Pending"]),
     ],
 )
-def test_phases(played: Pod, phases: list[str]) -> None:
-    assert lived(played)[0] == phases
+def test_phases(simulated_pod: Pod, phases: list[str]) -> None:
+    assert lived(simulated_pod)[0] == phases
 
 
 def test_a_failure_has_its_time_and_its_code() -> None:

@@ -1,13 +1,14 @@
 """Caches successful authentications for a few seconds: verifying a signature costs more than the rest of the request.
 
 Failures are never cached, nor is the anonymous user, who may be allowed on some paths only. As in upstream, a revoked
-token may stay valid until its entry expires.
+token may stay valid until its entry expires. Bootstrap tokens are cheap to check, so deleting one takes effect at once.
 """
 
 import hashlib
 import secrets
 from collections.abc import Iterator, Mapping, Sequence
 
+from apiserver.authn.opaque_tokens import BASE_GROUP
 from apiserver.interfaces import ANONYMOUS, Authenticator, Credentials, User
 from component_base.clock import Clock
 from component_base.distribution import HistogramBuckets
@@ -52,7 +53,7 @@ class CachingAuthenticator:
             credentials.cached_user = cached
             return cached[0]
         user = await self._authenticate_uncached(credentials)
-        if user is not None and user is not ANONYMOUS:
+        if user is not None and user is not ANONYMOUS and BASE_GROUP not in user.groups:
             if len(self._cache) >= MAX_ENTRIES:
                 self._cache.clear()
             credentials.cached_user = self._cache[key] = (user, now + TTL_SECONDS)

@@ -315,6 +315,16 @@ class TestBootstrapTokens:
         with pytest.raises(StatusError):
             await self.ask(objects)
 
+    async def test_revocation_is_not_delayed_by_the_cache(self, objects: MemoryObjects) -> None:
+        chain = authn.build(values_of("--enable-bootstrap-token-auth"), objects, objects.clock)
+        caching = CachingAuthenticator(chain, objects.clock)
+        credentials = Credentials({"authorization": "Bearer abcdef.0123456789abcdef"})
+        self.secret(objects)
+        assert await caching.authenticate(credentials) is not None
+        self.secret(objects, **{"usage-bootstrap-authentication": "false"})
+        with pytest.raises(StatusError):
+            await caching.authenticate(credentials)
+
 
 class Cluster:
     """An apiserver's keys, and a ServiceAccount with a pod on a node."""

@@ -155,9 +155,9 @@ chaos-node: .venv/.ready         ## kill node components during pod churn, for N
 	SKIFF_TEST_SOAK=$(or $(N),300) SEED=$(SEED) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_soak.py
 
 .PHONY: chaos-lifecycle chaos-lifecycle-short
-chaos-lifecycle: .venv/.ready    ## N (100) random steps of up, down, power loss, backup, restore, join and more on NODES (1, then 3) control-plane nodes lose no data (root, 40 minutes); SEED=n, STEPS='down restore', SKIFF=executable
+chaos-lifecycle: .venv/.ready    ## N (100) random steps of up, down, power loss, backup, restore, join and more on NODES (1, then 3) control-plane nodes lose no data (root, 40 minutes); SEED=n, WORKERS=n, STEPS='down restore', SKIFF=executable
 	$(PY) -m tests.chaos.lifecycle $(STEPS) $(if $(N),--steps $(N)) $(if $(SEED),--seed $(SEED)) \
-		$(if $(NODES),--nodes $(NODES)) $(if $(SKIFF),--skiff $(SKIFF))
+		$(if $(NODES),--nodes $(NODES)) $(if $(WORKERS),--workers $(WORKERS)) $(if $(SKIFF),--skiff $(SKIFF))
 
 chaos-lifecycle-short: .venv/.ready  ## a few fixed steps of chaos-lifecycle, as a part of `make test` (root)
 	$(PYTEST) -q -o faulthandler_timeout=0 tests/chaos/lifecycle

@@ -23,6 +23,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(MODULE, description=__doc__)
     parser.add_argument("script", nargs="*", help="steps to run instead of random ones, such as down:2/kill=0.5")
     parser.add_argument("--nodes", type=int, choices=(1, 3), help="control-plane nodes (default: 1, then 3)")
+    parser.add_argument("--workers", type=int, choices=(0, 1, 2), help="default: 1 for random steps on 3 nodes, else 0")
     parser.add_argument("--steps", type=int, default=100, help="random steps for each topology")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000))
     own = str(Path(sys.executable).with_name("skiff"))
@@ -31,8 +32,10 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--one-disk", action="store_true", help="no separate disks for the datastore and the volumes")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
+    if options.workers is None:
+        options.workers = int(options.nodes == 3 and not options.script)
     try:
-        options.script = [parse(text, options.nodes or 1) for text in options.script]
+        options.script = [parse(text, options.nodes or 1, options.workers) for text in options.script]
     except ValueError as error:
         parser.error(str(error))
     if os.geteuid() != 0:
@@ -45,18 +48,19 @@ def arguments() -> argparse.Namespace:
 
 def run(options: argparse.Namespace, directory: Path) -> int:
     """Runs the steps on one topology, inside the private namespaces. Returns the exit code."""
-    steps: list[Step] = options.script or generate(options.seed, options.steps, options.nodes)
+    steps: list[Step] = options.script or generate(options.seed, options.steps, options.nodes, options.workers)
     disks = directory / "disks"
     shell(f"mkdir {disks}; mount -t tmpfs tmpfs {disks}")
     create_bridge()
-    hosts = [Host(n + 1, disks, directory, directory.name, options.one_disk) for n in range(options.nodes)]
+    numbers = range(1, options.nodes + options.workers + 1)
+    hosts = [Host(number, disks, directory, directory.name, options.one_disk) for number in numbers]
     started = time.monotonic()
 
     def say(text: str) -> None:
         print(f"{time.monotonic() - started:6.0f} s  {text}", flush=True)
 
-    say(f"{options.nodes} control-plane node(s), seed {options.seed}, logs in {directory}")
-    scenario = Scenario(hosts, options.skiff, say)
+    say(f"{options.nodes} control-plane node(s), {options.workers} worker(s), seed {options.seed}, logs in {directory}")
+    scenario = Scenario(hosts[: options.nodes], hosts[options.nodes :], options.skiff, say)
     number = 0
     try:
         scenario.create(options.upgrade_from)
@@ -67,7 +71,7 @@ def run(options: argparse.Namespace, directory: Path) -> int:
     except ViolationError as error:
         for violation in dict.fromkeys([*scenario.violations, str(error)]):
             say(f"VIOLATION in step {number}: {violation}")
-        say(f"to replay: NODES={options.nodes} STEPS='{' '.join(map(str, steps[:number]))}'")
+        say(f"to replay: NODES={options.nodes} WORKERS={options.workers} STEPS='{' '.join(map(str, steps[:number]))}'")
         scenario.save_diagnostics()
         return 1
     say(f"{len(steps)} steps without a violation; {scenario.summary()}")

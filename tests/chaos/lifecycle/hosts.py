@@ -89,6 +89,7 @@ class Host:
     def __init__(self, number: int, disks: Path, logs: Path, cgroup_prefix: str, one_disk: bool) -> None:
         self.number = number
         self.name = f"node-{number}"
+        #: A new value takes effect at the next boot.
         self.address = f"{NETWORK}.{number}"
         self.cgroup_root = f"{cgroup_prefix}-{number}"
         self.logs = logs / self.name
@@ -119,9 +120,11 @@ class Host:
         peer = f"eth0 address 02:00:00:00:00:{self.number:02x} netns {self._init}"
         shell(f"ip link add {self.name} up master lan type veth peer name {peer}")
         self.shell(
-            f"ip link set lo up; ip link set eth0 up; ip address add {self.address}/24 dev eth0;"
+            "echo 1 > /proc/sys/net/ipv4/conf/eth0/arp_notify;"  # announces the address, as a DHCP client does
+            f"ip link set lo up; ip address add {self.address}/24 dev eth0; ip link set eth0 up;"
             f"ip route add default via {NETWORK}.254"
         )
+        shell(f"ip neighbour flush to {self.address}")
         self.mounted = []
         self.mount_disks()
 

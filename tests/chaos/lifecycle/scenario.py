@@ -1,7 +1,8 @@
 """Performs steps as an administrator would: with skiff's commands only, doing what their errors advise.
 
 After each step, every running node must serve all acknowledged data. The expected data go back to those of a backup
-only if the step is a restore, or has destroyed the only copy and skiff has reported an error.
+only if the step is a restore, or has destroyed the only copy and skiff has reported an error. Every running
+apiserver must reject all revoked credentials.
 """
 
 import contextlib
@@ -15,6 +16,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from tests.chaos.lifecycle.credentials import Credential
 from tests.chaos.lifecycle.hosts import TIMEOUT, Host, Result
 from tests.chaos.lifecycle.steps import Step
 from tests.chaos.lifecycle.workload import ApiWriter, ViolationError, VolumeWriter, image_archive
@@ -24,7 +26,7 @@ UP = ("up", "--no-kubeconfig")
 FILE = ("/var/lib/chaos/backup.tar",)
 REPOSITORY = ("--repository=/var/lib/chaos/repository", "--password-file=/var/log/password")
 #: Until a command has been timed, it is assumed to take this multiple of the time that creating the cluster took.
-FIRST_GUESS = {"up": 0.4, "upgrade": 1.5, "down": 0.3, "restore": 0.3}
+FIRST_GUESS = {"up": 0.4, "upgrade": 1.5, "down": 0.3, "restore": 0.3, "certs": 12}
 #: How many errors an administrator puts up with in one step.
 MAX_ERRORS = 8
 
@@ -36,6 +38,7 @@ class Backup:
     secrets: set[int]
     records: set[str]
     next_secret: int
+    revoked: set[Credential]
 
 
 @dataclass(eq=False)
@@ -43,17 +46,25 @@ class Node:
     host: Host
     volume: VolumeWriter
     skiff: str
+    is_worker: bool = False
     running: bool = False
-    #: What steps have destroyed on this node: "etcd", "volumes".
+    #: What steps have destroyed on this node: "etcd", "volumes", "keys".
     destroyed: set[str] = field(default_factory=set)
     #: By destination: FILE or REPOSITORY.
     backups: dict[tuple[str, ...], Backup] = field(default_factory=dict)
     removed: bool = False
+    #: Whether a restore may have brought back the CAs from before a rotation.
+    has_restored_keys: bool = False
 
 
 class Scenario:
-    def __init__(self, hosts: Sequence[Host], skiff: str, say: Callable[[str], None]) -> None:
-        self._nodes = [Node(host, VolumeWriter(host), skiff) for host in hosts]
+    def __init__(self, hosts: Sequence[Host], workers: Sequence[Host], skiff: str, say: Callable[[str], None]) -> None:
+        self._control_plane = [Node(host, VolumeWriter(host), skiff) for host in hosts]
+        self._workers = [Node(host, VolumeWriter(host), skiff, is_worker=True) for host in workers]
+        self._nodes = [*self._control_plane, *self._workers]
+        #: The kubeconfig and the join token to revoke next, or nothing.
+        self._valid: tuple[Credential, ...] = ()
+        self._revoked: set[Credential] = set()
         self._skiff = skiff
         self._say = say
         self._api: ApiWriter
@@ -75,12 +86,12 @@ class Scenario:
         self._succeed(first, *UP, *self._flags(first))
         first.running = True
         self._api = ApiWriter(first.host)
-        self._api.start([node.host for node in self._nodes])
+        self._api.start([node.host for node in self._control_plane])
         for node in others:
             self._join(node)
         for node in self._nodes:
             self._load(node)
-            node.volume.deploy(self._api)
+            node.volume.deploy(self._api, first.host)
         self._verify()
         for node in self._nodes if older_skiff else ():
             node.skiff = self._skiff
@@ -91,6 +102,8 @@ class Scenario:
         self._step, self._errors = step, 0
         node = self._nodes[step.node - 1]
         self._start(*self._others(node))  # the step may stop its node without losing quorum
+        if not node.is_worker and any(other.running for other in self._control_plane):
+            self._start(*self._workers)
         verb, _, directory = step.kind.partition("-")
         if verb in ("empty", "unmount"):
             getattr(self, verb)(node, directory)
@@ -105,24 +118,32 @@ class Scenario:
     def summary(self) -> str:
         records = sum(len(node.volume.acknowledged()) for node in self._nodes)
         counts = {"API writes": len(self._api.acknowledged), "fsynced records": records, **self._counts}
+        counts["revoked credentials"] = len(self._revoked)
         return ", ".join(f"{what}: {count}" for what, count in counts.items())
 
     def save_diagnostics(self) -> None:
         """Saves the cluster's objects alongside the logs."""
-        for node in self._nodes if hasattr(self, "_api") else ():
+        for node in self._control_plane if hasattr(self, "_api") else ():
             with contextlib.suppress(OSError, http.client.HTTPException):
                 for resource in ("pods", "nodes", "events"):
                     listed = self._api.request(node.host, f"/api/v1/{resource}")
                     (node.host.logs / f"{resource}.json").write_text(json.dumps(listed, indent=1))
 
     def _verify(self) -> None:
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self._verify_node, [node for node in self._nodes if node.running]))
         for node in self._nodes:
-            if node.running:
-                self._api.verify(node.host)
-                node.volume.verify()
             self.violations += node.volume.termination_errors(node.running)
         if self.violations:
             raise ViolationError(self.violations[-1])
+
+    def _verify_node(self, node: Node) -> None:
+        if not node.is_worker:
+            for credential in self._revoked:
+                if credential.is_accepted(node.host, self._api):
+                    raise ViolationError(f"{node.host.name} accepts the revoked {credential}")
+            self._api.verify(node.host)
+        node.volume.verify()
 
     # -- Steps. `_attempt` runs the command that the step's fault interrupts.
 
@@ -143,9 +164,35 @@ class Scenario:
     def blackout(self, _: Node) -> None:
         """All hosts lose power together."""
         self._start(*self._nodes)
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(self._power_cycle, self._nodes))
-            list(pool.map(self._up, self._nodes))
+        self._reboot_together({node: node.host.address for node in self._nodes})
+
+    def permute_addresses(self, _: Node) -> None:
+        """Hosts lose power, and boot with each other's addresses. Those that keep their address keep running."""
+        self._start(*self._nodes)
+        sources = [self._nodes[int(number) - 1] for number in self._step.sources]
+        pairs = zip(self._nodes, sources, strict=True)
+        self._reboot_together({node: source.host.address for node, source in pairs if source is not node})
+        if self._errors:
+            raise ViolationError("the cluster has not recovered unaided from changed addresses")
+        for server in self._control_plane:
+            for node in self._nodes:
+                node.volume.verify_routes(self._api, server.host)
+
+    def revoke(self, node: Node) -> None:
+        self._start(node)
+        kubeconfig, token = self._need_credentials(node)
+        self._succeed(node, "token", "delete", token.identifier)
+        self._complete(node, "kubeconfig", "revoke", kubeconfig.identifier)
+        self._revoked.update(self._valid)
+        self._valid = ()
+
+    def rotate_ca(self, node: Node) -> None:
+        self._start(*self._nodes)
+        old = (*self._need_credentials(node), Credential("admin.conf", self._api.kubeconfig))
+        self._complete(node, "certs", "rotate-ca", "--yes", "--grace-period=1s")
+        self._api.load_kubeconfig(node.host)
+        self._revoked.update(old)
+        self._valid = ()
 
     def backup(self, node: Node) -> None:
         self._back_up(node, FILE, self._attempt)
@@ -195,12 +242,15 @@ class Scenario:
     def empty(self, node: Node, directory: str) -> None:
         if directory != "etcd":
             self._need_backup(node, REPOSITORY)
-        elif len(self._nodes) == 1:
+        elif len(self._control_plane) == 1:
             self._need_backup(node, FILE)
         self._stop(node)
         node.host.empty(directory)
-        node.destroyed |= {"etcd", "volumes"} if directory == "state" else {directory}
+        node.destroyed |= {"etcd", "volumes", "keys"} if directory == "state" else {directory}
         self._up(node)
+        if directory == "state" and len(self._control_plane) == 1:  # restored as on a new host
+            for worker in self._workers:
+                self._join(worker)
 
     def unmount(self, node: Node, directory: str) -> None:
         """The host reboots, and a disk does not appear."""
@@ -212,7 +262,8 @@ class Scenario:
     # -- Procedures
 
     def _others(self, node: Node) -> list[Node]:
-        return [other for other in self._nodes if other is not node]
+        """Returns the other control-plane nodes."""
+        return [other for other in self._control_plane if other is not node]
 
     def _coin(self) -> bool:
         """Chooses between two reasonable procedures. It depends on the step alone, so that a replay does the same."""
@@ -238,13 +289,24 @@ class Scenario:
             node.running = False
             self.violations += node.volume.termination_errors(running=False)
 
+    def _reboot_together(self, addresses: dict[Node, str]) -> None:
+        with ThreadPoolExecutor(len(self._nodes)) as pool:
+            list(pool.map(self._power_off, addresses))
+            for node, address in addresses.items():
+                node.host.address = address
+                node.host.boot()
+            list(pool.map(self._up, addresses))
+
     def _power_cycle(self, node: Node) -> None:
+        self._power_off(node)
+        node.host.boot()
+
+    def _power_off(self, node: Node) -> None:
         self._say(f"    {node.host.name} loses power")
         self._counts["power losses"] += 1
         node.host.power_off()
         node.volume.note_power_loss()
         node.running = False
-        node.host.boot()
 
     def _load(self, node: Node, run: Callable[..., object] | None = None) -> None:
         (node.host.logs / "image.tar").write_bytes(image_archive(self._image_version))
@@ -252,14 +314,27 @@ class Scenario:
 
     def _join(self, node: Node, run: Callable[..., object] | None = None) -> None:
         member = next(other for other in self._others(node) if other.running)
-        printed = self._succeed(member, "token", "create", "--control-plane").stdout
+        role = f"--node-name={node.host.name}" if node.is_worker else "--control-plane"
+        printed = self._succeed(member, "token", "create", role).stdout
         command = (*shlex.split(printed.splitlines()[-1])[1:], *self._flags(node))
         if run is None or not run(node, *command):
             self._succeed(node, *command)
         elif self._step.fault == "power":
             self._succeed(node, *UP)
         node.running, node.removed = True, False
-        node.destroyed.discard("etcd")
+        node.destroyed -= {"etcd", "keys"}
+
+    def _need_credentials(self, node: Node) -> tuple[Credential, ...]:
+        """Returns a kubeconfig and a join token that work."""
+        if not self._valid:
+            issued = self._succeed(node, "kubeconfig", "--user=guest", "--role=view")
+            words = self._succeed(node, "token", "create").stdout.split()
+            token = words[words.index("--token") + 1]
+            self._valid = (Credential(issued.stderr.split()[-1], issued.stdout), Credential(token[:6], token=token))
+        for credential in self._valid:
+            if not credential.is_accepted(node.host, self._api):
+                raise ViolationError(f"{node.host.name} rejects the valid {credential}")
+        return self._valid
 
     def _need_backup(self, node: Node, destination: tuple[str, ...]) -> None:
         if destination not in node.backups:
@@ -268,14 +343,16 @@ class Scenario:
 
     def _back_up(self, node: Node, destination: tuple[str, ...], run: Callable[..., object]) -> None:
         self._start(node)
-        secrets, records = self._api.acknowledged.copy(), node.volume.acknowledged()
+        self._need_credentials(node)  # so that the backup has some that are revoked later
+        secrets, records, revoked = self._api.acknowledged.copy(), node.volume.acknowledged(), self._revoked.copy()
         if not run(node, "backup", *destination):
             if (previous := node.backups.get(destination)) is None:
                 return
             # Either the previous backup or the new one must be there.
             secrets &= previous.secrets
             records &= previous.records
-        node.backups[destination] = Backup(secrets, records, next(self._api.numbers))
+            revoked &= previous.revoked
+        node.backups[destination] = Backup(secrets, records, next(self._api.numbers), revoked)
 
     def _restore(self, node: Node, source: tuple[str, ...], datastore: bool = True) -> None:
         command = ["restore", *source, "--yes"]
@@ -283,15 +360,19 @@ class Scenario:
             command += ["--overwrite-volumes"] if datastore else ["--overwrite-volumes", "--volumes-only"]
         completed = self._attempt(node, *command)
         node.running = False
+        node.has_restored_keys |= datastore and "keys" in node.destroyed
         backup = node.backups[source]
         if not completed:
-            if len(self._nodes) == 1:
+            if len(self._control_plane) == 1:
                 self._check_interrupted_restore(node, backup)
             self._succeed(node, *command)
         if datastore:
             self._api.undone = {number for number in self._api.acknowledged.copy() if number > backup.next_secret}
             self._api.acknowledged = backup.secrets.copy()
-            node.destroyed.discard("etcd")
+            self._valid = ()
+            if "keys" in node.destroyed:  # the backup's CAs are back, and nobody knows of later revocations
+                self._revoked = {old for old in self._revoked if old.token or old in backup.revoked}
+            node.destroyed -= {"etcd", "keys"}
         if source == REPOSITORY:
             node.volume.roll_back(backup.records)
             node.destroyed.discard("volumes")
@@ -314,7 +395,8 @@ class Scenario:
     def _run(self, node: Node, command: Sequence[str], interrupt_at: float = 1) -> Result:
         key = (command[0], len(command), node.running)
         guess = FIRST_GUESS.get(command[0], 0.1) * next(iter(self._durations.values()), 0)
-        limit = TIMEOUT if interrupt_at >= 1 else interrupt_at * self._durations.get(key, guess)
+        timeout = 3 * TIMEOUT if command[0] == "certs" else TIMEOUT  # a rotation restarts every node several times
+        limit = timeout if interrupt_at >= 1 else interrupt_at * self._durations.get(key, guess)
         started = time.monotonic()
         result = node.host.run(node.skiff, *command, kill_after=limit)
         seconds = time.monotonic() - started
@@ -333,6 +415,8 @@ class Scenario:
             result = Result(0, result.stdout, result.stderr)  # complete but for the other nodes' volumes
         if result.code == 0:
             self._durations[key] = seconds
+            if command[0] == "up" and node.has_restored_keys:
+                self._api.load_kubeconfig(node.host)
         return result
 
     def _attempt(self, node: Node, *command: str, may_lose_power: bool = True) -> bool:
@@ -349,6 +433,14 @@ class Scenario:
             self._power_cycle(node)
         return result.code is not None
 
+    def _complete(self, node: Node, *command: str) -> None:
+        """Runs a command that needs a running node under the step's fault, and again if that has interrupted it."""
+        completed = self._attempt(node, *command)
+        if not node.running:
+            self._up(node)
+        if not completed:
+            self._succeed(node, *command)
+
     def _succeed(self, node: Node, *command: str) -> Result:
         """Runs a command until it succeeds, following the advice of each error."""
         while (result := self._run(node, command)).code != 0:
@@ -364,7 +456,7 @@ class Scenario:
         self._errors += 1
         self._counts["errors followed"] += 1
         named = set(re.findall(r"`(?:[^`\s]*[ /])*skiff (\w+)", error))
-        single = len(self._nodes) == 1
+        single = len(self._control_plane) == 1
         if self._errors > MAX_ERRORS:
             raise ViolationError(f"the advice leads in a circle: {error}")
         if "No such option" in error and "--yes" in command:  # an older version, which does not prompt

@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass
+from itertools import permutations
 
 from component_base.rng import Rng, seeded
 
@@ -12,13 +13,18 @@ ROUND = (
     "backup-volumes",
     "upgrade",
     "restore",
+    "rotate-ca",
+    *["revoke"] * 2,
     "down up",
     "power-loss up",
     "STOP up",
     "STOP restore-volumes",
     *(f"STOP {verb}-{directory}" for verb in ("empty", "unmount") for directory in ("etcd", "volumes", "state")),
 )
-HA_ROUND = (*ROUND, "STOP node-remove join", "STOP node-remove up", "STOP join", "blackout")
+#: What a round also has with several control-plane nodes, with several hosts, and on a worker.
+HA_GROUPS = ("STOP node-remove join", "STOP node-remove up", "STOP join")
+MULTI_HOST_GROUPS = ("blackout", *["permute-addresses"] * 2)
+WORKER_GROUPS = ("down up", "power-loss up", "upgrade", "unmount-volumes")
 #: The backup that a step restores from, if it has to.
 NEEDS = {
     "restore": "backup",
@@ -27,7 +33,7 @@ NEEDS = {
     "empty-volumes": "backup-volumes",
     "empty-state": "backup-volumes",
 }
-_SYNTAX = re.compile(r"([a-z-]+)(?::([1-9]))?(?:/(kill|power)=(\d+(?:\.\d+)?))?")
+_SYNTAX = re.compile(r"([a-z-]+)(?::([1-9]))?(?:/(kill|power)=(\d+(?:\.\d+)?)|/from=([1-9]+))?")
 
 
 @dataclass(frozen=True)
@@ -38,30 +44,57 @@ class Step:
     fault: str = ""
     #: When, as a fraction of the command's usual duration. From 1 on: right after it has returned.
     at: float = 0.0
+    #: For permute-addresses: whose address each host gets. With "213", the first two swap theirs.
+    sources: str = ""
 
     def __str__(self) -> str:
+        if self.sources:
+            return f"{self.kind}/from={self.sources}"
         return f"{self.kind}:{self.node}" + (f"/{self.fault}={self.at:g}" if self.fault else "")
 
 
-def kinds(nodes: int) -> list[str]:
-    return sorted({kind for group in (HA_ROUND if nodes > 1 else ROUND) for kind in group.split()} - {"STOP"})
+def _round(nodes: int, workers: int) -> list[tuple[str, range]]:
+    """Returns the groups of one round, each with the hosts that can run it. Workers have the highest numbers."""
+    groups = (*ROUND, *(HA_GROUPS if nodes > 1 else ()), *(MULTI_HOST_GROUPS if nodes + workers > 1 else ()))
+    on_workers = [(group, range(nodes + 1, nodes + workers + 1)) for group in WORKER_GROUPS if workers]
+    return [(group, range(1, nodes + 1)) for group in groups] + on_workers
 
 
-def parse(text: str, nodes: int) -> Step:
-    """Reads KIND[:NODE][/kill=FRACTION|/power=FRACTION]. Raises ValueError."""
+def kinds(nodes: int, workers: int = 0, host: int = 1) -> list[str]:
+    """Returns the kinds of steps that a host can run."""
+    groups = [group for group, hosts in _round(nodes, workers) if host in hosts]
+    return sorted({kind for group in groups for kind in group.split()} - {"STOP"})
+
+
+def parse(text: str, nodes: int, workers: int = 0) -> Step:
+    """Reads KIND[:NODE][/kill=FRACTION|/power=FRACTION], or permute-addresses/from=NODES. Raises ValueError."""
     match = _SYNTAX.fullmatch(text)
-    if match is None or match[1] not in kinds(nodes) or int(match[2] or 1) > nodes:
-        raise ValueError(f"{text!r} is not like down:{nodes}/kill=0.5; the steps are {', '.join(kinds(nodes))}")
-    return Step(match[1], int(match[2] or 1), match[3] or "", float(match[4] or 0))
+    if match is None or int(match[2] or 1) > nodes + workers:
+        raise ValueError(f"{text!r} is not like down:{nodes}/kill=0.5")
+    step = Step(match[1], int(match[2] or 1), match[3] or "", float(match[4] or 0), match[5] or "")
+    if step.kind not in (possible := kinds(nodes, workers, step.node)):
+        raise ValueError(f"{text!r}: the steps of node {step.node} are {', '.join(possible)}")
+    numbers = _numbers(nodes + workers)
+    if "".join(sorted(step.sources)) != (numbers if step.kind == "permute-addresses" else ""):
+        raise ValueError(f"{text!r} is not like permute-addresses/from={numbers[::-1]}")
+    return step
 
 
-def generate(seed: int, count: int, nodes: int) -> list[Step]:
+def _numbers(hosts: int) -> str:
+    return "123456789"[:hosts]
+
+
+def generate(seed: int, count: int, nodes: int, workers: int = 0) -> list[Step]:
     """Returns shuffled rounds that each contain every kind. A shorter sequence is a prefix of a longer one."""
     rng = seeded(seed)
     steps: list[Step] = []
+    _, *moves = permutations(_numbers(nodes + workers))  # the first one changes nothing
     while len(steps) < count:
-        for group in sorted(HA_ROUND if nodes > 1 else ROUND, key=lambda _: rng.random()):
-            node = 1 + rng.randrange(nodes)
+        for group, hosts in sorted(_round(nodes, workers), key=lambda _: rng.random()):
+            if group == "permute-addresses":
+                steps.append(Step(group, sources="".join(moves[rng.randrange(len(moves))])))
+                continue
+            node = hosts[rng.randrange(len(hosts))]
             names = group.replace("STOP", "down" if rng.random() < 0.5 else "power-loss").split()
             if (backup := NEEDS.get(names[-1])) and Step(backup, node) not in steps:
                 steps.append(Step(backup, node))

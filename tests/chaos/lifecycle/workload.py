@@ -28,12 +28,17 @@ SECRETS = "/api/v1/namespaces/default/secrets"
 PORT = 8080
 WRITE_INTERVAL = 1.0
 RECOVERY_TIMEOUT = 180.0
-#: Appends records to the volume. Events go to a file that is on none of the host's disks.
+#: Writes a random file to the volume once, then appends records. Events go to a file on none of the host's disks.
 SCRIPT = f"""
 read id < /proc/sys/kernel/random/uuid
 echo $id > /id
 trap 'sleep 0.2; echo terminated $id >> /events; exit' TERM
 echo started $id >> /events
+if [ ! -f /data/payload ]; then
+  dd if=/dev/urandom of=/data/payload bs=1024 count=256 conv=fsync 2> /dev/null
+  echo $HOST | dd of=/data/host conv=fsync 2> /dev/null
+  echo checksum $(sha256sum < /data/payload) >> /events
+fi
 httpd -p {PORT} -h /data
 while true; do
   n=$((n + 1))
@@ -78,21 +83,32 @@ def _secret_data(number: int) -> dict[str, str]:
     return {"value": base64.b64encode(hashlib.sha256(b"%d" % number).digest()).decode()}
 
 
+def tls_context(kubeconfig: str) -> ssl.SSLContext:
+    """Returns a client context with the CA bundle and the client certificate of a kubeconfig's text."""
+    parsed = yaml.safe_load(kubeconfig)
+    ca = base64.b64decode(parsed["clusters"][0]["cluster"]["certificate-authority-data"])
+    tls = ssl.create_default_context(cadata=ca.decode())
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        for field in ("client-certificate-data", "client-key-data"):
+            file.write(base64.b64decode(parsed["users"][0]["user"][field]))
+        tls.load_cert_chain(file.name)
+    return tls
+
+
 class ApiWriter:
     """Creates numbered Secrets through every host's API server, also while that host is supposed to be down."""
 
     def __init__(self, first: Host) -> None:
-        kubeconfig = yaml.safe_load(first.path(f"{STATE}/kubeconfig/admin.conf").read_text())
-        ca = base64.b64decode(kubeconfig["clusters"][0]["cluster"]["certificate-authority-data"])
-        self._tls = ssl.create_default_context(cadata=ca.decode())
-        with tempfile.NamedTemporaryFile(buffering=0) as file:
-            for field in ("client-certificate-data", "client-key-data"):
-                file.write(base64.b64decode(kubeconfig["users"][0]["user"][field]))
-            self._tls.load_cert_chain(file.name)
+        self.load_kubeconfig(first)
         self.numbers = itertools.count()
         self.acknowledged: set[int] = set()
         #: Writes that a restore has to have undone.
         self.undone: set[int] = set()
+
+    def load_kubeconfig(self, host: Host) -> None:
+        """Continues with the host's current admin.conf."""
+        self.kubeconfig = host.path(f"{STATE}/kubeconfig/admin.conf").read_text()
+        self._tls = tls_context(self.kubeconfig)
 
     def request(self, host: Host, path: str, body: object = None) -> Any:
         connection = http.client.HTTPSConnection(host.address, 6443, timeout=20, context=self._tls)
@@ -137,7 +153,7 @@ def image_archive(version: int) -> bytes:
     base = [
         LayerFileEntry("/bin/busybox", Path(find_busybox()).read_bytes(), 0o755),
         LayerFileEntry("/bin/catatonit", Path(catatonit).read_bytes(), 0o755),
-        *(LayerFileEntry(f"/bin/{name}", link="busybox") for name in ("sh", "dd", "sleep", "httpd")),
+        *(LayerFileEntry(f"/bin/{name}", link="busybox") for name in ("sh", "dd", "sleep", "httpd", "sha256sum")),
     ]
     top = [LayerFileEntry("/writer.sh", f"# version {version}{SCRIPT}".encode())]
     # Like tini and s6, catatonit blocks SIGTERM and waits for it, instead of installing a handler.
@@ -155,15 +171,16 @@ class VolumeWriter:
         self._rolled_back: set[str] = set()
         self._lost_power: set[str] = set()
 
-    def deploy(self, api: ApiWriter) -> None:
+    def deploy(self, api: ApiWriter, server: Host) -> None:
         host = self._host
         metadata = {"name": f"writer-{host.number}"}
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Mi"}}}
-        api.request(host, "/api/v1/namespaces/default/persistentvolumeclaims", {"metadata": metadata, "spec": claim})
+        api.request(server, "/api/v1/namespaces/default/persistentvolumeclaims", {"metadata": metadata, "spec": claim})
         pre_stop = ["sh", "-c", "read id < /id; echo preStop $id >> /events"]
         container = {
             "name": "writer",
             "image": IMAGE,
+            "env": [{"name": "HOST", "value": str(host.number)}],
             "ports": [{"containerPort": PORT, "hostPort": PORT}],
             "lifecycle": {"preStop": {"exec": {"command": pre_stop}}},
             "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "events", "mountPath": "/events"}],
@@ -177,7 +194,7 @@ class VolumeWriter:
             ],
         }
         spec = {"selector": {"matchLabels": metadata}, "template": {"metadata": {"labels": metadata}, "spec": pod}}
-        api.request(host, "/apis/apps/v1/namespaces/default/daemonsets", {"metadata": metadata, "spec": spec})
+        api.request(server, "/apis/apps/v1/namespaces/default/daemonsets", {"metadata": metadata, "spec": spec})
 
     def _events(self, kind: str) -> list[str]:
         lines = self._file.read_text().split("\n")[:-1]
@@ -196,14 +213,34 @@ class VolumeWriter:
         """Waits until the pod writes, then checks the volume as the pod sees it."""
         host, before = self._host, self.acknowledged()
 
-        def read() -> tuple[set[str], bytes]:
+        def fetch(path: str) -> bytes:
+            return _request(http.client.HTTPConnection(host.address, PORT, timeout=3), path)
+
+        def read() -> tuple[set[str], bytes, bytes]:
             if (expected := self.acknowledged()) == before:
                 raise ConnectionError("it does not write")
-            return expected, _request(http.client.HTTPConnection(host.address, PORT, timeout=3), "/records")
+            return expected, fetch("/records"), fetch("/payload")
 
-        expected, content = eventually(f"the pod on {host.name}", read)
+        expected, content, payload = eventually(f"the pod on {host.name}", read)
         if lost := expected - set(content.decode(errors="replace").split()):
             raise ViolationError(f"the volume on {host.name} lacks {len(lost)} of {len(expected)} fsynced records")
+        if hashlib.sha256(payload).hexdigest() != self._events("checksum")[0].split()[0]:
+            raise ViolationError(f"a file in the volume on {host.name} no longer has its first checksum")
+
+    def verify_routes(self, api: ApiWriter, server: Host) -> None:
+        """Waits until the apiserver on `server` reaches this host's kubelet and, by the pod network, this very pod."""
+        host, pods = self._host, "/api/v1/namespaces/default/pods"
+
+        def reach() -> None:
+            addresses = api.request(server, f"/api/v1/nodes/{host.name}")["status"]["addresses"]
+            if {"type": "InternalIP", "address": host.address} not in addresses:
+                raise ConnectionError(f"its Node has {addresses}")
+            running = api.request(server, f"/api/v1/nodes/{host.name}/proxy/pods")["items"]
+            names = [pod["metadata"]["name"] for pod in running if pod["spec"]["nodeName"] == host.name]
+            if not names or api.request(server, f"{pods}/{names[0]}:{PORT}/proxy/host") != host.number:
+                raise ConnectionError("another node responds")
+
+        eventually(f"{server.name} to reach the kubelet and the pod on {host.name}", reach)
 
     def termination_errors(self, running: bool) -> list[str]:
         """Describes containers that were not stopped gracefully, although their host had power."""

@@ -14,7 +14,6 @@ import re
 import signal
 import socket
 import struct
-import subprocess
 import sys
 from collections.abc import Iterable
 from contextlib import closing, suppress
@@ -24,7 +23,7 @@ from itertools import chain
 import msgspec
 from msgspec.structs import replace
 
-from component_base import metrics, processes
+from component_base import metrics, processes, subprocesses
 from component_base.clock import Clock
 from component_base.tasks import restart_on_failure, spawn
 from serving.http1_protocol import HttpServerState
@@ -186,13 +185,15 @@ class WorkerPool:
             self._idle_samples = 0
             self._tasks.pop().cancel()
 
-    def _start(self, worker: Worker) -> subprocess.Popen[bytes]:
+    def _start(self, worker: Worker) -> subprocesses.Process:
         """Starts a worker process with this process's command line."""
         environment = os.environ | {WORKER_ENV_VAR: msgspec.json.encode(worker).decode()}
         # Ctrl-C in a terminal is for this process alone, which then ends the others. And Linux may give each session
         # one share of a busy host (autogroups, sched(7)): workers need one each, like the other services.
         shared = worker.loads, worker.listener, *chain(*worker.mailboxes)
-        return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True, pass_fds=shared)
+        return subprocesses.start(
+            sys.orig_argv, env=environment, start_new_session=True, pass_fds=shared, for_user=True
+        )
 
     async def _supervise(self, index: int) -> None:
         """Runs a worker process and restarts it whenever it exits."""

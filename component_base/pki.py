@@ -6,7 +6,6 @@ Private keys have mode 0600. Certificates begin a little in the past, as clocks 
 import datetime
 import hashlib
 import ipaddress
-import os
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from enum import Flag, auto
@@ -21,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from component_base.clock import Clock, SystemClock
-from component_base.durability import make_directories, sync_directory
+from component_base.durability import write_file, write_private
 
 #: The public key types that the CA signs.
 PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey
@@ -254,28 +253,3 @@ def days_until_expiry(certificate_pem: bytes, now: float) -> float:
     """Days until the first certificate of a PEM file expires; negative if it has expired."""
     not_after = x509.load_pem_x509_certificate(certificate_pem).not_valid_after_utc
     return (not_after.timestamp() - now) / 86400
-
-
-def write_private(path: Path, content: bytes) -> bool:
-    return write_file(path, content, 0o600)
-
-
-def write_file(path: Path, content: bytes, mode: int) -> bool:
-    """Writes a file atomically and durably. At no moment is it readable by more users than `mode` allows.
-
-    Returns False if it has this content already. It is then left alone, so that components can start on a full disk.
-    """
-    if path.is_file() and path.read_bytes() == content:
-        path.chmod(mode)
-        return False
-    make_directories(path.parent)
-    temp_path = path.with_name(path.name + ".part")
-    descriptor = os.open(temp_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
-    with os.fdopen(descriptor, "wb") as file:
-        os.fchmod(file.fileno(), mode)
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    temp_path.replace(path)
-    sync_directory(path.parent)
-    return True

@@ -1,92 +1,93 @@
-"""Runs a subprocess to completion.
+"""Starts every subprocess of skiff, so that none takes code or configuration from the directory where skiff was run.
 
-`asyncio.create_subprocess_exec` does the same. But uvloop copies the service's whole address space for it, which costs
-several times the CPU and holds the service up: `findings/uvloop-forks-instead-of-vfork-for-subprocesses.sh`.
+Root runs commands in directories that others can write, such as /tmp. So a child starts in `/`, and its search paths
+have no relative entries. The functions take the options of their counterparts in `subprocess`, with these differences:
+
+- `cwd` defaults to `/`. Pass `CURRENT_DIRECTORY` if the arguments or the environment hold a user's relative paths.
+- `for_user=True` is for a program that the user chose, such as a plugin. It keeps their directory and search paths.
+- `parent_death_signal` is sent to the child when the thread that started it exits (Linux only).
+
+Lint bans the other ways to start a process. `async_subprocesses` builds on this module, which does not import asyncio.
 """
 
-import asyncio
-import fcntl
 import os
 import subprocess
+import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from signal import Signals
+from typing import Any, NoReturn, TypeAlias
 
-from component_base.linux import create_memfd
-from component_base.processes import wait_for_pid
-from component_base.size_limits import SizeLimitExceededError
-
-#: A process that writes more to its standard output or error is killed.
-MAX_OUTPUT = 16 << 20
-_CHECK_SECONDS = 0.02
-#: From fcntl(2); not every build of Python has their names.
-_F_ADD_SEALS, _F_SEAL_GROW = 1033, 4
+Process: TypeAlias = subprocess.Popen[bytes]
+CURRENT_DIRECTORY = None
+#: In each of these, an empty entry also means the current directory.
+SEARCH_PATHS = ("PATH", "PYTHONPATH", "LD_LIBRARY_PATH")
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessResult:
-    """The exit code, stdout and stderr of a subprocess. `code` is negative if a signal killed it."""
+def python_command(module: str, *arguments: str, options: Sequence[str] = ()) -> tuple[str, ...]:
+    """Returns the command line that runs a module with this interpreter, without imports from the current directory.
 
-    code: int
-    stdout: bytes
-    stderr: bytes
-
-
-class _OutputLimit:
-    """Kills a process whose output files grow too large.
-
-    It polls: RLIMIT_FSIZE would apply to its other files, too, and a file of fixed size breaks `>/dev/stderr`.
+    `options` are additional options of the interpreter.
     """
-
-    def __init__(self, process: subprocess.Popen[bytes], descriptors: Sequence[int]) -> None:
-        self._process = process
-        self._descriptors = descriptors
-        self.timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
-
-    def is_exceeded(self) -> bool:
-        return any(os.fstat(descriptor).st_size > MAX_OUTPUT for descriptor in self._descriptors)
-
-    def _check(self) -> None:
-        if not self.is_exceeded():
-            self.timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
-            return
-        for descriptor in self._descriptors:
-            fcntl.fcntl(descriptor, _F_ADD_SEALS, _F_SEAL_GROW)  # its children may have the files, too
-        self._process.kill()
+    return (sys.executable, "-P", *options, "-m", module, *arguments)
 
 
-async def run_subprocess(
-    command: Sequence[str],
-    data: bytes = b"",
-    *,
-    environment: Mapping[str, str] | None = None,
-    timeout: float | None = None,
-) -> ProcessResult:
-    """Runs a command to completion with `data` on stdin. Raises OSError if it cannot be started.
+def supervised_python_command(module: str, *arguments: str) -> tuple[str, ...]:
+    """Returns the command line of a node's supervisor or of one of its children, which must start in `/`.
 
-    Raises TimeoutError after `timeout`, and TooLarge after `MAX_OUTPUT` bytes. In both cases, and on cancellation, the
-    process is killed.
+    It lacks `-P`, because the other version in an upgrade or rollback recognizes these processes by `PYTHON -m MODULE`.
     """
-    # Files in memory: unlike pipes they never fill up, and nobody can keep them open.
-    with (
-        os.fdopen(create_memfd(), "wb") as stdin,
-        os.fdopen(create_memfd(), "rb") as stdout,
-        os.fdopen(create_memfd(), "rb") as stderr,
-    ):
-        stdin.write(data)
-        stdin.seek(0)
-        process = subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=stderr, env=environment)  # noqa: ASYNC220
-        limit = _OutputLimit(process, (stdout.fileno(), stderr.fileno()))
-        try:
-            async with asyncio.timeout(timeout):
-                await wait_for_pid(process.pid)
-        except (TimeoutError, asyncio.CancelledError):
-            process.kill()
-            await wait_for_pid(process.pid)
-            raise
-        finally:
-            limit.timer.cancel()
-            code = process.poll()
-        if limit.is_exceeded():
-            raise SizeLimitExceededError(MAX_OUTPUT, f"the output of {command[0]}")
-        assert code is not None, "the process has exited"
-        return ProcessResult(code, os.pread(stdout.fileno(), MAX_OUTPUT, 0), os.pread(stderr.fileno(), MAX_OUTPUT, 0))
+    return (sys.executable, "-m", module, *arguments)
+
+
+def without_relative_search_paths(environment: Mapping[str, str]) -> dict[str, str]:
+    """Returns a copy of `environment` whose search paths have only absolute entries. One without any is unset."""
+    cleaned = dict(environment)
+    for name in SEARCH_PATHS:
+        if entries := [entry for entry in cleaned.pop(name, "").split(os.pathsep) if os.path.isabs(entry)]:
+            cleaned[name] = os.pathsep.join(entries)
+    return cleaned
+
+
+def drop_relative_search_paths() -> None:
+    """Removes relative entries from this process's own search paths, which `shutil.which` and libraries use."""
+    cleaned = without_relative_search_paths(os.environ)
+    for name in SEARCH_PATHS:
+        if name in cleaned:
+            os.environ[name] = cleaned[name]
+        else:
+            os.environ.pop(name, None)
+
+
+def prepare(
+    command: Sequence[str], *, for_user: bool = False, parent_death_signal: Signals | None = None, **options: Any
+) -> tuple[list[str], dict[str, Any]]:
+    """Returns the command line and the options for `subprocess.Popen` that follow this module's rules."""
+    argv = list(command)
+    if not for_user:
+        environment = options.get("env")
+        options["env"] = without_relative_search_paths(os.environ if environment is None else environment)
+        if options.setdefault("cwd", "/") != "/" and argv[:2] == [sys.executable, "-m"]:
+            argv.insert(1, "-P")
+    if parent_death_signal:
+        argv = ["setpriv", f"--pdeathsig={parent_death_signal.name.removeprefix('SIG')}", *argv]
+    return argv, options
+
+
+def run(command: Sequence[str], **options: Any) -> subprocess.CompletedProcess[Any]:
+    """Runs a command to completion, like `subprocess.run`. Raises OSError or SubprocessError."""
+    argv, options = prepare(command, **options)
+    return subprocess.run(argv, **options)
+
+
+def start(command: Sequence[str], **options: Any) -> Process:
+    """Starts a command, like `subprocess.Popen`. Raises OSError."""
+    argv, options = prepare(command, **options)
+    return subprocess.Popen(argv, **options)
+
+
+def replace_process(command: Sequence[str], *, for_user: bool = False) -> NoReturn:
+    """Executes a command, given by its path, in place of this process; see execve(2). Raises OSError."""
+    if not for_user:
+        drop_relative_search_paths()
+        os.chdir("/")
+    os.execv(command[0], list(command))

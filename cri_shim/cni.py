@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
+from component_base.async_subprocesses import run_subprocess
 from component_base.size_limits import SizeLimitExceededError
-from component_base.subprocesses import run_subprocess
 
 SUPPORTED_VERSIONS = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 PLUGIN_TIMEOUT = 120.0
@@ -124,7 +124,7 @@ def pod_ips(result: Mapping[str, Any]) -> list[str]:
 
 class CniClient:
     def __init__(self, bin_directories: Sequence[str]) -> None:
-        self._path = ":".join(bin_directories)
+        self._path = ":".join(map(os.path.abspath, bin_directories))
 
     async def add(self, network: CniNetworkConfigList, attachment: CniAttachment) -> dict[str, Any]:
         """Runs CNI ADD for each plugin of the network and returns the final CNI result.

@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
+from component_base import subprocesses
 from component_base.linux import open_pidfd
 from component_base.mounting import MS_BIND, check_libc_result, mount, unmount
 
@@ -66,7 +67,7 @@ async def create_namespaces(
         if id_map:
             # A multithreaded process cannot unshare a user namespace, so a helper does; its echo signals readiness.
             command = ["unshare", *(f"--{kind}" for kind in paths), "cat"]
-            with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as helper:
+            with subprocesses.start(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as helper:
                 assert helper.stdin is not None
                 assert helper.stdout is not None
                 helper.stdin.write(b"?")

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import msgspec
 
+from component_base.durability import atomic_write
 from component_base.rpc import Code, RpcError
 from component_base.tasks import to_thread_shielded
 from skiff_pb.cri import runtime_pb2 as cri
@@ -135,10 +136,5 @@ class ContainerRecordFiles:
 
 
 def _write_atomically(path: Path, data: bytes) -> None:
-    temp_path = path.with_suffix(TEMP_SUFFIX)
-    try:
-        temp_path.write_bytes(data)
-        temp_path.replace(path)
-    except OSError:  # do not leave a partial file on a full disk
-        temp_path.unlink(missing_ok=True)
-        raise
+    with atomic_write(path, 0o600, durable=False) as file:
+        file.write(data)

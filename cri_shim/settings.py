@@ -7,13 +7,12 @@ import os
 import platform
 import re
 import shutil
-import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from component_base import mount_table
+from component_base import mount_table, subprocesses
 from cri_shim.oci import apparmor_profile
 from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
@@ -76,7 +75,7 @@ def kernel_version() -> tuple[int, ...]:
 def runc_features() -> dict[str, Any]:
     """Returns the output of `runc features`; empty without runc, or if it is too old to have the newer features."""
     if runc := shutil.which("runc"):
-        result = subprocess.run([runc, "features"], capture_output=True, check=False, timeout=60)
+        result = subprocesses.run([runc, "features"], capture_output=True, check=False, timeout=60)
         with contextlib.suppress(ValueError):
             return dict(json.loads(result.stdout))
     return {}

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from component_base.durability import write_file
 from component_base.hosts import join_host_port
-from component_base.pki import write_file
 from kube_proxy.views import EndpointSlice
 
 NAMESPACE, NAME = "default", "kubernetes"

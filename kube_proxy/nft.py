@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address
 
-from component_base.subprocesses import run_subprocess
+from component_base.async_subprocesses import run_subprocess
 from kube_proxy.netlink_messages import (
     FAMILIES,
     NETFILTER,

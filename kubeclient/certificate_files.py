@@ -11,14 +11,8 @@ import yaml
 from cryptography import x509
 
 from component_base.clock import Clock
-from component_base.pki import (
-    CertificateAuthority,
-    CertificateUsage,
-    KeyPair,
-    alternative_names,
-    write_file,
-    write_private,
-)
+from component_base.durability import write_file, write_private
+from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair, alternative_names
 from component_base.rng import Rng
 from kubeclient.kubeconfig import KubeConfig, build_kubeconfig
 

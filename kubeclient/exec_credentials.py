@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from apimachinery import Obj, timestamps
+from component_base import subprocesses
 from component_base.size_limits import SizeLimitExceededError
 from kubeclient.connection_pool import StreamedResponse
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -122,7 +123,7 @@ class ExecAuthClient(RestClient):
 
 def _run_plugin(argv: list[str], environment: dict[str, str], stdin: int | None) -> bytes:
     """Runs a plugin and returns its standard output. Raises OSError, TooLarge or CalledProcessError."""
-    with subprocess.Popen(argv, env=environment, stdin=stdin, stdout=subprocess.PIPE) as process:
+    with subprocesses.start(argv, env=environment, stdin=stdin, stdout=subprocess.PIPE, for_user=True) as process:
         assert process.stdout is not None
         output = process.stdout.read(MAX_OUTPUT_BYTES + 1)
         if len(output) > MAX_OUTPUT_BYTES:

@@ -195,8 +195,10 @@ def prune_rotated_logs(path: Path, keep: int) -> None:
             os.fdopen(
                 open_no_symlinks(temp_path, LOG_PATH_DEPTH, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o640), "wb"
             ) as target,
-            gzip.open(target, "wb") as compressed,
         ):
-            shutil.copyfileobj(source, compressed)
+            with gzip.open(target, "wb") as compressed:
+                shutil.copyfileobj(source, compressed)
+            target.flush()
+            os.fsync(target.fileno())  # before the original is removed
         os.replace(temp_path, file.with_name(file.name + GZIP_SUFFIX))
         file.unlink()

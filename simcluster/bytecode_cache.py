@@ -142,6 +142,7 @@ class ImportCache:
                     modules[name], codes[name] = described
             file.write(marshal.dumps((modules, codes, self._result)))
             file.flush()
+            os.fsync(file.fileno())
             os.replace(temporary, self._path)
         for old in sorted(os.scandir(directory), key=lambda file: file.stat().st_mtime, reverse=True)[MAX_FILES:]:
             os.unlink(old)

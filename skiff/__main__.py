@@ -15,6 +15,7 @@ from skiff.commands.conventions import fail
 from skiff.std_streams import wrap_std_streams
 
 # isort: split
+from component_base import subprocesses
 from component_base.portability import IS_LINUX  # a wheel finds it only after `bundled_packages`
 
 COMMAND_NAMES = (
@@ -96,6 +97,7 @@ def _print_version(context: click.Context, _option: click.Parameter, requested: 
 def root() -> None:
     """Run a Kubernetes-compatible cluster on this host."""
     if click.get_current_context().invoked_subcommand not in ("dev", "envtest"):  # these run users' commands
+        subprocesses.drop_relative_search_paths()
         bundled_packages.export_to_children()
 
 

@@ -4,6 +4,8 @@ import subprocess
 from importlib import metadata
 from pathlib import Path
 
+from component_base import subprocesses
+
 #: `git archive`, from which releases are built, writes the commit here (see .gitattributes); in a clone, git knows it.
 COMMIT = "$Format:%H$"
 
@@ -19,8 +21,9 @@ def version() -> str:
         command = ("git", "-C", str(clone), "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12")
         try:
             # When installed inside another project, do not report that project's commit.
-            commit = subprocess.check_output(command, text=True).strip() if (clone / ".git").exists() else ""
-        except (OSError, subprocess.CalledProcessError):  # no git, or the clone belongs to another user
+            is_clone = (clone / ".git").exists()
+            commit = subprocesses.run(command, stdout=subprocess.PIPE, text=True).stdout.strip() if is_clone else ""
+        except OSError:  # no git
             commit = ""
     number = metadata.version("skiff-cluster")
     return f"{number} ({commit})" if commit else number

@@ -18,6 +18,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from component_base.clock import Clock
+from component_base.durability import atomic_write
 
 MEGABYTE = 1024 * 1024
 #: Names the unix socket of a supervisor that opens and rotates the log for an unprivileged apiserver.
@@ -185,11 +186,12 @@ class SupervisorManagedLogFile(RotatedFile):
 
 def _compress(path: Path) -> None:
     compressed_path = path.with_name(path.name + ".gz")
-    partial_path = compressed_path.with_name(compressed_path.name + ".part")
-    fd = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with path.open("rb") as source, open(fd, "wb") as raw, gzip.GzipFile(fileobj=raw, mode="wb") as target:
+    with (
+        path.open("rb") as source,
+        atomic_write(compressed_path, 0o600) as raw,
+        gzip.GzipFile(fileobj=raw, mode="wb") as target,
+    ):
         shutil.copyfileobj(source, target)
-    partial_path.rename(compressed_path)
     path.unlink()
 
 

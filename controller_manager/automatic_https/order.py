@@ -4,12 +4,13 @@ certbot's library blocks and is large. A process can be stopped when leadership 
 """
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import msgspec
 
+from component_base import subprocesses
+from component_base.async_subprocesses import start_subprocess
 from kubeclient.contracts.ingress_settings import AcmeSettings
 
 TIMEOUT_SECONDS = 300.0
@@ -48,9 +49,7 @@ ChallengePresenter = Callable[[str], Awaitable[str]]
 async def run_order(request: OrderRequest, present: ChallengePresenter) -> Issued | Failed:
     """Orders a certificate. Errors of `present` are passed on."""
     pipe = asyncio.subprocess.PIPE
-    child = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", f"{__package__}.acme_client", stdin=pipe, stdout=pipe
-    )
+    child = await start_subprocess(subprocesses.python_command(f"{__package__}.acme_client"), stdin=pipe, stdout=pipe)
     assert child.stdin is not None
     assert child.stdout is not None
     try:

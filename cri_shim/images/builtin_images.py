@@ -11,8 +11,8 @@ serves /www, `GET /cgi-bin/hostname` responds with the pod's name, and it exits 
 
 import os
 import struct
-import subprocess
 
+from component_base import subprocesses
 from cri_shim.images.image_build import BuiltImage, LayerFileEntry, build_image
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE
 
@@ -148,7 +148,7 @@ def toolbox_entries() -> list[LayerFileEntry]:
         binary = file.read()
     if not binary.startswith(ELF_MAGIC) or b"/ld-linux" in binary or b"/ld-musl" in binary:
         raise NoBusyboxError(f"{path} is not a statically linked binary: install the package busybox-static")
-    listing = subprocess.run([path, "--list"], check=True, capture_output=True, text=True)
+    listing = subprocesses.run([path, "--list"], check=True, capture_output=True, text=True)
     applets = sorted(set(listing.stdout.split()) - {"busybox"})
     # The shell is the same program without an applet `wget`, so that it finds /bin/wget. Debian's BusyBox shell prefers
     # its applets to the programs on `PATH`, and no option changes that. The name is replaced by one that nobody types

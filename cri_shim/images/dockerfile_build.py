@@ -20,6 +20,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from apimachinery import Obj
+from component_base import subprocesses
 from component_base.durability import synced_cache
 from component_base.safe_paths import disk_usage
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
@@ -149,12 +150,12 @@ class BuildahImageBuilder:
         self._buildah("build", *base_flags, f"--registries-conf={work_dir}/registries.conf", f"--tag={name}", *flags)
         self._buildah("push", "--quiet", name, f"docker-archive:{work_dir}/image.tar:{name}")
 
-    def _buildah(self, command: str, *arguments: str, cwd: Path | None = None) -> str:
+    def _buildah(self, command: str, *arguments: str, cwd: Path | None = subprocesses.CURRENT_DIRECTORY) -> str:
         """Runs buildah and returns its stdout. Build output and errors go to the terminal. Raises BuildError."""
         argv = ("buildah", f"--root={self.directory}", f"--runroot={self.run}", command, *arguments)
         stdout = sys.stderr if command == "build" else subprocess.PIPE
         environment = {**os.environ, "TMPDIR": str(self._cache_mounts_dir)}
-        result = subprocess.run(argv, stdout=stdout, text=True, env=environment, cwd=cwd, check=False)
+        result = subprocesses.run(argv, stdout=stdout, text=True, env=environment, cwd=cwd, check=False)
         if result.returncode:
             raise ImageBuildError(f"`buildah {command}` failed, see above")
         return (result.stdout or "").strip()

@@ -15,6 +15,7 @@ from itertools import product
 from pathlib import Path
 from typing import IO, Any, BinaryIO, cast
 
+from component_base import subprocesses
 from component_base.size_limits import SizeLimitExceededError, decompress
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import (
@@ -121,7 +122,7 @@ def _decompress_zstd(path: str, target: IO[bytes]) -> None:
         raise ArchiveError(f"{path} is compressed with zstd: install that package, as with `apt install zstd`")
     with open(path, "rb") as source:
         command = ["zstd", "--decompress", "--stdout", "--long=30"]
-        result = subprocess.run(command, stdin=source, stdout=target, stderr=subprocess.PIPE, check=False)
+        result = subprocesses.run(command, stdin=source, stdout=target, stderr=subprocess.PIPE, check=False)
     if result.returncode:
         raise ArchiveError(f"cannot decompress {path}: {result.stderr.decode(errors='replace').strip()}")
 

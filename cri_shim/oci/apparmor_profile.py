@@ -3,9 +3,9 @@
 import logging
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
+from component_base import subprocesses
 from component_base.processes import read_text_or_empty
 
 logger = logging.getLogger(__name__)
@@ -34,7 +34,7 @@ def load_default() -> str:
         return ""
     command = [parser, "--replace", "--skip-cache"]
     profile = PROFILE.read_bytes()
-    result = subprocess.run(command, input=profile, capture_output=True, check=False, timeout=TIMEOUT)
+    result = subprocesses.run(command, input=profile, capture_output=True, check=False, timeout=TIMEOUT)
     if result.returncode:
         reason = result.stderr.decode(errors="replace").strip()
         logger.warning("containers run without an AppArmor profile, which cannot be loaded: %s", reason)

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from component_base import flags
+from component_base.durability import rename
 from component_base.flags import FlagError, FlagSet, FlagValues
 from etcd_raft.backup import snapshot_file
 from etcd_raft.backup.snapshot_file import SnapshotFileError
@@ -61,8 +62,7 @@ def restore(path: Path, values: FlagValues) -> str:
     storage.close()
     if data_dir.exists():
         data_dir.rmdir()
-    staging_dir.rename(data_dir)
-    DiskFileSystem().sync_directory(str(data_dir.parent))
+    rename(staging_dir, data_dir)
     return (
         f"restored revision {machine.keyspace.revision} with {len(machine.keyspace.live)} keys into {data_dir}: "
         f"member {local_id:x} of cluster {identity.cluster_id:x}"

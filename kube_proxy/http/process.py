@@ -15,7 +15,8 @@ import subprocess
 from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
 
-from component_base.pki import write_file, write_private
+from component_base import subprocesses
+from component_base.durability import write_file, write_private
 from component_base.processes import start_ticks, wait_for_pid
 from kube_proxy.entry import ADMIN_SOCKET, HTTP_PROXY_PID, http_proxy_pid
 from kube_proxy.http.haproxy import CHROOT_DIR, CONFIG_FILE
@@ -48,7 +49,7 @@ class HaproxyProcess:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._pid_file = directory / HTTP_PROXY_PID
-        self._child: subprocess.Popen[bytes] | None = None  # to be reaped
+        self._child: subprocesses.Process | None = None  # to be reaped
 
     @property
     def pid(self) -> int:
@@ -131,7 +132,7 @@ class HaproxyProcess:
             return ""
         return next((line.removeprefix("Pid: ") for line in response.splitlines() if line.startswith("Pid: ")), "")
 
-    async def _spawn(self, mode: str) -> subprocess.Popen[bytes]:
+    async def _spawn(self, mode: str) -> subprocesses.Process:
         """Starts haproxy.
 
         Its output goes to a log file, since each reload logs five lines. Validation truncates the file.
@@ -144,13 +145,12 @@ class HaproxyProcess:
         try:
             with log.open("ab") as output:
                 return await asyncio.to_thread(
-                    subprocess.Popen,
+                    subprocesses.start,
                     command,
                     stdin=subprocess.DEVNULL,
                     stdout=output,
                     stderr=output,
                     start_new_session=True,
-                    cwd="/",
                     # HAProxy allocates and frees a buffer per request. This keeps glibc from returning them to the
                     # kernel.
                     env={**os.environ, "MALLOC_TRIM_THRESHOLD_": str(MALLOC_TRIM_BYTES)},

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from component_base.clock import Clock
-from component_base.pki import write_file
+from component_base.durability import write_file
 from component_base.tasks import wait_at_most
 from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import packet_filter, wireguard, wireguard_keys

@@ -15,6 +15,7 @@ from pathlib import Path
 from pyroute2 import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
+from component_base import subprocesses
 from component_base.hosts import join_host_port
 from kube_proxy.pod_network import links
 from kube_proxy.pod_network.plan import NetworkPlan
@@ -176,7 +177,7 @@ def send_probes(addresses: Iterable[str]) -> None:
 def _run(*command: str) -> str:
     try:
         # With LOG_LEVEL in its environment, the detached wireguard-go would keep our pipes open.
-        result = subprocess.run(
+        result = subprocesses.run(
             ["env", "-u", "LOG_LEVEL", *command], capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS
         )
     except subprocess.TimeoutExpired:

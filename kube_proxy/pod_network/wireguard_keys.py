@@ -3,12 +3,12 @@
 import base64
 import fcntl
 import shutil
-import subprocess
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from component_base.pki import write_file
+from component_base import subprocesses
+from component_base.durability import write_file
 
 
 def is_installed() -> bool:
@@ -18,7 +18,7 @@ def is_installed() -> bool:
     if shutil.which("wireguard-go") or Path("/sys/module/wireguard").exists():
         return True
     dry_run = ["modprobe", "--dry-run", "--quiet", "wireguard"]
-    return shutil.which("modprobe") is not None and subprocess.run(dry_run, check=False).returncode == 0
+    return shutil.which("modprobe") is not None and subprocesses.run(dry_run, check=False).returncode == 0
 
 
 def public_key(path: Path) -> str:

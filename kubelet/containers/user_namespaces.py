@@ -6,6 +6,7 @@ Upstream: pkg/kubelet/userns.
 import secrets
 from pathlib import Path
 
+from component_base.durability import write_private
 from kubelet.containers.config_inputs import ContainerConfigError
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -20,7 +21,7 @@ def allocate_user_namespace(pods_dir: Path, uid: str, etc: Path = Path("/etc")) 
 
     It is persisted in the pod's directory under `pods_dir`. Raises ConfigError.
     """
-    # After a power cut, a file may be empty; its pod has no containers then.
+    # A damaged file must not keep other pods from starting.
     allocated = {
         file.parent.name: int(text) for file in pods_dir.glob("*/userns") if (text := file.read_text()).isdecimal()
     }
@@ -34,8 +35,7 @@ def allocate_user_namespace(pods_dir: Path, uid: str, etc: Path = Path("/etc")) 
         if not free:
             raise ContainerConfigError("could not find an empty slot to allocate a user namespace")
         allocated[uid] = secrets.choice(free)  # random, so reuse on this or another node is unlikely
-        (pods_dir / uid).mkdir(parents=True, exist_ok=True)
-        (pods_dir / uid / "userns").write_text(str(allocated[uid]))
+        write_private(pods_dir / uid / "userns", str(allocated[uid]).encode())
     ids = [cri.IDMapping(container_id=0, host_id=allocated[uid], length=IDS_PER_POD)]
     return cri.UserNamespace(mode=cri.POD, uids=ids, gids=ids)
 

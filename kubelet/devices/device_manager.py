@@ -12,7 +12,7 @@ import msgspec
 
 from apimachinery import Obj
 from component_base.clock import Clock
-from component_base.pki import write_private
+from component_base.durability import write_private
 from component_base.tasks import to_thread_shielded
 from kinds.podspec.resources import aggregate_containers
 from kubelet.containers.quantities import quantity_to_int

@@ -15,8 +15,8 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.durability import write_private
 from component_base.grpcio.channel import GrpcioChannel
-from component_base.pki import write_private
 from component_base.processes import unix_listener_pid
 from component_base.rpc import RpcError, service_in_package
 from component_base.tasks import wait_for_all

@@ -15,10 +15,10 @@ import msgspec
 from msgspec import Meta
 
 from apimachinery import Obj
+from component_base.async_subprocesses import run_subprocess
 from component_base.clock import Clock
 from component_base.durations import parse_duration
 from component_base.locks import KeyedLocks
-from component_base.subprocesses import run_subprocess
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient
 from kubelet.images.credentials import (
@@ -250,7 +250,7 @@ async def _exec_plugin(executable: Path, provider: CredentialProvider, request: 
     Raises OSError, TimeoutError or ValueError. Errors never include stdout, which may contain passwords.
     """
     environment = {**os.environ, **{variable.name: variable.value for variable in provider.env}}
-    command = [str(executable), *provider.args]
+    command = [str(Path.cwd() / executable), *provider.args]
     result = await run_subprocess(command, msgspec.json.encode(request), environment=environment, timeout=EXEC_TIMEOUT)
     if result.code != 0:
         raise ValueError(f"plugin exited with {result.code}: {result.stderr[-1000:].decode(errors='replace').strip()}")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from component_base import subprocesses
 from kubelet.images.credentials import DockerConfig, match_registry_auths, parse_docker_config, split_registry
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -56,7 +57,9 @@ def _query_helper(config: DockerConfig, registry: str) -> cri.AuthConfig:
         return cri.AuthConfig()
     command = [f"docker-credential-{helper}", "get"]
     try:
-        output = subprocess.check_output(command, input=server.encode(), timeout=HELPER_TIMEOUT_SECONDS)
+        output = subprocesses.run(
+            command, input=server.encode(), stdout=subprocess.PIPE, check=True, timeout=HELPER_TIMEOUT_SECONDS
+        ).stdout
         response = msgspec.json.decode(output, type=_HelperResponse)
     except (OSError, ValueError, subprocess.SubprocessError):
         return cri.AuthConfig()

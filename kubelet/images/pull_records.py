@@ -14,7 +14,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from component_base.pki import write_private
+from component_base.durability import write_private
 
 VERSION = "kubelet.config.k8s.io/v1beta1"
 _PREFIX = "sha256-"

@@ -15,7 +15,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
 from typing import Any
 
-from component_base.subprocesses import run_subprocess
+from component_base.async_subprocesses import run_subprocess
 from kubelet.entry import BRIDGE
 
 log = logging.getLogger(__name__)

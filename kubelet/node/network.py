@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from functools import lru_cache
 from pathlib import Path
 
-from component_base.pki import write_file
-from component_base.subprocesses import run_subprocess
+from component_base.async_subprocesses import run_subprocess
+from component_base.durability import write_file
 from kubeclient.contracts.packet_marks import forward_matches
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from kubelet.node import pod_mtu

@@ -8,7 +8,7 @@ import logging
 import socket
 from typing import Any
 
-from component_base.subprocesses import run_subprocess
+from component_base.async_subprocesses import run_subprocess
 from kubelet.entry import BRIDGE
 
 log = logging.getLogger(__name__)

@@ -11,6 +11,7 @@ import signal
 from pathlib import Path
 from typing import Any
 
+from component_base.durability import write_file
 from component_base.tasks import wait_for_first
 from kubelet.agent import KubeletAgent
 from kubelet.events import NORMAL
@@ -76,8 +77,7 @@ class ShutdownManager:
 
     async def _raise_inhibit_delay(self, seconds: int, logind: Any, systemd: Any) -> None:
         """Raises logind's InhibitDelayMaxSec to `seconds`. Raises TimeoutError if logind does not apply it."""
-        self._conf.parent.mkdir(parents=True, exist_ok=True)
-        self._conf.write_text(f"[Login]\nInhibitDelayMaxSec={seconds}\n")
+        write_file(self._conf, f"[Login]\nInhibitDelayMaxSec={seconds}\n".encode(), 0o644)
         await systemd.call_kill_unit("systemd-logind.service", "all", signal.SIGHUP)
         await self._clock.sleep(1.0)  # logind reloads asynchronously
         if (delay := await logind.get_inhibit_delay_max_u_sec()) < seconds * 1_000_000:

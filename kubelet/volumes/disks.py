@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base import mount_table
+from component_base.async_subprocesses import ProcessResult, run_subprocess
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.locks import KeyedLocks
-from component_base.subprocesses import ProcessResult, run_subprocess
 from component_base.tasks import run_shielded
 from kubelet.volumes.mounts import MountOperations, unmount_all
 from kubelet.volumes.projected_files import VolumeError

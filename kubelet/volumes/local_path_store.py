@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 
 from apimachinery import Obj
-from component_base.durability import sync_directory
+from component_base.durability import rename, write_private
 from component_base.safe_paths import remove_tree
 from kubeclient.contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
 from kubeclient.contracts.volumes import PROVISIONED_BY
@@ -90,7 +90,7 @@ class LocalPathVolumeStore:
         with suppress(OSError):  # pods must also start on a full disk; the next mount writes it again
             if self.claim(volume) != claim:
                 self.claims.mkdir(exist_ok=True)
-                (self.claims / volume).write_bytes(msgspec.json.encode(claim))
+                write_private(self.claims / volume, msgspec.json.encode(claim))
 
     def locate(self, volume: str) -> Path | None:
         """Returns the data directory of a locally provisioned PersistentVolume, or None if its data is not on this
@@ -128,12 +128,10 @@ class LocalPathVolumeStore:
         purged.
         """
         self.trash.mkdir(mode=0o700, exist_ok=True)
-        (self.directory / volume).rename(self.trash_path(volume, DELETED, now))
-        sync_directory(self.directory)
+        rename(self.directory / volume, self.trash_path(volume, DELETED, now))
 
     def undelete(self, entry: TrashedVolume, volume: str) -> None:
-        entry.path.rename(self.directory / volume)
-        sync_directory(self.directory)
+        rename(entry.path, self.directory / volume)
 
     def is_disk_low(self) -> bool:
         usage = shutil.disk_usage(self.directory)
@@ -158,6 +156,7 @@ class LocalPathVolumeStore:
 
     def _remove(self, path: Path) -> None:
         # Renamed first, so that a partly removed volume cannot be undeleted. With no space left even that may fail.
+        renamed = path.with_name(f"purging.{path.name}")
         with suppress(OSError):
-            path = path.rename(path.with_name(f"purging.{path.name}"))
-        remove_tree(path)
+            rename(path, renamed)
+        remove_tree(path if path.exists() else renamed)

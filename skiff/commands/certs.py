@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from component_base.clock import SystemClock
-from component_base.pki import write_private
+from component_base.durability import write_private
 from kubeclient.request_errors import failures
 from skiff.cluster import workflow
 from skiff.cluster.config import settings, user_kubeconfig

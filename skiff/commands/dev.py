@@ -3,13 +3,13 @@
 import contextlib
 import os
 import signal
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 import click
 
+from component_base import subprocesses
 from component_base.clock import SystemClock
 from skiff.commands.conventions import ProgressPrinter, fail
 from skiff.commands.version_option import kubernetes_version_option
@@ -48,7 +48,11 @@ def dev(nodes: int, kubernetes_version: str, feature_gates: str, command: tuple[
             fail(f"cannot start the cluster: {str(error) or type(error).__name__}. {host.output()}")
         if command:
             try:
-                sys.exit(subprocess.call(command, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}))
+                sys.exit(
+                    subprocesses.run(
+                        command, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}, for_user=True
+                    ).returncode
+                )
             except OSError as error:
                 fail(f"{command[0]} cannot be run: {error.strerror}", 127)
         progress.report(f"{cluster.server} is ready, with {nodes} node{'s' * (nodes > 1)}. In another shell:")

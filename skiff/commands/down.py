@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from component_base import subprocesses
 from component_base.clock import SystemClock
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
@@ -119,7 +120,7 @@ def _format_size(directory: Path) -> str:
     """Returns the disk usage as ` (12M)`, or "" if `du` is too slow."""
     command = ["du", "-shx", str(directory)]
     try:
-        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=5.0)
+        result = subprocesses.run(command, capture_output=True, text=True, check=False, timeout=5.0)
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return f" ({result.stdout.split()[0]})" if result.stdout else ""

@@ -5,7 +5,6 @@ import json
 import os
 import shlex
 import shutil
-import subprocess
 import sys
 import tempfile
 from contextlib import closing
@@ -16,6 +15,8 @@ from typing import IO
 import click
 
 from apimachinery import Obj
+from component_base import subprocesses
+from component_base.durability import write_file
 from skiff.commands.conventions import fail
 from skiff.commands.version_option import kubernetes_version_option
 from skiff.testing import fork_server, rbac
@@ -76,7 +77,9 @@ def envtest(
     with tempfile.TemporaryDirectory(prefix="skiff-rbac-") as directory:
         Path(directory, "objects.json").write_text(json.dumps(objects))
         try:
-            code = subprocess.call(command, env={**environment, "SKIFF_ENVTEST_RBAC_DIR": directory})
+            code = subprocesses.run(
+                command, env={**environment, "SKIFF_ENVTEST_RBAC_DIR": directory}, for_user=True
+            ).returncode
         except OSError as error:
             fail(f"{command[0]} cannot be run: {error.strerror}", 127)
         lines = [line for file in Path(directory).glob("*.jsonl") for line in file.read_text().splitlines()]
@@ -138,10 +141,7 @@ def _write_binaries(kubernetes_version: str) -> Path:
                 fail(f"cannot start a cluster: {str(error) or type(error).__name__}. {clusters.output()}")
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in scripts.items():
-            temporary = directory / f".{name}.{os.getpid()}"  # tests may be running the old one
-            temporary.write_text(text + "\n")
-            temporary.chmod(0o755)
-            temporary.replace(directory / name)
+            write_file(directory / name, f"{text}\n".encode(), 0o755)
     except OSError as error:
         fail(f"{directory} cannot be written: {error.strerror}; set XDG_CACHE_HOME to a writable directory")
     return directory

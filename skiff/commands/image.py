@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tarfile
 import tempfile
@@ -17,6 +16,7 @@ from typing import Any, TypeVar
 
 import click
 
+from component_base import subprocesses
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
@@ -253,7 +253,9 @@ def _build_toolbox(target: Target, tag: str) -> None:
 
 def _build_with_engine(target: Target, tag: str, arguments: Sequence[str]) -> None:
     engine = find_engine(target.program)
-    if subprocess.run([engine.program, "build", f"--tag={tag}", *arguments], stdout=sys.stderr, check=False).returncode:
+    if subprocesses.run(
+        [engine.program, "build", f"--tag={tag}", *arguments], stdout=sys.stderr, cwd=subprocesses.CURRENT_DIRECTORY
+    ).returncode:
         fail(f"`{engine.program} build` failed")
     _load_from_engine(target, tag, "")
 

@@ -7,7 +7,6 @@ import json
 import os
 import socket
 import subprocess
-import sys
 import uuid
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
@@ -18,6 +17,7 @@ from typing import IO, Any
 import click
 from click.core import ParameterSource
 
+from component_base import subprocesses
 from component_base.portability import IS_LINUX
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from kubeclient.kubeconfig import KubeConfigError
@@ -26,7 +26,7 @@ from skiff.commands.cluster import engine_for
 from skiff.commands.conventions import fail, require_state_dir_access
 from skiff.container_cluster import contexts, lifecycle
 
-SKIFFCTL = (sys.executable, "-P", "-m", "skiff.ctl", f"--context={user_kubeconfig.CONTEXT}", "--namespace=kube-system")
+SKIFFCTL = subprocesses.python_command("skiff.ctl", f"--context={user_kubeconfig.CONTEXT}", "--namespace=kube-system")
 #: Ends the helper pod even if this process is killed.
 HELPER_SECONDS = 3600
 
@@ -40,8 +40,9 @@ class RemoteNode:
 
     def run(self, *arguments: str, stdin: IO[bytes] | None = None, quiet: bool = False) -> None:
         """Runs `skiff image` with `arguments`. If that fails, it has printed why, and this process exits."""
-        result = subprocess.run(
+        result = subprocesses.run(
             [*self.prefix, "image", *arguments],
+            cwd=subprocesses.CURRENT_DIRECTORY,
             stdin=stdin or subprocess.DEVNULL,
             stdout=subprocess.DEVNULL if quiet else None,
             check=False,
@@ -103,7 +104,14 @@ def _has_host_context() -> bool:
 
 
 def _skiffctl(*arguments: str, stdin: str = "") -> str:
-    result = subprocess.run([*SKIFFCTL, *arguments], input=stdin, capture_output=True, text=True, check=False)
+    result = subprocesses.run(
+        [*SKIFFCTL, *arguments],
+        input=stdin,
+        cwd=subprocesses.CURRENT_DIRECTORY,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     if result.returncode:
         fail(f"without sudo, this needs a privileged pod in kube-system, which failed: {result.stderr.strip()}")
     return result.stdout
@@ -161,7 +169,11 @@ def _helper_pod(state_dir: Path) -> Iterator[list[RemoteNode]]:
     try:
         _skiffctl("wait", f"pod/{name}", "--for=condition=Ready", "--timeout=120s")
         # With -B, root leaves no bytecode in the user's installation.
-        skiff = ("env", f"SKIFF_STATE_DIR={state_dir.absolute()}", sys.executable, "-B", "-P", "-m", "skiff")
+        skiff = (
+            "env",
+            f"SKIFF_STATE_DIR={state_dir.absolute()}",
+            *subprocesses.python_command("skiff", options=["-B"]),
+        )
         yield [RemoteNode(node, (*SKIFFCTL, "exec", "-i", name, "--", "chroot", "/host", *skiff))]
     finally:
         _skiffctl("delete", f"pod/{name}", "--wait=false", "--ignore-not-found")

@@ -1,11 +1,11 @@
 """`skiff logs`."""
 
 import signal
-import subprocess
 from pathlib import Path
 
 import click
 
+from component_base import subprocesses
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.host import systemd
 from skiff.commands.conventions import STATE_DIR, fail
@@ -21,11 +21,11 @@ def logs(service: str, state_dir: Path, follow: bool, lines: int) -> None:
     layout = Layout.of(state_dir)
     if service == "supervisor" and systemd.is_unit_active(layout):
         command = ["journalctl", f"--unit={systemd.UNIT}", f"--lines={lines}", "--no-pager"]
-        raise SystemExit(subprocess.run([*command, *(["--follow"] if follow else [])], check=False).returncode)
+        raise SystemExit(subprocesses.run([*command, *(["--follow"] if follow else [])], check=False).returncode)
     path = layout.log_path(service)
     if "/" in service or not path.exists():
         available = ", ".join(sorted(p.stem for p in layout.logs.glob("*.log"))) or "none yet"
         fail(f"no log for {service!r}; available: {available}")
     command = ["tail", "-n", str(lines), *(["-F"] if follow else []), str(path)]
-    code = subprocess.run(command, check=False).returncode
+    code = subprocesses.run(command, check=False).returncode
     raise SystemExit(0 if code == -signal.SIGPIPE else code)

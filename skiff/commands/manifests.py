@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from component_base.clock import SystemClock
-from component_base.pki import write_private
+from component_base.durability import write_private
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.config import image_pull_environment, settings

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import shutil
-import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
@@ -14,6 +13,7 @@ import click
 import msgspec
 from click.core import ParameterSource
 
+from component_base import subprocesses
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import check_docker
@@ -421,7 +421,7 @@ def check_extra_flags(
         if any(entry.startswith(f"{name}.") for entry in extra):
             # With --help, a component validates the preceding flags and exits. Run it in /, as the supervisor will.
             check_flag = "--check" if is_running and name == "apiserver" else "--help"
-            result = subprocess.run([*process.argv, check_flag], capture_output=True, text=True, check=False, cwd="/")
+            result = subprocesses.run([*process.argv, check_flag], capture_output=True, text=True, check=False)
             if result.returncode != 0:
                 raise SettingsError(f"--extra-config: {result.stderr.strip()}")
             click.echo(result.stderr, nl=False, err=True)

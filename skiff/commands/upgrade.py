@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from component_base import subprocesses
 from component_base.clock import Clock, SystemClock
 from skiff.cluster import workflow
 from skiff.cluster.config import component_processes, settings
@@ -45,7 +46,7 @@ def upgrade(state_dir: Path) -> None:
         up_args = ["-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}"]
         if node.config_file:  # it may have been edited for the new version
             up_args.append("--config=")
-        subprocess.run([str(error), *up_args], cwd="/", stdout=subprocess.DEVNULL, check=False)
+        subprocesses.run([str(error), *up_args], stdout=subprocess.DEVNULL, check=False)
         fail("the upgrade failed (see above) and was rolled back to the previous version")
     except KeyboardInterrupt:
         fail("interrupted; run it again to complete it", 130)

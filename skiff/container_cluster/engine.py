@@ -8,6 +8,8 @@ from typing import IO, Any
 
 import click
 
+from component_base import subprocesses
+
 PROGRAMS = ("docker", "podman")
 COMMAND_SECONDS = 180.0
 #: For commands that copy an image.
@@ -35,8 +37,9 @@ class Engine:
         # Further arguments may hold a token.
         title = f"`{self.program} {arguments[0]}`"
         try:
-            result = subprocess.run(
+            result = subprocesses.run(
                 [self.program, *arguments],
+                cwd=subprocesses.CURRENT_DIRECTORY,
                 input=stdin,
                 stdout=stdout,
                 stderr=subprocess.PIPE,
@@ -76,7 +79,7 @@ class Engine:
     def log_tail(self, container: str) -> str:
         """Returns the last lines of a container's stdout and stderr."""
         command = [self.program, "logs", "--tail=20", container]
-        result = subprocess.run(command, capture_output=True, errors="replace", timeout=COMMAND_SECONDS, check=False)
+        result = subprocesses.run(command, capture_output=True, errors="replace", timeout=COMMAND_SECONDS, check=False)
         return _last_lines(result.stdout + result.stderr)
 
 

@@ -54,7 +54,9 @@ def run(arguments: list[str]) -> int:
     if arguments[:1] == ["help"]:
         arguments = [*arguments[1:], "--help"]
     if (arguments[:1] == ["create"] or not COMMANDS.keys() & arguments[:1]) and (plugin_argv := find_plugin(arguments)):
-        os.execv(plugin_argv[0], plugin_argv)
+        from component_base import subprocesses  # lazy: built-in commands start faster without it
+
+        subprocesses.replace_process(plugin_argv, for_user=True)
     try:
         # With `color`, click removes nothing: `skiff.std_streams` shows control characters instead.
         result = root.main(arguments, prog_name="skiffctl", standalone_mode=False, color=True)

@@ -3,7 +3,6 @@
 import json
 import re
 import shutil
-import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext, suppress
@@ -13,6 +12,7 @@ from typing import Any
 
 import click
 
+from component_base import subprocesses
 from component_base.lazy_httpx import httpx
 from component_base.tls_contexts import system_context
 from skiff.ctl.failures import CommandError, ErrorCollector
@@ -58,7 +58,9 @@ def load(
 def _run_kustomize(directory: str) -> str:
     for command in (("kustomize", "build"), ("kubectl", "kustomize")):
         if shutil.which(command[0]):
-            result = subprocess.run([*command, "--", directory], capture_output=True, text=True, check=False)
+            result = subprocesses.run(
+                [*command, "--", directory], capture_output=True, text=True, cwd=subprocesses.CURRENT_DIRECTORY
+            )
             if result.returncode:
                 raise CommandError(result.stderr.strip())
             return result.stdout

@@ -1,7 +1,7 @@
 """Runs a lesson in a cluster: sets up a dedicated namespace, runs commands in it, and cleans up."""
 
 import json
-import subprocess
+import shlex
 import sys
 import tempfile
 import time
@@ -11,6 +11,7 @@ from pathlib import Path
 
 import click
 
+from component_base import subprocesses
 from skiff.learn.cluster import KubeconfigCluster
 from skiff.learn.lesson import InvalidLessonError, Lesson, Variant, is_simulated
 from skiff.testing.cluster import Cluster, Obj
@@ -64,13 +65,14 @@ class LessonEnvironment:
         with tempfile.TemporaryDirectory() as name:
             directory = Path(name)
             (directory / "kubeconfig").write_text(json.dumps(self.cluster.document))
-            (directory / "kubectl").write_text(f'#!/bin/sh\nexec {sys.executable} -P -m skiff.ctl "$@"\n')
+            skiffctl = shlex.join(subprocesses.python_command("skiff.ctl"))
+            (directory / "kubectl").write_text(f'#!/bin/sh\nexec {skiffctl} "$@"\n')
             (directory / "kubectl").chmod(0o700)
             path = pathsep.join((environ["PATH"], name, str(Path(sys.executable).parent)))  # the last one has `skiff`
             variables = {"KUBECONFIG": f"{directory}/kubeconfig", "PATH": path}
             prelude = 'sudo() { "$@"; }\n' if geteuid() == 0 else ""  # containers often have no sudo
             command = ["sh", "-ec", prelude + commands]
-            result = subprocess.run(
+            result = subprocesses.run(
                 command, cwd=directory, env={**environ, **variables}, capture_output=True, text=True
             )
         if result.returncode:

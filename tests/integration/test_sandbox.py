@@ -18,9 +18,10 @@ import pytest
 
 from component_base import compiled
 from component_base.clock import SystemClock
-from component_base.pki import write_private
+from component_base.durability import write_private
 from component_base.processes import read_text_or_empty
-from skiff.cluster.config.component_processes import ComponentProcess, Probe, module_command
+from component_base.subprocesses import supervised_python_command
+from skiff.cluster.config.component_processes import ComponentProcess, Probe
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.sandbox import access, installation, ownership
 from skiff.cluster.sandbox.manager import AUDIT_SOCKET, SandboxManager
@@ -55,7 +56,9 @@ async def started(layout: Layout, name: str, but: int = 0) -> int:
 
 @asynccontextmanager
 async def running(layout: Layout, name: str, *flags: str, but: int = 0) -> AsyncIterator[int]:
-    daemon = supervisor(layout, ComponentProcess(name, module_command("sleeper", *flags), Probe(), unprivileged=True))
+    daemon = supervisor(
+        layout, ComponentProcess(name, supervised_python_command("sleeper", *flags), Probe(), unprivileged=True)
+    )
     task = asyncio.ensure_future(daemon.run())
     try:
         yield await started(layout, name, but)
@@ -160,7 +163,7 @@ for number in range(2500):
 
 
 async def test_a_component_that_an_earlier_version_ran_as_root_is_not_adopted(layout: Layout) -> None:
-    argv = list(module_command("sleeper"))
+    argv = list(supervised_python_command("sleeper"))
     old = await asyncio.to_thread(subprocess.Popen, argv)
     await until(lambda: status.is_running(old.pid, argv))
     noted = [status.ProcessStatus(name="scheduler", pid=old.pid, argv=argv)]
@@ -178,7 +181,7 @@ def test_a_clone_and_a_python_that_only_their_owner_can_read(layout: Layout) -> 
     (packages,) = home.glob("venv/lib/*/site-packages")
     (packages / "clone.pth").write_text(f"{home / 'clone'}\n{site.getsitepackages()[0]}\n")
     subprocess.run(["chmod", "-R", "go=", home], check=True)
-    process = ComponentProcess("etcd", module_command("etcd_raft", "--help"), Probe(), unprivileged=True)
+    process = ComponentProcess("etcd", supervised_python_command("etcd_raft", "--help"), Probe(), unprivileged=True)
     command, _, uid = asyncio.run(SandboxManager(layout, SystemClock()).prepare(process))
     assert json.loads(Path(command[3]).read_text())["uid"] == uid != 0
     words = [home / "venv/bin/python" if word == sys.executable else word for word in command]

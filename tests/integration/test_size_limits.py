@@ -23,10 +23,10 @@ from apiserver.authn.oidc.tokens import OidcIssuer
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import KubeconfigWebhook
 from apiserver.webhooks.service_resolver import Address
+from component_base.async_subprocesses import run_subprocess
 from component_base.clock import SystemClock
 from component_base.grpcio.channel import GrpcioChannel
 from component_base.rpc import RpcError
-from component_base.subprocesses import run_subprocess
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
 from controller_manager.resource_metrics.scraper import KubeletConnections
 from cri_shim.images.image_documents import BlobDescriptor

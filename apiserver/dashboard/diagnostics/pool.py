@@ -1,9 +1,9 @@
 """Starts diagnostics workers on demand, shares them between users, and kills those that are idle or overdue."""
 
 import asyncio
+import os
 import socket
 import subprocess
-import sys
 from dataclasses import dataclass, field
 
 import msgspec
@@ -19,7 +19,7 @@ from apiserver.dashboard.diagnostics.protocol import (
     write_message,
 )
 from apiserver.dashboard.diagnostics.relay import Relay
-from component_base import compiled
+from component_base import compiled, subprocesses
 from component_base.tasks import spawn
 from kubeclient.diagnostics.client import Client
 
@@ -31,7 +31,7 @@ MAX_QUERIES_PER_USER = 8
 MAX_RESULT_BYTES = 2 * 1024 * 1024
 #: Longer than the page's polling interval, so that an open page keeps its worker.
 IDLE_SECONDS = 60.0
-WORKER_COMMAND = (sys.executable, "-m", "apiserver.dashboard.diagnostics.worker")
+WORKER_COMMAND = subprocesses.python_command("apiserver.dashboard.diagnostics.worker")
 
 _decode = msgspec.msgpack.Decoder(ApiRequest | Result).decode
 
@@ -40,14 +40,15 @@ class _Worker:
     """A worker process, which runs one query at a time."""
 
     def __init__(self) -> None:
+        search_path = os.pathsep.join((compiled.ROOT, os.environ.get("PYTHONPATH", "")))
         self._socket, theirs = socket.socketpair()
         with theirs:
             # Popen uses vfork. The event loop's own subprocesses would copy the apiserver's page tables.
-            self.process = subprocess.Popen(
+            self.process = subprocesses.start(
                 WORKER_COMMAND,
                 stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
-                cwd=compiled.ROOT,
+                env={**os.environ, "PYTHONPATH": search_path},
                 start_new_session=True,
             )
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None

@@ -10,9 +10,9 @@ from typing import Any, Protocol
 import msgspec
 
 from component_base.clock import Clock
+from component_base.durability import write_private
 from component_base.isolated_io import run_isolated
 from component_base.locks import KeyedLocks
-from component_base.pki import write_private
 from component_base.rpc import Code
 from kubeclient.contracts.volumes import CsiVolume
 from kubelet.volumes.csi.driver import CsiCallError, CsiNodeClient

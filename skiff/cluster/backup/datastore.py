@@ -4,19 +4,19 @@ import asyncio
 import os
 import re
 import secrets
-import subprocess
+import signal
 import tempfile
 from collections.abc import Callable
 from contextlib import aclosing
 from pathlib import Path
 
+from component_base import subprocesses
 from component_base.clock import SystemClock
-from component_base.durability import sync_directory
+from component_base.durability import rename
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient
 from skiff.cluster.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, BackupSummary, write_archive
-from skiff.cluster.backup.file_move_journal import DIES_WITH_PARENT
-from skiff.cluster.config import component_processes, node_state
+from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.pki import encryption, file_transaction
@@ -53,8 +53,7 @@ def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[
         with file_transaction.locked(layout):  # a rotation must not replace keys while they are read
             keys = sorted(path for path in layout.pki.rglob("*") if path.is_file() and path.suffix != ".part")
             write_archive(staged, {f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys} | files, summary)
-        staged.replace(file)
-    sync_directory(file.absolute().parent)
+        rename(staged, file)
     report(f"settings and {len(keys)} keys and certificates")
     return summary
 
@@ -104,10 +103,10 @@ async def _summarize(etcd: EtcdClient, layout: Layout) -> BackupSummary:
 def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) -> None:
     """Creates the data directory of a new datastore whose only member is this node. Raises SettingsError."""
     peer = etcd_members.peer_url(config)
-    command = component_processes.module_command(
+    command = subprocesses.python_command(
         "etcd_raft",
         "restore",
-        str(snapshot),
+        str(snapshot.absolute()),
         f"--name={config.node_name}",
         f"--data-dir={target}",
         f"--initial-cluster={config.node_name}={peer}",
@@ -118,6 +117,6 @@ def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) 
         f"--least-revision={int(SystemClock().now() * MAX_REVISIONS_PER_SECOND)}",
         "--mark-compacted",
     )
-    result = subprocess.run([*DIES_WITH_PARENT, *command], capture_output=True, text=True, check=False)
+    result = subprocesses.run(command, parent_death_signal=signal.SIGTERM, capture_output=True, text=True, check=False)
     if result.returncode:
         raise SettingsError(f"the datastore cannot be restored: {result.stderr.strip()}")

@@ -6,14 +6,14 @@ not start while a journal exists, and the command that wrote it completes it.
 
 import errno
 import os
-import subprocess
+import signal
 from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
-from component_base.durability import make_directories, sync_directory, sync_filesystem
-from component_base.pki import write_private
+from component_base import subprocesses
+from component_base.durability import make_directories, rename, sync_directory, sync_filesystem, write_private
 from component_base.safe_paths import remove_tree
 from skiff.cluster.backup.archive import BackupSummary
 from skiff.cluster.config.settings import DELETE_HINT, Layout, SettingsError
@@ -21,8 +21,6 @@ from skiff.cluster.config.settings import DELETE_HINT, Layout, SettingsError
 #: Below `Layout.restore_staging`: exists while `skiff import` uses that directory.
 IMPORT_STAGING = "import"
 Move = tuple[Path, Path]
-#: Prefix for child processes: the child of a killed command must not write into the files of the next one.
-DIES_WITH_PARENT = ("setpriv", "--pdeathsig=TERM")
 
 
 class FileMoveJournal(msgspec.Struct):
@@ -96,12 +94,12 @@ def move(source: Path, target: Path) -> None:
         partial = target.with_name(f".{target.name}.part")
         remove(partial)
         try:
-            source.rename(target)
+            rename(source, target)
         except OSError as error:
             if error.errno != errno.EXDEV:
                 raise
             copy(source, partial)
-            partial.rename(target)
+            rename(partial, target)
     sync_directory(target.parent)
     remove(source)
     sync_directory(source.parent)
@@ -110,8 +108,8 @@ def move(source: Path, target: Path) -> None:
 def copy(source: Path, target: Path) -> None:
     """Replaces `target` by a durable copy that keeps owners, links, holes and extended attributes. Raises OSError."""
     remove(target)
-    command = ["cp", "--archive", "--no-target-directory", "--", str(source), str(target)]
-    result = subprocess.run([*DIES_WITH_PARENT, *command], capture_output=True, text=True, check=False)
+    command = ["cp", "--archive", "--no-target-directory", "--", str(source.absolute()), str(target.absolute())]
+    result = subprocesses.run(command, parent_death_signal=signal.SIGTERM, capture_output=True, text=True, check=False)
     if result.returncode:
         remove(target)
         raise OSError(result.stderr.strip().partition("\n")[0])

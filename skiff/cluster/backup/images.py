@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from apimachinery import Obj
-from component_base.pki import write_private
+from component_base.durability import write_private
 from cri_shim.entry import DEFAULT_PAUSE_IMAGE
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from cri_shim.images.image_load import ArchiveError

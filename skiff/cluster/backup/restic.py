@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -12,8 +13,8 @@ from typing import Any
 import msgspec
 import orjson
 
+from component_base import subprocesses
 from skiff.cluster.backup import worker_passwords
-from skiff.cluster.backup.file_move_journal import DIES_WITH_PARENT
 from skiff.cluster.config.settings import SettingsError
 
 #: Environment variables that configure restic's storage backends. A schedule stores them.
@@ -155,10 +156,16 @@ class Restic:
     def _run_once(
         self, arguments: Sequence[str], directory: Path | None, timeout: float
     ) -> subprocess.CompletedProcess[bytes]:
-        command = [*DIES_WITH_PARENT, "restic", self._cache_flag, *arguments]
+        command = ["restic", self._cache_flag, *arguments]
         pipe = subprocess.PIPE
-        with subprocess.Popen(
-            command, cwd=directory, env=self._environment, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe
+        with subprocesses.start(
+            command,
+            cwd=directory,
+            env=self._environment,
+            stdin=subprocess.DEVNULL,
+            stdout=pipe,
+            stderr=pipe,
+            parent_death_signal=signal.SIGTERM,
         ) as process:
             for _ in range(int(timeout / PROGRESS_SECONDS)):
                 try:

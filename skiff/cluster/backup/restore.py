@@ -17,8 +17,8 @@ import yaml
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
-from component_base.durability import make_directories
-from component_base.pki import CertificateAuthority, spki_hash, write_private
+from component_base.durability import make_directories, write_private
+from component_base.pki import CertificateAuthority, spki_hash
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.backup import archive, datastore, file_move_journal, volume_data
 from skiff.cluster.backup.archive import (

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import msgspec
 
-from component_base.pki import write_private
+from component_base.durability import write_private
 from kinds.parts import ages
 from skiff.cluster.backup.restic import RepositoryAccess
 from skiff.cluster.config import backup_schedule

@@ -4,13 +4,13 @@ Flags match upstream's where they exist, as in kubeadm's static pod manifests. A
 ready; readiness checks match upstream's probes.
 """
 
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from component_base.hosts import join_host_port
 from component_base.processes import read_text_or_empty
+from component_base.subprocesses import supervised_python_command
 from kubeclient.contracts import addons
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config import profiles, standard_paths
@@ -90,12 +90,8 @@ def processes(settings: ClusterSettings, layout: Layout) -> list[ComponentProces
     return planned
 
 
-def module_command(module: str, *flags: str) -> tuple[str, ...]:
-    return (sys.executable, "-m", module, *flags)
-
-
 def _component_process(module: str, flags: Sequence[str], probe: Probe, needs: tuple[str, ...]) -> ComponentProcess:
-    return ComponentProcess(module, module_command(module, *flags), probe, needs)
+    return ComponentProcess(module, supervised_python_command(module, *flags), probe, needs)
 
 
 def _apiserver_dependency(settings: ClusterSettings) -> tuple[str, ...]:
@@ -132,7 +128,9 @@ def etcd(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         "--deferred-sync-prefix=/registry/leases/",
     ]
     # Ready once it is a voting member: a learner does not serve apiservers.
-    return ComponentProcess("etcd", module_command("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz"))
+    return ComponentProcess(
+        "etcd", supervised_python_command("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz")
+    )
 
 
 def apiserver(settings: ClusterSettings, layout: Layout) -> ComponentProcess:

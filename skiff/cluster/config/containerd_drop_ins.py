@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from component_base import subprocesses
 from component_base.processes import read_text_or_empty
 from cri_shim.entry import CRI_PLUGIN
 from skiff.cluster.config.settings import Layout, SettingsError
@@ -60,7 +61,9 @@ def check(text: str, layout: Layout) -> None:
         file.flush()
         command = ["containerd", "--config", file.name, "config", "dump"]
         try:
-            result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=CHECK_TIMEOUT_SECONDS)
+            result = subprocesses.run(
+                command, capture_output=True, text=True, check=False, timeout=CHECK_TIMEOUT_SECONDS
+            )
         except subprocess.TimeoutExpired as error:
             raise SettingsError(f"cannot check the files in {layout.containerd_drop_ins}: {error}") from error
     if result.returncode:

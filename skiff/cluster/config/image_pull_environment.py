@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from component_base.pki import write_private
+from component_base.durability import write_private
 from skiff.cluster.config.settings import Layout, SettingsError
 
 PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")

@@ -11,7 +11,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from component_base.pki import write_file
+from component_base.durability import write_file
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout, SettingsError

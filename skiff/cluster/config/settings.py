@@ -17,6 +17,7 @@ from typing import Literal
 import msgspec
 
 from apimachinery.names import dns1123_subdomain
+from component_base.durability import write_file
 from component_base.hosts import join_host_port
 from kinds.networking.service_ranges import Network
 from kubeclient.contracts import addons, ingress_settings
@@ -548,6 +549,5 @@ def require(layout: Layout) -> ClusterSettings:
 
 
 def save(path: Path, settings: ClusterSettings) -> None:
-    from component_base.pki import write_file  # late: most commands only read
 
     write_file(path, msgspec.json.format(msgspec.json.encode(settings), indent=2) + b"\n", 0o644)

@@ -14,6 +14,7 @@ from typing import Any
 
 import yaml
 
+from component_base.durability import atomic_write, make_directories
 from kubeclient.kubeconfig import KubeConfigError
 
 CONTEXT = "skiff"
@@ -124,18 +125,17 @@ def read(path: Path) -> dict[str, Any] | None:
 
 
 def write(path: Path, content: dict[str, Any]) -> None:
-    """Writes atomically with mode 0600: the file has keys, perhaps of other clusters. It gets its directory's owner."""
+    """Writes durably with mode 0600: the file has keys, perhaps of other clusters. It gets its directory's owner."""
     from apimachinery.schema.yaml_body import Dumper  # slow to import, and most commands only read
 
     path = path.resolve()  # preserve a symlink
     nearest_existing = next(candidate for candidate in (path, *path.parents) if candidate.exists())
-    owner = nearest_existing.stat()
-    path.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
-    temporary = path.with_name(path.name + ".skiff-part")
-    temporary.unlink(missing_ok=True)  # it may be a link to somewhere else, in a directory where others write
-    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-        yaml.dump(content, file, Dumper, sort_keys=False)
-    if os.geteuid() == 0:  # only root can chown; under sudo the file belongs to the calling user
-        for created in (temporary, *(directory for directory in path.parents if nearest_existing in directory.parents)):
-            os.chown(created, owner.st_uid, owner.st_gid, follow_symlinks=False)
-    temporary.replace(path)
+    existing = nearest_existing.stat()
+    make_directories(path.parent, 0o750)
+    # Only root can chown; under sudo the file belongs to the calling user.
+    owner = (existing.st_uid, existing.st_gid) if os.geteuid() == 0 else None
+    for directory in path.parents:
+        if owner and nearest_existing in directory.parents:
+            os.chown(directory, *owner, follow_symlinks=False)
+    with atomic_write(path, 0o600, owner=owner) as file:
+        yaml.dump(content, file, Dumper, sort_keys=False, encoding="utf-8")

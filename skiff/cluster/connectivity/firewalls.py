@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from component_base import subprocesses
 from kubeclient.contracts.packet_marks import FORWARD_MARK, forward_matches
 from skiff.cluster.host.network import TABLES
 
@@ -188,7 +189,7 @@ def _output(*command: str) -> str | None:
     """Returns a command's untranslated output, or None if it fails or is not installed."""
     environment = os.environ | {"LC_ALL": "C"}
     try:
-        result = subprocess.run(command, capture_output=True, check=True, env=environment, timeout=COMMAND_SECONDS)
+        result = subprocesses.run(command, capture_output=True, check=True, env=environment, timeout=COMMAND_SECONDS)
     except (OSError, subprocess.SubprocessError):
         return None
     return result.stdout.decode(errors="replace")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from component_base.pki import write_file
+from component_base.durability import write_file
 from skiff.cluster.config.settings import Layout, SettingsError
 
 #: Kinds of resources that skiff creates.

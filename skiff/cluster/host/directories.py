@@ -4,7 +4,7 @@ import contextlib
 import shutil
 from pathlib import Path
 
-from component_base.pki import write_file
+from component_base.durability import write_file
 from cri_shim.entry import containerd_config
 from cri_shim.images.registry_hosts import RegistryHosts
 from kubeclient.contracts.addons import CNI

@@ -10,10 +10,10 @@ another host. So the address gets scope `host`, for which `arp_ignore` = 3 suppr
 
 import json
 import logging
-import subprocess
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
+from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.hosts import default_route_ip, is_local_ip
 from skiff.cluster.config.settings import SettingsError
@@ -102,13 +102,13 @@ def _list_addresses() -> set[tuple[str, str]]:
 
     Runs `ip`, since importing pyroute2 would increase the supervisor's memory use.
     """
-    result = subprocess.run(["ip", "-json", "-4", "address"], capture_output=True, check=False)
+    result = subprocesses.run(["ip", "-json", "-4", "address"], capture_output=True, check=False)
     links = json.loads(result.stdout or "[]")
     return {(entry["local"], entry.get("label", "")) for link in links for entry in link.get("addr_info", ())}
 
 
 def _run_ip_address(verb: str, address: str, *extra_args: str) -> None:
     command = ["ip", "address", verb, f"{address}/32", "dev", "lo", *extra_args]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    result = subprocesses.run(command, capture_output=True, text=True, check=False)
     if result.returncode and verb == "add":
         raise OSError(result.stderr.strip())

@@ -2,18 +2,18 @@
 
 import json
 import socket
-import subprocess
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import Any
 from urllib.parse import urlsplit
 
+from component_base import subprocesses
 from component_base.hosts import source_ip_for
 
 
 def query(*arguments: str) -> list[dict[str, Any]]:
     """Returns the entries that `ip -json ARGUMENTS` prints; none if it fails, as it does for a disabled IP family."""
     try:
-        result = subprocess.run(["ip", "-json", *arguments], capture_output=True, check=False)
+        result = subprocesses.run(["ip", "-json", *arguments], capture_output=True, check=False)
         return list(json.loads(result.stdout))
     except (FileNotFoundError, ValueError):
         return []

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from component_base import mount_table
+from component_base import mount_table, subprocesses
 from cri_shim.entry import shared_netns_prefix
 from skiff.cluster.config import settings, standard_paths
 from skiff.cluster.config.settings import Layout, SettingsError
@@ -88,4 +88,4 @@ def _detach(point: str) -> None:
 
 def _run(*command: str) -> None:
     with suppress(subprocess.TimeoutExpired):
-        subprocess.run(command, check=False, capture_output=True, timeout=TIMEOUT_SECONDS)
+        subprocesses.run(command, check=False, capture_output=True, timeout=TIMEOUT_SECONDS)

@@ -5,8 +5,8 @@ All nodes use the same names for them, so only the host record tells whether the
 
 import shlex
 import socket
-import subprocess
 
+from component_base import subprocesses
 from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kubeclient.contracts.pod_network import NFT_TABLE, VXLAN_DEVICE
@@ -105,6 +105,6 @@ def _rules(binary: str, table: str, chain: str) -> list[list[str]]:
 def _run(*command: str) -> str:
     """Returns the output; "" if the command fails or is not installed, in which case there is nothing to remove."""
     try:
-        return subprocess.run(command, check=False, capture_output=True, text=True).stdout
+        return subprocesses.run(command, check=False, capture_output=True, text=True).stdout
     except FileNotFoundError:
         return ""

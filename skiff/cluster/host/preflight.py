@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from component_base import subprocesses
 from component_base.hosts import default_route_ip
 from kubelet.entry import BRIDGE
 from skiff.cluster.config.component_processes import CNI_DIRECTORIES
@@ -128,7 +129,7 @@ def executable_command() -> str:
     """Returns the command that runs skiff from any directory."""
     name = sys.argv[0]
     if name.endswith("__main__.py"):
-        return f"{sys.executable} -m skiff"
+        return " ".join(subprocesses.python_command("skiff"))
     return os.path.abspath(name) if os.sep in name else name
 
 

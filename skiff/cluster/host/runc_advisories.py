@@ -7,6 +7,8 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
+from component_base import subprocesses
+
 #: The first fixed release of each branch, oldest first. Older branches have no fix; newer ones are not affected.
 FIXED_IN = {
     "CVE-2024-21626": ("1.1.12",),
@@ -50,7 +52,7 @@ def inspect(executable: str) -> tuple[bool, str]:
         with suppress(OSError, EOFError):
             changelog = gzip.decompress(PACKAGE_CHANGELOG.read_bytes()).decode(errors="replace")
     try:
-        output = subprocess.run([executable, "--version"], capture_output=True, text=True, timeout=30, check=True)
+        output = subprocesses.run([executable, "--version"], capture_output=True, text=True, timeout=30, check=True)
         version = output.stdout.partition("\n")[0].removeprefix("runc version ")
         escapes = known_escapes(version, changelog)
     except (OSError, ValueError, subprocess.SubprocessError) as error:

@@ -5,11 +5,10 @@ Hosts with systemd share all their mounts already; others, and containers, often
 """
 
 import logging
-import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from component_base import mount_table
+from component_base import mount_table, subprocesses
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.host import created_resources
 
@@ -34,7 +33,7 @@ def make_shared(layout: Layout) -> None:
     for command in mount_commands(directory, mount_table.read()):
         with suppress(OSError):  # the node must also start with a full disk
             created_resources.add(layout, created_resources.MOUNT, str(directory))
-        result = subprocess.run(command, check=False, capture_output=True, text=True)
+        result = subprocesses.run(command, check=False, capture_output=True, text=True)
         if result.returncode != 0:
             log.warning("pods with storage drivers will not start: %s: %s", " ".join(command), result.stderr.strip())
             return

@@ -5,14 +5,13 @@ No data are kept in these places. A link is ours if it leads to this node, and a
 
 import hashlib
 import os
-import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from component_base import mount_table
-from component_base.pki import write_file
+from component_base import mount_table, subprocesses
+from component_base.durability import final_name, rename, write_file
 from kubeclient.contracts.addons import CNI
 from skiff.cluster.config import component_processes, standard_paths
 from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
@@ -116,7 +115,7 @@ def foreign_kubelet_entries(layout: Layout) -> list[Path]:
     """Returns what the user or another kubelet has written through the link /var/lib/kubelet."""
     root = layout.linked_kubelet_root.resolve()
     is_taken = standard_paths.has_other_kubelet(root)
-    return [entry for entry in root.glob("*") if is_taken or entry.name.removesuffix(".part") not in KUBELET_ENTRIES]
+    return [entry for entry in root.glob("*") if is_taken or final_name(entry.name) not in KUBELET_ENTRIES]
 
 
 def keep_foreign_kubelet_entries(layout: Layout, report: Callable[[str], None]) -> None:
@@ -146,8 +145,8 @@ def _create_kubelet_root(layout: Layout) -> None:
     staging.chmod(0o755)
     for entry in entries:
         with suppress(FileNotFoundError):
-            entry.rename(staging / entry.name)
-    staging.rename(layout.linked_kubelet_root)
+            rename(entry, staging / entry.name)
+    rename(staging, layout.linked_kubelet_root)
 
 
 def _link(layout: Layout, link: Path, target: Path) -> None:
@@ -204,5 +203,5 @@ def _share_netns_directory() -> None:
     os.makedirs(directory, exist_ok=True)
     if mount_table.find_mount(directory, mount_table.read())[0] != directory:
         command = ["mount", "--rbind", "--make-rshared", directory, directory]
-        if (result := subprocess.run(command, check=False, capture_output=True, text=True)).returncode:
+        if (result := subprocesses.run(command, check=False, capture_output=True, text=True)).returncode:
             raise OSError(result.stderr.strip())

@@ -9,7 +9,7 @@ import os
 from pathlib import Path
 
 from component_base import mount_table
-from component_base.pki import write_file
+from component_base.durability import write_file
 from component_base.processes import read_text_or_empty
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError

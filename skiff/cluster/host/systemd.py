@@ -7,12 +7,12 @@ down` ask systemd to start and stop it; so there is one supervisor, and systemd 
 import os
 import re
 import socket
-import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
 
-from component_base.pki import write_file
+from component_base import subprocesses
+from component_base.durability import write_file
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import created_resources, storage_checks
 
@@ -120,7 +120,7 @@ def _state(layout: Layout) -> str:
 
 
 def _query(*args: str) -> str:
-    return subprocess.run(["systemctl", *args], capture_output=True, text=True, check=False).stdout.strip()
+    return subprocesses.run(["systemctl", *args], capture_output=True, text=True, check=False).stdout.strip()
 
 
 def start(*, wait: bool) -> None:
@@ -136,7 +136,7 @@ def stop() -> None:
 
 def _systemctl(*args: str, check: bool = True) -> None:
     try:
-        result = subprocess.run(["systemctl", *args], capture_output=True, text=True, check=False)
+        result = subprocesses.run(["systemctl", *args], capture_output=True, text=True, check=False)
     except OSError as error:
         raise SettingsError(f"systemctl cannot be run ({error.strerror}); starting at boot needs systemd") from error
     if result.returncode and check:

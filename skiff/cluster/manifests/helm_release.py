@@ -6,6 +6,7 @@ import gzip
 import io
 import os
 import shutil
+import signal
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -18,6 +19,7 @@ import msgspec
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
+from component_base.async_subprocesses import start_subprocess
 from component_base.durations import parse_duration
 from kubeclient.discovery import discover_resources
 from kubeclient.rest import MERGE_PATCH, RestClient
@@ -223,9 +225,10 @@ class Helm:
     ) -> str:
         homes = {f"HELM_{name}_HOME": f"{directory}/{name.lower()}" for name in ("CACHE", "CONFIG", "DATA")}
         # Helm must not outlive the holder of the Lease, since the next holder unlocks its revision.
-        command = ["setpriv", "--pdeathsig=KILL", self.binary(), *arguments]
-        child = await asyncio.create_subprocess_exec(
-            *command,
+        command = [self.binary(), *arguments]
+        child = await start_subprocess(
+            command,
+            parent_death_signal=signal.SIGKILL,
             stdin=PIPE,
             stdout=PIPE,
             stderr=PIPE,

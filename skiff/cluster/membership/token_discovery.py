@@ -24,8 +24,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.durability import write_private
 from component_base.hosts import join_host_port
-from component_base.pki import spki_hash, write_private
+from component_base.pki import spki_hash
 from kubeclient.contracts import addons
 from kubeclient.contracts.bootstrap_tokens import TOKEN_PATTERN
 from kubeclient.contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature

@@ -4,8 +4,8 @@ The apiserver runs on a disposable copy of the new datastore, so a failed compar
 free loopback ports with client certificates, since the source may still be running on this host.
 """
 
+import signal
 import socket
-import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -18,12 +18,12 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.tasks import for_each_concurrently
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.backup import datastore
-from skiff.cluster.backup.file_move_journal import DIES_WITH_PARENT
 from skiff.cluster.config import component_processes
 from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
 from skiff.cluster.migration.objects import ImportPlan, SourceObject, lookup
@@ -71,7 +71,7 @@ def _free_ports() -> ComponentPorts:
         return ComponentPorts(**ports)
 
 
-def _start(node: ClusterSettings, staged: Layout, stack: ExitStack) -> dict[Path, subprocess.Popen[bytes]]:
+def _start(node: ClusterSettings, staged: Layout, stack: ExitStack) -> dict[Path, subprocesses.Process]:
     """Starts etcd and the apiserver with the flags of a pending import. Returns the processes by log file."""
     etcd_url = node.url(node.ports.etcd_client)
     overrides = {
@@ -91,13 +91,13 @@ def _start(node: ClusterSettings, staged: Layout, stack: ExitStack) -> dict[Path
         argv += [f"{flag}={value}" for flag, value in flags.items() if value]
         log = staged.log_path(component.name)
         with log.open("wb") as output:
-            processes[log] = subprocess.Popen([*DIES_WITH_PARENT, *argv], stdout=output, stderr=output, cwd="/")
+            processes[log] = subprocesses.start(argv, parent_death_signal=signal.SIGTERM, stdout=output, stderr=output)
         stack.callback(processes[log].wait)
         stack.callback(processes[log].kill)
     return processes
 
 
-async def _wait_until_ready(client: RestClient, processes: dict[Path, subprocess.Popen[bytes]], clock: Clock) -> None:
+async def _wait_until_ready(client: RestClient, processes: dict[Path, subprocesses.Process], clock: Clock) -> None:
     deadline = clock.monotonic() + START_TIMEOUT_SECONDS
     while clock.monotonic() < deadline and all(process.poll() is None for process in processes.values()):
         with suppress(StatusError, httpx.TransportError):

@@ -16,7 +16,7 @@ import msgspec
 
 from apiserver.encryption.offline import OfflineCodec
 from component_base.clock import SystemClock
-from component_base.pki import write_private
+from component_base.durability import write_private
 from etcd_raft.entry import write_snapshot
 from skiff.cluster import workflow
 from skiff.cluster.backup import datastore, file_move_journal, inventory, restore, volume_data

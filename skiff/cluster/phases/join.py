@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 
 from component_base.clock import Clock
-from component_base.durability import sync_directory
-from component_base.pki import spki_hash, write_private
+from component_base.durability import rename, write_private
+from component_base.pki import spki_hash
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
@@ -322,8 +322,8 @@ def _move_old_data_aside(context: JoinContext) -> None:
     member = context.layout.etcd / "member"
     if member.exists():
         candidates = (member.with_name(f"member.replaced-{number}") for number in count(1))
-        moved_to = member.rename(next(path for path in candidates if not os.path.lexists(path)))
-        sync_directory(context.layout.etcd)
+        moved_to = next(path for path in candidates if not os.path.lexists(path))
+        rename(member, moved_to)
         context.report(f"the old member's data are in {moved_to}; delete them when you no longer need them")
 
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from component_base.clock import Clock
-from component_base.pki import write_private
+from component_base.durability import write_private
 from kubeclient.certificate_request import CertificateRequestError
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import SuppressRequestErrors, failures

@@ -5,7 +5,7 @@ import msgspec
 from apimachinery import timestamps
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
-from component_base.pki import write_file, write_private
+from component_base.durability import write_file, write_private
 from kubeclient.contracts.bootstrap_tokens import PREFIX, BootstrapToken
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from component_base.clock import Clock, SystemClock
+from component_base.durability import write_private
 from component_base.hosts import is_local_ip
-from component_base.pki import write_private
 from component_base.processes import terminate_pid
 from skiff.cluster import workflow
 from skiff.cluster.config import image_pull_environment, node_state, profiles, settings

@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from apimachinery import timestamps
 from component_base.clock import Clock
+from component_base.durability import write_file, write_private
 from component_base.pki import (
     LEAF_DAYS,
     CertificateAuthority,
@@ -27,8 +28,6 @@ from component_base.pki import (
     generate_signing_key_pair,
     organizations,
     uri_names,
-    write_file,
-    write_private,
 )
 from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, is_certificate_generation_group
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig

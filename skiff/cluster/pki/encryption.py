@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
-from component_base.pki import write_private
+from component_base.durability import write_private
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError, load
 
 #: Below `pki`.

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.pki import CA_DAYS, CertificateUsage, days_until_expiry, write_file
+from component_base.durability import write_file
+from component_base.pki import CA_DAYS, CertificateUsage, days_until_expiry
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
 from skiff.cluster.pki.certificates import PlannedCertificate, ensure_ca, ensure_pair, is_issued_by
 

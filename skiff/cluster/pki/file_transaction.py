@@ -11,8 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from component_base.durability import sync_directory
-from component_base.pki import write_file, write_private
+from component_base.durability import sync_directory, write_file, write_private
 from skiff.cluster.config.settings import Layout
 
 #: New contents by path; all paths are below the state directory.

@@ -14,7 +14,7 @@ import msgspec
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.pki import write_private
+from component_base.durability import write_private
 from kubeclient.contracts.revocations import CERTIFICATE_PREFIX, NAME, Revocation, RevocationList
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig

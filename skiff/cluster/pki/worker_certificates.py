@@ -12,7 +12,8 @@ import httpx
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.pki import KeyPair, write_file, write_private
+from component_base.durability import write_file, write_private
+from component_base.pki import KeyPair
 from kubeclient import certificate_files
 from kubeclient.certificate_request import (
     CertificateRequestError,

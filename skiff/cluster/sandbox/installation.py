@@ -11,6 +11,7 @@ from importlib.util import cache_from_source
 from pathlib import Path
 
 from component_base import compiled
+from component_base.durability import atomic_write
 from skiff.cluster.sandbox.rootfs import SYSTEM_TREES, RootFilesystem, host_path, is_public
 
 #: The packages below all components; see the layers in pyproject.toml.
@@ -104,13 +105,12 @@ def _update_copy(source: Path, copy: Path) -> None:
             with suppress(FileNotFoundError):
                 _update_copy(source / name, copy / name)
         return
-    staged = copy.with_name(f"{copy.name}.part")
-    staged.unlink(missing_ok=True)
-    shutil.copyfile(source, staged, follow_symlinks=False)
-    if not staged.is_symlink():
-        staged.chmod(0o755)
-    os.utime(staged, ns=(original.st_atime_ns, original.st_mtime_ns), follow_symlinks=False)
-    staged.replace(copy)
+    if source.is_symlink():
+        copy.symlink_to(source.readlink())
+    else:
+        with source.open("rb") as content, atomic_write(copy, 0o755, durable=False) as file:
+            shutil.copyfileobj(content, file)
+    os.utime(copy, ns=(original.st_atime_ns, original.st_mtime_ns), follow_symlinks=False)
 
 
 def _remove(path: Path) -> None:

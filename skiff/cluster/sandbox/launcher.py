@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from typing import TypedDict
 
-from component_base import privileges, unix_listeners
+from component_base import privileges, subprocesses, unix_listeners
 from skiff.cluster.sandbox import installation, ownership
 from skiff.cluster.sandbox.rootfs import TEMPORARY, RootFilesystem
 
@@ -63,7 +63,7 @@ def main() -> None:
     spec, *command = sys.argv[1:]
     try:
         enter(json.loads(Path(spec).read_bytes()), package=command[2])
-        os.execv(command[0], command)
+        subprocesses.replace_process(command)
     except OSError as error:
         sys.exit(f"sandbox: cannot start as an unprivileged user: {error}; see Troubleshooting in docs/hardening.md")
 

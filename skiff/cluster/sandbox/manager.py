@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from apiserver.entry import BROKER_VARIABLE
+from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.linux import watch_directories
 from component_base.tasks import spawn, wait_at_most
@@ -104,7 +105,7 @@ class Sandbox:
         )
         file = self._root.with_suffix(".json")
         file.write_text(json.dumps(spec))
-        return (sys.executable, "-m", LAUNCHER, str(file), *self._argv)
+        return subprocesses.supervised_python_command(LAUNCHER, str(file), *self._argv)
 
     def close(self) -> None:
         for task in self._brokers.values():

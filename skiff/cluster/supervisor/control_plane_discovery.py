@@ -22,7 +22,7 @@ from typing import cast
 from urllib.parse import urlsplit
 
 from component_base.clock import Clock
-from component_base.pki import write_file
+from component_base.durability import write_file
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config.settings import ClusterSettings, Layout

@@ -2,11 +2,12 @@
 
 import asyncio
 import logging
-import sys
 from contextlib import suppress
 
 import msgspec
 
+from component_base import subprocesses
+from component_base.async_subprocesses import start_subprocess
 from component_base.clock import Clock
 from kubeclient.contracts import revocations
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -39,9 +40,9 @@ async def run(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
 
 async def _sync(layout: Layout) -> bool:
     """Returns whether the command succeeded. Its output goes to the supervisor's log."""
-    command = (sys.executable, "-m", "skiff", "certs", "sync", f"--state-dir={layout.state}")
+    command = subprocesses.supervised_python_command("skiff", "certs", "sync", f"--state-dir={layout.state}")
     try:
-        child = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.DEVNULL)
+        child = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL)
     except OSError as error:  # too little memory or too many processes
         log.warning("`skiff certs sync` could not run: %s", error)
         return False

@@ -20,7 +20,8 @@ from subprocess import DEVNULL
 
 import msgspec
 
-from component_base import logs, privileges
+from component_base import logs, privileges, subprocesses
+from component_base.async_subprocesses import start_subprocess
 from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagSet
 from component_base.processes import describe_exit, terminate_pid, wait_for_pid
@@ -235,8 +236,8 @@ class Supervisor:
         if process.name in image_pull_environment.COMPONENTS:
             environment = image_pull_environment.apply(image_pull_environment.load(self._layout), environment)
         with path.open("ab") as output:
-            child = await asyncio.create_subprocess_exec(
-                *command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment, cwd="/"
+            child = await start_subprocess(
+                command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment
             )
         self._children[process.name] = child
         self._by_name[process.name].uid = uid
@@ -337,7 +338,7 @@ def exec_next_supervisor(layout: Layout) -> None:
         command = launch.supervisor_command(layout)
     handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a second SIGHUP would kill the new one early
     try:
-        os.execv(command[0], command)
+        subprocesses.replace_process(command)
     except OSError as error:
         signal.signal(signal.SIGHUP, handler)
         log.error("cannot exec the new supervisor %s (%s); keeping the current one", command[0], error.strerror)

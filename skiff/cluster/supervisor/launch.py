@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import sys
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import suppress
@@ -13,6 +12,7 @@ from pathlib import Path
 from subprocess import DEVNULL
 from typing import NoReturn
 
+from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.logs import escape_control_chars
 from component_base.processes import child_pids, terminate_pid
@@ -36,7 +36,7 @@ LOG_TAIL_BYTES, MAX_ERROR_LENGTH = 65536, 300
 
 
 def supervisor_command(layout: Layout) -> list[str]:
-    return [sys.executable, "-m", "skiff.cluster.supervisor", f"--state-dir={layout.state}"]
+    return list(subprocesses.supervised_python_command("skiff.cluster.supervisor", f"--state-dir={layout.state}"))
 
 
 def supervisor_pid(layout: Layout) -> int:
@@ -74,8 +74,7 @@ def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
             asyncio.run(clock.sleep(POLL_SECONDS))
     command = [*supervisor_command(layout), FINISH_FLAG]
     sys.stdout.flush()
-    os.chdir("/")
-    os.execv(command[0], command)
+    subprocesses.replace_process(command)
 
 
 def start_detached(layout: Layout, command: Sequence[str], name: str = "supervisor") -> int:
@@ -85,8 +84,8 @@ def start_detached(layout: Layout, command: Sequence[str], name: str = "supervis
     # everything at each start.
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     with log.open("ab") as output:
-        return subprocess.Popen(
-            command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, cwd="/", env=environment
+        return subprocesses.start(
+            command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment
         ).pid
 
 

@@ -6,11 +6,12 @@ Commands run as subprocesses, so that their modules do not stay in the superviso
 
 import asyncio
 import logging
-import sys
 from collections.abc import Callable, Coroutine
 from functools import partial
 from ipaddress import ip_address
 
+from component_base import subprocesses
+from component_base.async_subprocesses import start_subprocess
 from component_base.clock import Clock
 from component_base.privileges import set_oom_score_adj
 from component_base.tasks import restart_on_failure, wait_for_clock_jump, wait_for_first
@@ -157,9 +158,9 @@ async def _repeat_backup(
 
 async def _run_skiff(layout: Layout, *args: str) -> bool:
     """Runs a skiff command and returns whether it succeeded. Its output goes to the supervisor's log."""
-    command = (sys.executable, "-m", "skiff", *args, f"--state-dir={layout.state}")
+    command = subprocesses.supervised_python_command("skiff", *args, f"--state-dir={layout.state}")
     try:
-        child = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.DEVNULL)
+        child = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL)
         set_oom_score_adj(child.pid, 0)  # a backup must not inherit the supervisor's protection
         code = await child.wait()
     except OSError as error:  # too little memory or too many processes

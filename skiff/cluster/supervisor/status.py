@@ -8,6 +8,7 @@ from typing import Literal
 
 import msgspec
 
+from component_base.durability import atomic_write
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
 from skiff.cluster.sandbox import LAUNCHER
 
@@ -57,10 +58,9 @@ def processes(path: Path) -> list[ProcessStatus]:
 
 
 def write_json(path: Path, content: object) -> None:
-    """Writes `content` as JSON, atomically."""
-    temporary = path.with_suffix(".part")
-    temporary.write_bytes(msgspec.json.encode(content))
-    temporary.replace(path)
+    """Writes `content` as JSON, atomically. Only for the run directory, since a power loss may empty the file."""
+    with atomic_write(path, 0o644, durable=False) as file:
+        file.write(msgspec.json.encode(content))
 
 
 def is_running(pid: int, argv: list[str], any_executable: bool = False) -> bool:

@@ -6,7 +6,6 @@ import os
 import platform
 import re
 import socket
-import subprocess
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,6 +16,7 @@ from urllib.parse import unquote
 
 import msgspec
 
+from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.processes import read_text_or_empty
 from kubeclient.kubeconfig import KubeConfig
@@ -194,7 +194,7 @@ def _journal(layout: Layout, timeout: float) -> Iterator[Part]:
 
 
 def _command(path: str, command: tuple[str, ...], timeout: float) -> Iterator[Part]:
-    output = subprocess.run(command, capture_output=True, timeout=timeout, check=True).stdout
+    output = subprocesses.run(command, capture_output=True, timeout=timeout, check=True).stdout
     yield Part(path, output[:MAX_TEXT_BYTES].rpartition(b"\n")[0].decode(errors="replace") + "\n")
     if len(output) > MAX_TEXT_BYTES:
         raise OverflowError(f"only the first {MAX_TEXT_BYTES} bytes were kept")

@@ -4,7 +4,6 @@ import contextlib
 import difflib
 import os
 import shlex
-import subprocess
 from collections.abc import Sequence
 from functools import reduce
 from pathlib import Path
@@ -16,6 +15,7 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.patch import merge_patch
+from component_base import subprocesses
 from kubeclient.discovery import Resource
 from kubeclient.rest import APPLY_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
@@ -338,7 +338,7 @@ def _run_external_diff(diff_tool: str, pairs: list[tuple[str, str, str]]) -> int
         for name, old, new in pairs:
             Path(live, name).write_text(old)
             Path(merged, name).write_text(new)
-        return subprocess.run([*shlex.split(diff_tool), live, merged], check=False).returncode
+        return subprocesses.run([*shlex.split(diff_tool), live, merged], for_user=True).returncode
 
 
 def _render_for_diff(obj: Obj, other: Obj, side: str) -> str:

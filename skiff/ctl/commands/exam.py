@@ -20,7 +20,8 @@ import httpx
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from component_base.pki import write_file
+from component_base import subprocesses
+from component_base.durability import write_file
 from component_base.rng import system_rng
 from component_base.tasks import spawn
 from kubeclient.discovery import Resource
@@ -132,7 +133,9 @@ def _start_log(session: Session) -> None:
         argv = learn_argv(session, "exam", "keep-log")
         pipe = subprocess.PIPE
         # The child inherits the file, and so holds the lock until it exits.
-        process = subprocess.Popen(argv, stdin=log, stdout=pipe, stderr=subprocess.STDOUT, start_new_session=True)
+        process = subprocesses.start(
+            argv, stdin=log, stdout=pipe, stderr=subprocess.STDOUT, start_new_session=True, for_user=True
+        )
     if process.stdout and (message := process.stdout.readline().decode().strip()) != READY:
         raise CommandError(f"cannot start the exam log: {message}")
 

@@ -14,7 +14,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from component_base.pki import write_file
+from component_base import subprocesses
+from component_base.durability import write_file
 from skiff.cluster.config.user_kubeconfig import CONTEXT
 from skiff.ctl.command_line import CommandEntry
 from skiff.ctl.commands.config import edit_kubeconfig
@@ -59,7 +60,7 @@ def learn_argv(session: Session, *args: str) -> list[str]:
     """
     name = Learner(session).kubeconfig["current-context"]
     config = [f"--kubeconfig={session.flags.kubeconfig}"] if session.flags.kubeconfig else []
-    return [sys.executable, "-P", "-m", "skiff.ctl", "learn", *args, f"--context={name}", *config]
+    return list(subprocesses.python_command("skiff.ctl", "learn", *args, f"--context={name}", *config))
 
 
 class Learner:

@@ -23,6 +23,8 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
 from apiserver.dashboard import app as dashboard
+from component_base import subprocesses
+from component_base.async_subprocesses import start_subprocess
 from component_base.portability import terminal_command
 from component_base.tasks import wait_for_first
 from kubeclient.websocket import RESIZE, STDIN, STDOUT, decode_channel_message, encode_channel_message
@@ -84,8 +86,8 @@ async def _serve_lessons(session: Session, browser: WebSocket) -> None:
     async for message in browser.iter_text():
         outcome = {"said": "", "failed": False}
         if args := message.split():
-            run = partial(subprocess.run, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-            result = await asyncio.to_thread(run, learn_argv(session, *args), text=True)
+            run = partial(subprocesses.run, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+            result = await asyncio.to_thread(run, learn_argv(session, *args), text=True, for_user=True)
             outcome = {"said": result.stdout, "failed": result.returncode != 0}
         await browser.send_json({**_page_state(session), **outcome})
 
@@ -113,7 +115,7 @@ async def _serve_shell(browser: WebSocket) -> None:
     path = os.pathsep.join((os.environ["PATH"], str(Path(sys.executable).parent)))
     env = {**os.environ, "PATH": path, "TERM": "xterm-256color"}
     command = terminal_command(os.environ.get("SHELL", "sh"))
-    shell = await asyncio.create_subprocess_exec(*command, stdin=pty_slave, stdout=pty_slave, stderr=pty_slave, env=env)
+    shell = await start_subprocess(command, stdin=pty_slave, stdout=pty_slave, stderr=pty_slave, env=env, for_user=True)
     os.close(pty_slave)
 
     loop = asyncio.get_running_loop()

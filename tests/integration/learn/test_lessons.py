@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.pki import write_file
+from component_base.durability import write_file
 from skiff.ctl.__main__ import run
 from skiff.ctl.commands import learn
 from skiff.learn import exam

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
+from component_base.durability import write_private
 from component_base.pki import (
     CertificateAuthority,
     CertificateUsage,
@@ -17,7 +18,6 @@ from component_base.pki import (
     generate_signing_key_pair,
     spki_hash,
     subject_name,
-    write_private,
 )
 from tests.manual_clock import ManualClock
 

@@ -1,59 +1,52 @@
-"""Programs that run to their end, whatever they do with their streams."""
+"""Subprocesses take no code from the directory in which skiff was run."""
 
-from __future__ import annotations
-
-import asyncio
 import os
-import time
-from collections.abc import Callable, Coroutine
+import signal
+import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
-import uvloop
 
-from component_base.subprocesses import ProcessResult, run_subprocess
-
-
-@pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
-def test_input_output_errors_and_code(run: Callable[[Coroutine[Any, Any, ProcessResult]], ProcessResult]) -> None:
-    command = ["sh", "-c", 'cat; echo "$WHO" >&2; exit 3']
-    assert run(run_subprocess(command, b"a" * 200_000, environment={"WHO": "me"})) == ProcessResult(
-        3, b"a" * 200_000, b"me\n"
-    )
-    assert run(run_subprocess(["sh", "-c", "kill -9 $$"])).code == -9
+from component_base import subprocesses
+from component_base.async_subprocesses import run_subprocess, start_subprocess
 
 
-def test_subprocess_may_ignore_stdin() -> None:
-    assert uvloop.run(run_subprocess(["true"], b"a" * 200_000)) == ProcessResult(0, b"", b"")
+@pytest.fixture
+def marker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Returns the file that the current directory's `true` and `this.py` create if they run."""
+    (tmp_path / "this.py").write_text(f"open('{tmp_path}/ran', 'w')")
+    (tmp_path / "true").write_text(f"#!/bin/sh\n: > {tmp_path}/ran")
+    (tmp_path / "true").chmod(0o755)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", f".::{os.environ['PATH']}")
+    monkeypatch.setenv("PYTHONPATH", ":.")
+    return tmp_path / "ran"
 
 
-async def test_background_process_does_not_block() -> None:
-    ended = await run_subprocess(["sh", "-c", "sleep 3 & echo done"])
-    assert ended == ProcessResult(0, b"done\n", b"")
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("true",),
+        ("env", "true"),
+        ("env", *subprocesses.python_command("this")),
+        subprocesses.supervised_python_command("this"),
+    ],
+)
+async def test_nothing_in_the_current_directory_runs(marker: Path, command: tuple[str, ...]) -> None:
+    subprocesses.run(command, check=True)
+    subprocesses.run(command, check=True, cwd=subprocesses.CURRENT_DIRECTORY, parent_death_signal=signal.SIGTERM)
+    assert subprocesses.start(command, cwd=marker.parent, env=dict(os.environ)).wait() == 0
+    assert (await run_subprocess(command)).code == 0
+    assert await (await start_subprocess(command)).wait() == 0
+    assert marker.name not in os.listdir()
 
 
-async def test_missing_executable() -> None:
-    with pytest.raises(FileNotFoundError):
-        await run_subprocess(["/no/such/program"])
+def test_children_start_in_the_root_directory(marker: Path) -> None:
+    assert subprocesses.run(["pwd"], capture_output=True).stdout == b"/\n"
+    script = "from component_base.subprocesses import *; replace_process(['/bin/sh', '-c', 'pwd; echo $PYTHONPATH'])"
+    assert subprocesses.run([sys.executable, "-c", script], for_user=True, capture_output=True).stdout == b"/\n\n"
 
 
-async def test_process_is_killed_on_timeout_or_cancel(tmp_path: Path) -> None:
-    with pytest.raises(TimeoutError):
-        await run_subprocess(["sleep", "60"], timeout=0.1)
-    pid = tmp_path / "pid"
-    running = asyncio.ensure_future(
-        run_subprocess(["sh", "-c", f"echo $$ > {pid}.part; mv {pid}.part {pid}; sleep 60"])
-    )
-    number = await asyncio.to_thread(written, pid)
-    running.cancel()
-    with pytest.raises(asyncio.CancelledError):
-        await running
-    with pytest.raises(ProcessLookupError):
-        os.kill(number, 0)
-
-
-def written(file: Path) -> int:
-    while not file.exists():
-        time.sleep(0.01)
-    return int(file.read_text())
+def test_a_users_program_keeps_their_directory_and_search_path(marker: Path) -> None:
+    subprocesses.run(["true"], for_user=True, check=True)
+    assert marker.exists()

@@ -6,13 +6,13 @@ import pytest
 
 from component_base.rpc import RpcError
 from cri_shim.records import ContainerRecord, ContainerRecordFiles, SandboxRecord
+from tests.full_disk import no_space_for
 
 
 async def test_a_full_disk_leaves_no_half_file(tmp_path: Path) -> None:
     files, directory = ContainerRecordFiles(str(tmp_path)), tmp_path / "records"
     assert files.read() == []
-    (directory / "s.part").symlink_to("/dev/full")
-    with pytest.raises(RpcError, match="No space left on device"):
+    with no_space_for(directory / "s.sandbox"), pytest.raises(RpcError, match="No space left on device"):
         await files.save(SandboxRecord(id="s", config=b""))
     assert list(directory.iterdir()) == []
 

@@ -27,6 +27,7 @@ from kubelet.pod import Pod, Resources
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from skiff_pb.podresources import v1_pb2 as told
 from tests.device_plugin import DevicePlugin
+from tests.full_disk import no_space_for
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
 
@@ -208,12 +209,11 @@ async def test_reused_devices_stay_allocated(bench: DevicePluginHarness) -> None
 
 async def test_full_disk_does_not_stop_plugin(bench: DevicePluginHarness, caplog: pytest.LogCaptureFixture) -> None:
     await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
-    (bench.directory / f"{CHECKPOINT_FILE}.part").mkdir()
-    plugin = await bench.plugin("1")
-    await bench.until(lambda: "cannot write" in caplog.text)
-    await plugin.report({"1": "Healthy", "2": "Healthy"})
-    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
-    (bench.directory / f"{CHECKPOINT_FILE}.part").rmdir()
+    with no_space_for(bench.directory / CHECKPOINT_FILE):
+        plugin = await bench.plugin("1")
+        await bench.until(lambda: "cannot write" in caplog.text)
+        await plugin.report({"1": "Healthy", "2": "Healthy"})
+        await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
 
 
 async def test_checkpoint_writes_are_serialized_on_cancel(

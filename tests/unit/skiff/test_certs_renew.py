@@ -17,6 +17,7 @@ from skiff.cluster.config import settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.pki import certificates
 from skiff.cluster.supervisor import launch, status
+from tests.full_disk import no_space_for
 from tests.manual_clock import ManualClock
 
 #: Nothing listens there.
@@ -78,21 +79,20 @@ def test_services_start_again_also_if_the_renewal_was_interrupted(
 
 def test_kubeconfig_write_is_retried_without_renewal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Or else all services would start again each day."""
-    layout, context, in_the_way = Layout.of(tmp_path), tmp_path / "config", tmp_path / "config.skiff-part"
+    layout, context = Layout.of(tmp_path), tmp_path / "config"
     settings.save(layout.settings, WANTED)
     certificates.ensure(WANTED, layout, ManualClock(SystemClock().now() - 320 * 86_400))
     monkeypatch.setenv("KUBECONFIG", str(context))
     context.write_bytes(layout.admin_kubeconfig.read_bytes())
-    in_the_way.mkdir()  # this stops root, too
-    restart = Mock(return_value=[])
-    monkeypatch.setattr(launch, "restart_kubeconfig_users", restart)
-    each_day = ["certs", "renew", "--due", f"--state-dir={tmp_path}"]
-    days = [CliRunner().invoke(root, each_day) for _ in range(2)]
-    assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, False]
-    assert all(day.exit_code == 1 and str(context) in day.stderr for day in days)
-    in_the_way.rmdir()
+    with no_space_for(context):
+        restart = Mock(return_value=[])
+        monkeypatch.setattr(launch, "restart_kubeconfig_users", restart)
+        each_day = ["certs", "renew", "--due", f"--state-dir={tmp_path}"]
+        days = [CliRunner().invoke(root, each_day) for _ in range(2)]
+        assert ["scheduler.conf" in call.args[1] for call in restart.call_args_list] == [True, False]
+        assert all(day.exit_code == 1 and str(context) in day.stderr for day in days)
     assert CliRunner().invoke(root, each_day).exit_code == 0
     new, theirs = (user_kubeconfig.read(path) or {} for path in (layout.admin_kubeconfig, context))
     assert theirs["users"] == new["users"]
-    in_the_way.mkdir()
-    assert CliRunner().invoke(root, each_day).exit_code == 0, "a file that is up to date is left alone"
+    with no_space_for(context):
+        assert CliRunner().invoke(root, each_day).exit_code == 0, "a file that is up to date is left alone"

@@ -440,7 +440,7 @@ def test_kubeconfig_owner_matches_directory(tmp_path: Path) -> None:
     assert tmp_path.stat().st_uid == os.geteuid()
     other = tmp_path / "other"
     other.write_text("stays")
-    path.with_name("config.skiff-part").symlink_to(other)
+    path.with_name("config.part").symlink_to(other)
     user_kubeconfig.write(path, {"apiVersion": "v1"})
     assert (other.read_text(), other.stat().st_uid) == ("stays", os.geteuid()), "the user's folder led there"
 

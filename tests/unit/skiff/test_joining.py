@@ -20,7 +20,8 @@ import yaml
 from cryptography import x509
 
 from component_base.clock import SystemClock
-from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair, spki_hash, write_file, write_private
+from component_base.durability import write_file, write_private
+from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair, spki_hash
 from kubeclient import certificate_files
 from kubeclient.certificate_request import CertificateSubject
 from kubeclient.contracts.cluster_info import signature

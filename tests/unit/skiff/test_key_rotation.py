@@ -11,8 +11,9 @@ import pytest
 from msgspec.structs import replace
 
 from apiserver.encryption import configuration, providers
-from component_base import jwt, pki
+from component_base import jwt
 from component_base.clock import SystemClock
+from component_base.durability import write_file
 from skiff.cluster.config import user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.pki import ca_rotation, certificates, encryption, file_transaction, rotation_record, shared_keys
@@ -106,7 +107,7 @@ def test_a_crash_between_a_ca_certificate_and_its_key_is_repaired(
     def write(path: Path, content: bytes, mode: int) -> None:
         if path.name == "ca.key":
             raise KeyboardInterrupt
-        pki.write_file(path, content, mode)
+        write_file(path, content, mode)
 
     with monkeypatch.context() as patched:
         patched.setattr(file_transaction, "write_file", write)

@@ -18,7 +18,8 @@ import yaml
 from click.testing import CliRunner, Result
 
 from component_base.clock import SystemClock
-from component_base.pki import spki_hash, write_private
+from component_base.durability import write_private
+from component_base.pki import spki_hash
 from skiff.__main__ import root
 from skiff.cluster import workflow
 from skiff.cluster.backup import archive, datastore, file_move_journal, inventory, namespace_restore, volume_data

@@ -25,6 +25,7 @@ from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.phases import startup
 from skiff.cluster.supervisor import launch, log_rotation, status
 from skiff.cluster.supervisor.daemon import Supervisor, backoff_seconds, exec_next_supervisor
+from tests.full_disk import no_space_for
 from tests.quick_clock import QuickClock
 from tests.waiting import until
 
@@ -252,13 +253,11 @@ async def test_the_status_appears_when_the_disk_takes_files_again(
     layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("skiff.cluster.supervisor.daemon.PUBLISH_RETRY_SECONDS", 0.05)
-    obstacle = layout.status.with_suffix(".part")
-    obstacle.mkdir()
-    running = supervisor(layout, ComponentProcess("server", SLEEP, Probe()))
-    task = asyncio.ensure_future(running.run())
-    await until(lambda: running._by_name["server"].state == "ready")
-    assert not layout.status.exists()
-    obstacle.rmdir()
+    with no_space_for(layout.status):
+        running = supervisor(layout, ComponentProcess("server", SLEEP, Probe()))
+        task = asyncio.ensure_future(running.run())
+        await until(lambda: running._by_name["server"].state == "ready")
+        assert not layout.status.exists()
     await until(lambda: layout.status.exists() and state(layout, "server").state == "ready")
     running.stop()
     await task

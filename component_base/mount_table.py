@@ -49,6 +49,15 @@ def mount_points_under(path: str, mountinfo: str, include_self: bool = False) ->
     ]
 
 
+def options_under(path: str, mountinfo: str) -> list[tuple[str, set[str]]]:
+    """Returns the mount point and options of the newest mount at `path`, and of each mount that descends from it."""
+    mounts = list(_parse_mountinfo(mountinfo))
+    tree = [(point, fields) for point, fields in mounts if point == path][-1:]
+    for _, parent in tree:
+        tree += [(point, fields) for point, fields in mounts if fields[1] == parent[0] != fields[0]]
+    return [(point, set(fields[5].split(","))) for point, fields in tree]
+
+
 def self_bind_mount_points(mountinfo: str) -> list[str]:
     """Returns the mount points whose topmost mount is a bind mount of the directory onto itself."""
     topmost = {point: is_self_bind for point, _, is_self_bind in _classify_mounts(mountinfo)}

@@ -47,12 +47,12 @@ def private_file(content: bytes) -> Iterator[str]:
             yield file.name
 
 
-def exit_with_parent() -> None:
-    """Asks Linux to send SIGTERM when the parent process exits. Does nothing elsewhere."""
+def exit_with_parent(number: signal.Signals = signal.SIGTERM) -> None:
+    """Asks Linux to send a signal when the parent process exits. Does nothing elsewhere."""
     if IS_LINUX:
         import ctypes
 
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
 
 
 def terminal_command(*command: str) -> list[str]:

@@ -11,7 +11,7 @@ from component_base.mounting import check_libc_result
 
 _PR_SET_KEEPCAPS, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 8, 24, 38
 _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2
-_CAP_NET_BIND_SERVICE = 10
+_CAP_NET_BIND_SERVICE, _CAP_SYS_ADMIN = 10, 21
 _CAPABILITY_VERSION_3 = 0x20080522
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -37,6 +37,12 @@ def drop(uid: int, *, keep_net_bind_service: bool = False) -> None:
     if capability_mask:
         _prctl(_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, _CAP_NET_BIND_SERVICE)
     _prctl(_PR_SET_NO_NEW_PRIVS, 1)
+
+
+def can_mount() -> bool:
+    """Returns whether this process has CAP_SYS_ADMIN, which mounts and namespaces need."""
+    effective = Path("/proc/self/status").read_text().partition("\nCapEff:")[2].split()[0]
+    return bool(int(effective, 16) >> _CAP_SYS_ADMIN & 1)
 
 
 def _prctl(option: int, first: int, second: int = 0) -> None:

@@ -6,13 +6,14 @@ from urllib.parse import urlsplit
 
 import click
 
-from component_base import subprocesses
 from component_base.clock import SystemClock
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.host import created_resources, directories, node_file_removal, preflight, storage_checks, systemd
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.phases import teardown
+from skiff.cluster.sandbox import volume_access
+from skiff.cluster.sandbox.volume_access import Confinement
 from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, confirm_deletion
 
@@ -118,9 +119,11 @@ def _describe_node(node: settings.ClusterSettings | None, layout: Layout) -> str
 
 def _format_size(directory: Path) -> str:
     """Returns the disk usage as ` (12M)`, or "" if `du` is too slow."""
-    command = ["du", "-shx", str(directory)]
+    real = directory.resolve()
     try:
-        result = subprocesses.run(command, capture_output=True, text=True, check=False, timeout=5.0)
+        result = volume_access.run(
+            ["du", "-shx", str(real)], Confinement(sources=[real]), errors="replace", timeout=5.0
+        )
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return f" ({result.stdout.split()[0]})" if result.stdout else ""

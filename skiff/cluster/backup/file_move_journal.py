@@ -6,17 +6,17 @@ not start while a journal exists, and the command that wrote it completes it.
 
 import errno
 import os
-import signal
 from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
-from component_base import subprocesses
 from component_base.durability import make_directories, rename, sync_directory, sync_filesystem, write_private
 from component_base.safe_paths import remove_tree
 from skiff.cluster.backup.archive import BackupSummary
 from skiff.cluster.config.settings import DELETE_HINT, Layout, SettingsError
+from skiff.cluster.sandbox import volume_access
+from skiff.cluster.sandbox.volume_access import Confinement
 
 #: Below `Layout.restore_staging`: exists while `skiff import` uses that directory.
 IMPORT_STAGING = "import"
@@ -108,8 +108,10 @@ def move(source: Path, target: Path) -> None:
 def copy(source: Path, target: Path) -> None:
     """Replaces `target` by a durable copy that keeps owners, links, holes and extended attributes. Raises OSError."""
     remove(target)
-    command = ["cp", "--archive", "--no-target-directory", "--", str(source.absolute()), str(target.absolute())]
-    result = subprocesses.run(command, parent_death_signal=signal.SIGTERM, capture_output=True, text=True, check=False)
+    source, target = source.parent.resolve() / source.name, target.parent.resolve() / target.name
+    command = ["cp", "--archive", "--no-target-directory", "--", str(source), str(target)]
+    confinement = Confinement(sources=[source.parent if source.is_symlink() else source], targets=[target.parent])
+    result = volume_access.run(command, confinement, errors="replace")
     if result.returncode:
         remove(target)
         raise OSError(result.stderr.strip().partition("\n")[0])

@@ -2,24 +2,32 @@
 
 import os
 import re
+import secrets
 import shutil
-import signal
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import orjson
 
-from component_base import subprocesses
+from component_base.durability import make_directories, write_private
 from skiff.cluster.backup import worker_passwords
 from skiff.cluster.config.settings import SettingsError
+from skiff.cluster.sandbox import volume_access
+from skiff.cluster.sandbox.volume_access import Confinement
 
 #: Environment variables that configure restic's storage backends. A schedule stores them.
 _BACKEND_VARIABLE = re.compile(r"(AWS|B2|AZURE|GOOGLE|OS|RCLONE|RESTIC_REST|SSL_CERT)_\w+|(?i:(https?|no)_proxy)")
 _BACKEND = re.compile(r"(s3|sftp|rest|b2|azure|gs|swift|rclone):")
+#: Backends that run helper programs or connect to sockets, whose files skiff cannot know.
+_NEEDS_HOST_FILES = ("sftp:", "rclone:", "azure:", "gs:", "rest:http+unix:")
+#: Environment variables that name files or directories with credentials and CA certificates.
+_FILE_VARIABLE = re.compile(r"(AWS|MINIO)_\w+_FILE|SSL_CERT_(FILE|DIR)|RESTIC_(CACERT|TLS_CLIENT_CERT)")
+_NO_DATA = Confinement()
 PROGRESS_SECONDS = 5.0
 #: restic itself retries an unreachable server for up to 15 minutes.
 CONNECT_SECONDS = 120.0
@@ -79,22 +87,31 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
 
 
 class Restic:
-    """A wrapper around the restic binary. All methods raise ResticError."""
+    """Runs the restic binary, confined by `volume_access`. All methods raise ResticError or OSError.
+
+    Only one instance at a time may use a `cache` directory.
+    """
 
     def __init__(self, access: RepositoryAccess, cache: Path | None, report: Callable[[str], None]) -> None:
         if shutil.which("restic") is None:
             raise ResticError("--repository needs restic; install it, for example with `apt install restic`")
         self.access = access
         self._report = report
-        self._cache_flag = f"--cache-dir={cache}" if cache else "--no-cache"
+        self._cache = cache.resolve() if cache else None
+        self._directory = None if _BACKEND.match(access.location) else Path(os.path.realpath(access.location))
         overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
         self._environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith(overridden)},
             **access.environment,
-            "RESTIC_REPOSITORY": access.location,
+            "RESTIC_REPOSITORY": str(self._directory or access.location),
             "RESTIC_PASSWORD": access.password,
             "RESTIC_PROGRESS_FPS": str(1 / PROGRESS_SECONDS),
         }
+        self._credential_files = [Path(os.path.expanduser(name)) for name in ("~/.aws", "~/.mc")]
+        for name in filter(_FILE_VARIABLE.fullmatch, self._environment):
+            # Some hold lists. restic does not run in the caller's directory.
+            self._environment[name] = re.sub("[^:,]+", lambda path: os.path.abspath(path[0]), self._environment[name])
+            self._credential_files += map(Path, re.findall("[^:,]+", self._environment[name]))
 
     def snapshots(self, create: bool = False) -> list[dict[str, Any]]:
         """Returns all snapshots as restic describes them. With `create`, initializes a missing repository."""
@@ -103,6 +120,8 @@ class Restic:
         except ResticError as error:
             if not create or "unable to open config file" not in str(error):
                 raise
+        if self._directory:
+            make_directories(self._directory, 0o700)
         self._run("init", timeout=CONNECT_SECONDS)
         self._report(f"created repository {self.access}; without its password nothing can be restored")
         return []
@@ -115,7 +134,8 @@ class Restic:
         Returns the snapshot's ID, and an error message if some files could not be read.
         """
         flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
-        result = self._run("backup", "--json", *flags, "--", *names, directory=directory)
+        data = Confinement(sources=[directory.resolve()], working_directory=directory.resolve())
+        result = self._run("backup", "--json", *flags, "--", *names, data=data)
         summary = next(orjson.loads(line) for line in result.stdout.splitlines() if b'"snapshot_id"' in line)
         total = summary["total_bytes_processed"] / 1e6
         added = summary["data_added"] / 1e6
@@ -124,10 +144,12 @@ class Restic:
 
     def restore(self, snapshot: str, names: Sequence[str], target: Path) -> None:
         """Extracts and verifies entries of a snapshot's root. Works on read-only repositories."""
+        target = target.resolve()
+        make_directories(target, 0o700)
         flags = [f"--target={target}", *(f"--include=/{name}" for name in names)]
         if b"--sparse" in self._run("restore", "--help").stdout:
             flags.append("--sparse")
-        self._run("restore", snapshot, "--json", "--no-lock", "--verify", *flags)
+        self._run("restore", snapshot, "--json", "--no-lock", "--verify", *flags, data=Confinement(targets=[target]))
         for name in names:
             if (target / name).is_symlink():  # skiff stores none, and a pod would get the host's files as its volume
                 raise ResticError(f"{name} in snapshot {snapshot[:8]} is a symbolic link; choose another --snapshot")
@@ -139,34 +161,58 @@ class Restic:
         self._run("forget", "--prune", *snapshots)
 
     def _run(
-        self, *arguments: str, directory: Path | None = None, timeout: float = MAX_SECONDS
+        self, *arguments: str, data: Confinement = _NO_DATA, timeout: float = MAX_SECONDS
     ) -> subprocess.CompletedProcess[bytes]:
         for attempt in range(LOCK_ATTEMPTS):
-            result = self._run_once(arguments, directory, timeout)
+            result = self._run_once(arguments, data, timeout)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
                 return result
             if b"already locked" not in result.stderr:
                 break
             self._report("waiting for another user of the repository")
             time.sleep(LOCK_PAUSE_SECONDS if attempt else 0)
-            self._run_once(["unlock"], None, CONNECT_SECONDS)  # removes only stale locks
+            # Removes only stale locks. With another PID, it sees that the PID in our own old locks is unused.
+            self._run_once(["unlock"], Confinement(pid=_NO_DATA.pid + 1), CONNECT_SECONDS)
         message = _error_message(result).replace(self.access.location, str(self.access))
         raise ResticError(f"repository {self.access}: restic {arguments[0]} failed: {message}")
 
+    def _confinement(self, data: Confinement, read_only: bool) -> Confinement:
+        """Returns `data` extended by the repository and the cache."""
+        # Whoever can write to a NAS can put links into a repository, so it is untrusted too.
+        repository = [self._directory] if self._directory and self._directory.is_dir() else []
+        return replace(
+            data,
+            sources=[*data.sources, *repository],
+            targets=[*data.targets, *([] if read_only else repository), *([self._cache] if self._cache else [])],
+            readable=[] if self._directory else self._credential_files,
+            network=not self._directory,
+            host_files=self.access.location.startswith(_NEEDS_HOST_FILES),
+            hostname=self._lock_hostname(),
+        )
+
+    def _lock_hostname(self) -> str:
+        """Returns the host name for restic's locks, which is unique to the cache directory. Creates that directory.
+
+        restic takes a lock for stale if it has its own host name and an unused PID. From a PID namespace, every process
+        of the host looks dead. With this name, only our own earlier locks are judged so; others expire by age.
+        """
+        name = f"skiff-{secrets.token_hex(8)}"
+        if self._cache is None:
+            return name
+        file = self._cache / "lock-hostname"
+        if not file.exists():
+            make_directories(self._cache.parent, 0o700)
+            make_directories(self._cache, 0o700)
+            write_private(file, name.encode())
+        return file.read_text()
+
     def _run_once(
-        self, arguments: Sequence[str], directory: Path | None, timeout: float
+        self, arguments: Sequence[str], data: Confinement, timeout: float
     ) -> subprocess.CompletedProcess[bytes]:
-        command = ["restic", self._cache_flag, *arguments]
+        command = ["restic", f"--cache-dir={self._cache}" if self._cache else "--no-cache", *arguments]
         pipe = subprocess.PIPE
-        with subprocesses.start(
-            command,
-            cwd=directory,
-            env=self._environment,
-            stdin=subprocess.DEVNULL,
-            stdout=pipe,
-            stderr=pipe,
-            parent_death_signal=signal.SIGTERM,
-        ) as process:
+        confinement = self._confinement(data, read_only="--no-lock" in arguments)
+        with volume_access.start(command, confinement, env=self._environment, stdout=pipe, stderr=pipe) as process:
             for _ in range(int(timeout / PROGRESS_SECONDS)):
                 try:
                     output, errors = process.communicate(timeout=PROGRESS_SECONDS)

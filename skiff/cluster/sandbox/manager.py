@@ -19,13 +19,11 @@ from component_base.linux import watch_directories
 from component_base.tasks import spawn, wait_at_most
 from skiff.cluster.config.component_processes import ComponentProcess
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.sandbox import LAUNCHER, access, brokers, ownership
+from skiff.cluster.sandbox import LAUNCHER, SANDBOX_VARIABLE, access, brokers, ownership
 from skiff.cluster.sandbox.launcher import SandboxSpec
 from skiff.cluster.sandbox.mirror import InputFileMirror
 from skiff.cluster.sandbox.rootfs import host_path, make_directory
 
-#: With the value `no`, all components run as root.
-SANDBOX_VARIABLE = "SKIFF_SANDBOX"
 AUDIT_SOCKET = Path("/.skiff/audit.sock")
 #: Polling covers what inotify misses: network filesystems, new directories, exhausted watches.
 POLL_SECONDS = 10.0

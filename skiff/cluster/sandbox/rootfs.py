@@ -19,7 +19,8 @@ SYSTEM_TREES = (
     *("/etc/alternatives", "/etc/ssl/certs", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies"),
     "/var/lib/ca-certificates",
 )
-KERNEL_PATHS = ("/proc", "/sys", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
+DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
+KERNEL_PATHS = ("/proc", "/sys", *DEVICES)
 #: Not /tmp, which may contain input files or the state directory.
 TEMPORARY = Path("/.skiff/tmp")
 
@@ -54,7 +55,7 @@ class RootFilesystem:
     def __init__(self, root: Path) -> None:
         self._root = root
         mounting.unshare_mounts()
-        mount(str(root), str(root), "", MS_BIND)
+        mount(str(root), str(root), "", MS_BIND | MS_REC)
 
     def share(self, trees: Collection[Path], reserved: Collection[Path]) -> None:
         """Mounts host files and directories read-only, without hiding the `reserved` paths."""

@@ -15,14 +15,16 @@ from pathlib import Path
 from typing import TypeVar
 
 import msgspec
+import pytest
 from click.testing import CliRunner, Result
 
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient, RangeResult
 from skiff.__main__ import root
+from skiff.cluster.backup import datastore
 from skiff.cluster.config import component_processes, settings
-from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout
+from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.pki import certificates
 from tests.integration.cluster_parts import ApiServer, start_apiserver
@@ -182,3 +184,13 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
         )
     for key in ("ca.key", "sa.key", "etcd/ca.key"):
         assert (second.pki / key).read_bytes() == (first.pki / key).read_bytes()
+
+
+def test_a_restore_imports_nothing_from_the_current_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("logging", "etcd_raft"):
+        (tmp_path / f"{module}.py").write_text(f"open('{tmp_path}/ran', 'w')")
+    monkeypatch.chdir(tmp_path)
+    config = ClusterSettings(node_name="a", node_ip="127.0.0.1")
+    with pytest.raises(SettingsError, match=r"missing\.db"):
+        datastore.build_data_directory(config, Path("missing.db"), tmp_path / "data")
+    assert not (tmp_path / "ran").exists()

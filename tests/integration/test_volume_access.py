@@ -1,0 +1,180 @@
+"""Programs that read or write volumes reach nothing else. Shell scripts stand in for a misled restic or cp."""
+
+import hashlib
+import os
+import shutil
+import signal
+import stat
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from component_base import mounting
+from component_base.processes import child_pids
+from skiff.cluster.backup import file_move_journal, restic
+from skiff.cluster.backup.restic import RepositoryAccess, Restic, ResticError
+from tests.e2e.cluster import eventually, need
+
+pytestmark = pytest.mark.root
+SUMMARY = """echo '{"snapshot_id": "1", "total_bytes_processed": 0, "data_added": 0}'; exit 3"""
+Stub = Callable[[str, str], None]
+
+
+@pytest.fixture
+def volumes(tmp_path: Path) -> Iterator[Path]:
+    """Two volumes. The first has links and a device, also in a submount."""
+    need(os.geteuid() == 0 and bool(shutil.which("restic")), "needs root and restic")
+    directory = tmp_path / "the volumes"
+    for name in ("host", "the volumes/pvc-a/disk", "the volumes/pvc-b"):
+        (tmp_path / name).mkdir(parents=True)
+    for parent in (tmp_path / "host", directory / "pvc-b"):
+        (parent / "marker").write_text("marker")
+    mounting.mount("tmpfs", str(directory / "pvc-a/disk"), "tmpfs")
+    for parent in (directory / "pvc-a", directory / "pvc-a/disk"):
+        (parent / "own").write_text("data")
+        (parent / "host").symlink_to(tmp_path / "host")
+        (parent / "other").symlink_to(os.path.relpath(directory / "pvc-b", parent))
+        (parent / "credentials").symlink_to("/proc/self/environ")
+        os.mknod(parent / "device", stat.S_IFCHR | 0o666, os.stat("/dev/zero").st_rdev)
+    yield directory
+    mounting.unmount(str(directory / "pvc-a/disk"))
+
+
+@pytest.fixture
+def stub(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Stub:
+    def install(name: str, script: str) -> None:
+        (tmp_path / "bin").mkdir()
+        (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / "bin" / name).chmod(0o755)
+        monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=":")
+
+    return install
+
+
+def repository(directory: Path, location: str = "") -> Restic:
+    return Restic(RepositoryAccess(location or str(directory / "repository"), "secret"), directory / "cache", print)
+
+
+#: Prints on one line of stderr what it could do in the volume that is its working directory.
+PROBE = """for top in . disk; do
+  for file in own host/marker other/marker credentials device; do
+    head -c1 $top/$file >/dev/null 2>&1 && printf '%s ' $top/$file >&2
+  done
+  touch $top/new 2>/dev/null && printf 'wrote ' >&2
+done"""
+
+
+@pytest.mark.parametrize("location", ["", "s3:http://127.0.0.1:1/bucket", "sftp:localhost:/backups"])
+def test_a_backup_reads_only_the_volume(volumes: Path, stub: Stub, location: str) -> None:
+    stub("restic", f"cd pvc-a; {PROBE}\n{SUMMARY}")
+    assert repository(volumes.parent, location).backup(volumes, ["pvc-a", "pvc-b"], "a", [])[1] == "./own disk/own"
+
+
+def test_a_copy_reads_only_the_volume(volumes: Path, stub: Stub) -> None:
+    stub("cp", f"cd '{volumes}/pvc-a'; {PROBE}\nexit 1")
+    with pytest.raises(OSError, match=r"^\./own disk/own$"):
+        file_move_journal.copy(volumes / "pvc-a", volumes.parent / "host/copy")
+
+
+def test_a_restore_writes_only_to_its_target(volumes: Path, stub: Stub, tmp_path: Path) -> None:
+    (tmp_path / "repository").mkdir()
+    stub("restic", f"cd '{volumes}/pvc-a' && touch new host/new other/new ../new {tmp_path}/repository/new; true")
+    repository(tmp_path).restore("1", [], volumes / "pvc-a")
+    assert list(tmp_path.rglob("new")) == [volumes / "pvc-a/new"]
+
+
+def test_no_other_process_can_be_signalled(volumes: Path, stub: Stub) -> None:
+    received = []
+    handler = signal.signal(signal.SIGURG, lambda number, _: received.append(number))  # others ignore it
+    try:
+        stub("restic", f"kill -URG {os.getpid()}; kill -URG 0; echo '[]'")
+        assert repository(volumes.parent).snapshots() == []
+    finally:
+        signal.signal(signal.SIGURG, handler)
+    assert not received
+
+
+def test_credential_files_are_available(volumes: Path, stub: Stub, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(volumes.parent)
+    Path("ca.crt").symlink_to("host/marker")
+    monkeypatch.setenv("SSL_CERT_FILE", "ca.crt")
+    stub("restic", f"cat $SSL_CERT_FILE >&2; {SUMMARY}")
+    assert repository(volumes.parent, "s3:https://localhost/b").backup(volumes, [], "a", [])[1] == "marker"
+
+
+def describe(tree: Path) -> dict[Path, object]:
+    described: dict[Path, object] = {}
+    for path in tree.rglob("*"):
+        found = path.lstat()
+        content: object = os.readlink(path) if path.is_symlink() else found.st_rdev
+        if stat.S_ISREG(found.st_mode):
+            attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
+            content = hashlib.sha256(path.read_bytes()).digest(), attributes, found.st_nlink, found.st_mtime_ns
+        described[path.relative_to(tree)] = found.st_mode, found.st_uid, found.st_gid, content
+    return described
+
+
+def test_real_programs_preserve_everything(volumes: Path, tmp_path: Path) -> None:
+    file = volumes / "pvc-a/large"
+    file.write_bytes(os.urandom(20 << 20))
+    os.chown(file, 70, 71)
+    file.chmod(0o4700)
+    os.setxattr(file, "trusted.note", b"kept")
+    os.link(file, volumes / "pvc-a/hard-link")
+    os.mkfifo(volumes / "pvc-a/fifo")
+    linked = tmp_path / "link"  # to another disk, say
+    linked.symlink_to(tmp_path)
+    store = repository(linked)
+    store.snapshots(create=True)
+    snapshot, error = store.backup(linked / volumes.name, ["pvc-a"], "a", [])
+    assert not error
+    store.restore(snapshot, ["pvc-a"], linked / "restored")
+    file_move_journal.copy(linked / volumes.name / "pvc-a", linked / "copy")
+    assert describe(tmp_path / "restored/pvc-a") == describe(tmp_path / "copy") == describe(volumes / "pvc-a")
+
+
+def test_only_our_own_dead_lock_is_removed(volumes: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restic, "LOCK_ATTEMPTS", 2)
+    monkeypatch.setattr(restic, "LOCK_PAUSE_SECONDS", 0)
+    store = repository(tmp_path)
+    store.snapshots(create=True)
+    snapshot, _ = store.backup(volumes, ["pvc-b"], "a", [])
+
+    def locks() -> set[str]:
+        return {path.name for path in tmp_path.glob("repository/locks/" + "?" * 64)}
+
+    with (volumes / "pvc-b/sparse").open("w") as file:
+        file.truncate(1 << 37)
+    script = f"""from {__name__} import *
+repository(Path({str(tmp_path)!r})).backup(Path({str(volumes)!r}), ["pvc-b"], "a", [])"""
+    with subprocess.Popen([sys.executable, "-c", script], stderr=subprocess.DEVNULL) as ours:
+        dead = eventually(locks, "our backup holds a lock")
+        [launcher] = child_pids(ours.pid)
+        os.kill(launcher, signal.SIGKILL)
+    command = ["restic", "--no-cache", f"--repo={tmp_path}/repository", "backup", "--stdin"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, env={**os.environ, "RESTIC_PASSWORD": "secret"}):
+        live = eventually(lambda: locks() - dead, "the administrator's restic holds a lock")
+        with pytest.raises(ResticError, match="locked"):
+            store.forget([snapshot])
+        assert locks() == live
+
+
+@pytest.mark.parametrize(
+    ("kernel", "output"),
+    [("", "./own disk/own "), ("mounting.MS_NOSYMFOLLOW = 0", "cannot confine sh")],
+    ids=["5.10", "5.4"],
+)
+def test_older_kernels(volumes: Path, kernel: str, output: str) -> None:
+    script = f"""
+from skiff.cluster.sandbox.volume_access import *
+from skiff.cluster.sandbox.volume_launcher import *
+mounting._set_attributes = lambda *_: False
+{kernel}
+spec = Confinement(sources=[sys.argv[1]], working_directory=sys.argv[1])
+sys.argv[1:2] = json.dumps(asdict(spec), default=str), "/bin/sh", "sh", "-c"
+os._exit(main())"""
+    result = subprocess.run([sys.executable, "-c", script, volumes / "pvc-a", PROBE], capture_output=True, text=True)
+    assert result.stderr.partition(":")[0] == output

@@ -35,7 +35,7 @@ from etcd_raft.transport.peer_queries import PEER_STORE, PeerQueries
 from etcd_raft.transport.receiving import PeerHandler
 from etcd_raft.transport.thread import PeerThread
 from etcd_raft.wal.filesystem import DiskFileSystem
-from etcd_raft.wal.records import CorruptionError
+from etcd_raft.wal.records import DAMAGED, CorruptionError
 
 GRPC_OVERHEAD_BYTES = 512 * 1024
 
@@ -118,7 +118,9 @@ class EtcdServer:
             await asyncio.to_thread(self._lock_data_dir)
             bootstrap = await bootstrap_member(settings, self.storage)
             replica = await asyncio.to_thread(self._create_replica, bootstrap)
-        except (CorruptionError, BootstrapError) as error:
+        except CorruptionError as error:
+            raise MemberStartError(f"{DAMAGED}: {error}") from None
+        except BootstrapError as error:
             raise MemberStartError(str(error)) from None
         except OSError as error:
             raise MemberStartError(f"cannot use --data-dir {settings.data_dir}: {error}") from None
@@ -130,6 +132,7 @@ class EtcdServer:
             self.clock,
             ack_timeout=max(1.0, 3 * settings.election_ticks * settings.heartbeat_seconds),
             fallback_hosts=partial(read_other_peer_hosts, settings.peer_hosts_file, settings.advertise_peer_urls),
+            advertised_urls=settings.advertise_peer_urls,
         )
         self._peer_thread = PeerThread(self.transport)
         options = NodeOptions(
@@ -178,7 +181,7 @@ class EtcdServer:
         """Starts serving on the sockets that `bind` has opened. For `authenticates`, see `GrpcServer`."""
         settings = self.settings
         clients = self._client_server
-        handler = PeerHandler(self.node, self.storage, self.clock)
+        handler = PeerHandler(self.node, self.storage, self.clock, self.transport.on_announcement)
         peer_services = [RpcService(PEER, handler), RpcService(PEER_STORE, self.peer_queries)]
         self._peer_server.add_services(peer_services)
         if settings.has_peer_thread:

@@ -78,9 +78,8 @@ def build_request(
         headers.append((b"x-forwarded-for", str(scope["client"][0]).encode()))
     request_headers = dict(scope["headers"])
     has_body = request_headers.get(b"content-length", b"0") != b"0" or b"transfer-encoding" in request_headers
-    url = f"{target.scheme}://{target.authority}{target.path}"
     body = _body(receive) if has_body else None
-    return client.build_request(scope["method"], url, headers=headers + extra, content=body)
+    return target.request(client, scope["method"], target.path, headers=headers + extra, content=body)
 
 
 async def _body(receive: Receive) -> AsyncIterator[bytes]:

@@ -48,7 +48,7 @@ async def serve_logs(
         target = replace(target, verify=False)
     path = f"/containerLogs/{call.namespace}/{call.name}/{container}"
     client = await transport.client(target)
-    request = client.build_request("GET", f"https://{target.authority}{path}?{urlencode(query)}")
+    request = target.request(client, "GET", f"{path}?{urlencode(query)}")
     try:
         response = await client.send(request, stream=True)
     except httpx.TransportError as error:

@@ -15,6 +15,9 @@ def add_flags(flags: FlagSet) -> None:
     flags.string("kubelet-certificate-authority", "", "CA bundle that verifies kubelet serving certificates")
     flags.string("kubelet-client-certificate", "", "PEM client certificate for connections to kubelets")
     flags.string("kubelet-client-key", "", "PEM key of --kubelet-client-certificate")
+    flags.boolean(
+        "kubelet-verify-node-name", False, "verify a kubelet's certificate for its Node's name, not its address"
+    )
     flags.port("kubelet-port", 10250, "kubelet port, if the Node's status has none")
     types = ("Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "ExternalIP")
     flags.strings("kubelet-preferred-address-types", types, "which of a node's addresses to use, in this order")
@@ -31,7 +34,11 @@ def build(values: FlagValues, objects: InternalObjectClient, rng: Rng | None = N
     names = "kubelet-client-certificate", "kubelet-client-key", "kubelet-certificate-authority"
     transport = ProxyTransport(*(values[name] for name in names))
     resolver = ProxyTargetResolver(
-        objects, values["kubelet-preferred-address-types"], values["kubelet-port"], rng or system_rng()
+        objects,
+        values["kubelet-preferred-address-types"],
+        values["kubelet-port"],
+        rng or system_rng(),
+        values["kubelet-verify-node-name"],
     )
     connectors: dict[tuple[str, str], Connector] = {
         ("pods", "log"): partial(logs.serve_logs, resolver, transport),

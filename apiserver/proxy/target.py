@@ -8,6 +8,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from apimachinery import Obj, errors
 from apimachinery.integers import parse_int64, parse_unsigned
@@ -31,17 +32,32 @@ class ProxyTarget(Address):
     is_kubelet: bool = False
     verify: bool = True
     path: str = field(default="")
+    #: The name that the server's certificate must have, if not `host`.
+    server_name: str = ""
+
+    def request(self, client: httpx.AsyncClient, method: str, path: str, **options: Any) -> httpx.Request:
+        """Builds a request to this target. `options` are those of httpx's `build_request`."""
+        request = client.build_request(method, f"{self.scheme}://{self.authority}{path}", **options)
+        if self.server_name:
+            request.extensions["sni_hostname"] = self.server_name
+            request.headers["connection"] = "close"  # the pool would reuse it for another name at this address
+        return request
 
     def describe_error(self, error: Exception) -> str:
         """Why the connection failed, in upstream's words."""
-        return describe_dial_error(error, self.authority, self.host)
+        return describe_dial_error(error, self.authority, self.server_name or self.host)
 
 
 class ProxyTargetResolver:
     """Resolves nodes, pods and Services to proxy targets. Raises StatusError if the target cannot be used."""
 
     def __init__(
-        self, objects: InternalObjectClient, address_types: Sequence[str], kubelet_port: int, rng: Rng
+        self,
+        objects: InternalObjectClient,
+        address_types: Sequence[str],
+        kubelet_port: int,
+        rng: Rng,
+        verify_node_name: bool = False,
     ) -> None:
         """Sets up the resolver. `address_types` lists Node address types in order of preference.
 
@@ -51,6 +67,7 @@ class ProxyTargetResolver:
         self._address_types = address_types
         self._kubelet_port = kubelet_port
         self._rng = rng
+        self._verify_node_name = verify_node_name
 
     async def pod(self, namespace: str, name: str) -> Obj:
         return await self._objects.get_or_raise(require("v1", "pods"), namespace, name, bypass_cache=True)
@@ -60,7 +77,10 @@ class ProxyTargetResolver:
         status = node.get("status") or {}
         endpoint = (status.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}
         port = endpoint.get("Port") or self._kubelet_port
-        return ProxyTarget(preferred_address(status.get("addresses") or (), self._address_types), port, is_kubelet=True)
+        host = preferred_address(status.get("addresses") or (), self._address_types)
+        # TLS would take a name like 10.0.0.1 for an address, which the node may no longer have.
+        by_name = self._verify_node_name and not (node_name.count(".") == 3 and node_name.replace(".", "").isdigit())
+        return ProxyTarget(host, port, is_kubelet=True, server_name=node_name if by_name else "")
 
     async def node(self, identifier: str) -> ProxyTarget:
         """Finds the node for `name`, `name:port` or `scheme:name:port`."""
@@ -241,7 +261,7 @@ class ProxyTransport(TlsClientCache):
         context = (await self._context_and_client(target))[0] if target.scheme == "https" else None
         try:
             async with asyncio.timeout(DIAL_TIMEOUT_SECONDS):
-                return await dial(target.host, target.port, context)
+                return await dial(target.host, target.port, context, target.server_name)
         except OSError as error:  # also a TimeoutError
             raise errors.StatusError(500, "", f"error dialing backend: {target.describe_error(error)}") from error
 

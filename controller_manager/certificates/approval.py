@@ -12,6 +12,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.names import dns1123_subdomain
 from controller_manager.certificates import subjects
 from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, Service
+from kubeclient.certificate_request import WAIT_SECONDS
 from kubeclient.contracts.bootstrap_tokens import node_group
 from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import InformerFactory
@@ -109,7 +110,9 @@ class ApprovalController(ImperativeController):
                 if age < SERVING_TIMEOUT_SECONDS:
                     return SERVING_TIMEOUT_SECONDS / 20
                 log.warning("CSR %s needs manual approval: %s", key, denial)
-                return None
+                # The address's previous owner may still move or be removed while the kubelet waits.
+                is_awaited = age < WAIT_SECONDS and self._nodes.get(name) is not None
+                return SERVING_TIMEOUT_SECONDS / 2 if is_awaited else None
             if not await self._is_authorized(csr, subresource):
                 continue
             if subresource in RENEWAL_SUBRESOURCES and self._nodes.get(name) is None:

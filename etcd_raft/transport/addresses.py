@@ -1,6 +1,7 @@
 """Addresses as etcd's flags and members write them: `http://host:port`, `https://host:port`, and `unix:///path`."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -49,6 +50,15 @@ def parse_url(url: str) -> Address:
     if not parts.hostname or port is None:
         raise ValueError(f"{url!r} is not of the form https://host:port")
     return Address(parts.hostname, port, parts.scheme == "https")
+
+
+def hosts_of(urls: Sequence[str]) -> list[str]:
+    """Returns the hosts of the valid URLs, in order."""
+    found = []
+    for url in urls:
+        with suppress(ValueError):
+            found.append(parse_url(url).host)
+    return found
 
 
 def read_other_peer_hosts(path: Path | None, own_urls: Sequence[str]) -> list[str]:

@@ -23,7 +23,7 @@ from component_base.tcp_liveness import ACK_TIMEOUT_SECONDS, is_peer_unreachable
 from etcd_raft.interfaces import Member, unavailable_error
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.transport import wire
-from etcd_raft.transport.addresses import parse_url
+from etcd_raft.transport.addresses import hosts_of, parse_url
 from etcd_raft.transport.mailbox import CrossThreadMailbox
 from etcd_raft.transport.peer_queries import call_peer
 from etcd_raft.transport.snapshot_stream import iter_snapshot_parts
@@ -135,8 +135,13 @@ class PeerTransport:
         clock: Clock,
         ack_timeout: float = 3.0,
         fallback_hosts: Callable[[], Sequence[str]] = tuple,
+        advertised_urls: Sequence[str] = (),
     ) -> None:
-        """`fallback_hosts` returns additional hosts to try for a member that is unreachable at its URLs."""
+        """`fallback_hosts` returns additional hosts to try for a member that is unreachable at its URLs.
+
+        `advertised_urls` say where this member is now, which the roster may not know yet.
+        """
+        self._advertised_urls = advertised_urls
         self.cluster_id = cluster_id
         self.member_id = member_id
         self.tls = tls
@@ -195,21 +200,38 @@ class PeerTransport:
         )
 
     def _set_peers(self, urls_by_member: dict[int, tuple[str, ...]], own_urls: Sequence[str]) -> None:
-        self.own_urls = own_urls
-        for member in list(self._peers):
-            if urls_by_member.get(member) != self._peers[member].urls:
+        self.own_urls = tuple(dict.fromkeys([*own_urls, *self._advertised_urls]))
+        for member, peer in list(self._peers.items()):
+            if peer.is_connected and urls_by_member.get(member):
+                peer.urls = urls_by_member[member]  # it has confirmed its ID, and the quorum may need this stream
+            elif urls_by_member.get(member) != peer.urls:
                 self._peers.pop(member).stop()
         for member, urls in urls_by_member.items():
             if member not in self._peers and urls:
                 self._peers[member] = _Peer(self, member, urls)
 
-    def candidate_urls(self, urls: Sequence[str]) -> list[str]:
-        """Returns the URLs at which to try a Raft peer: `urls`, then the same port on each fallback host that belongs
-        to no known member.
+    def on_announcement(self, member: int, urls: Sequence[str]) -> None:
+        """Records where a member that has connected says it is."""
+
+        def record() -> None:
+            if (peer := self._peers.get(member)) is not None:
+                peer.announced_urls = urls
+
+        self._run_on_peer_thread(record)
+
+    def candidate_urls(self, urls: Sequence[str], announced: Sequence[str]) -> list[str]:
+        """Returns the URLs at which to try a Raft peer: `urls`, then the same port on the hosts that it has announced,
+        the fallback hosts and the hosts of all members.
+
+        Members may have exchanged addresses, so a host is left out only while another member is known to be there.
+        A wrong guess is harmless, since the receiver checks the cluster ID and the member ID.
         """
-        known = {parse_url(url).host for peer in self._peers.values() for url in peer.urls}
+        peers = self._peers.values()
+        occupied = hosts_of([*self._advertised_urls, *(peer.url for peer in peers if peer.is_connected)])
+        recorded = hosts_of([*self.own_urls, *(url for peer in peers for url in peer.urls)])
+        hosts = [host for host in (*hosts_of(announced), *self._fallback_hosts(), *recorded) if host not in occupied]
         primary = parse_url(urls[0])
-        return [*urls, *(str(replace(primary, host=host)) for host in self._fallback_hosts() if host not in known)]
+        return list(dict.fromkeys([*urls, *(str(replace(primary, host=host)) for host in hosts)]))
 
     async def promote(self, leader: int, member_id: int) -> None:
         peer = self._peers.get(leader)
@@ -247,6 +269,7 @@ class _Peer:
 
     def __init__(self, transport: PeerTransport, member: int, urls: tuple[str, ...]) -> None:
         self.urls = urls
+        self.announced_urls: Sequence[str] = ()
         #: The URL in use.
         self.url = urls[0]
         self.is_connected = False
@@ -345,11 +368,14 @@ class _Peer:
 
     async def _run(self) -> None:
         attempt = 0
+        last_tried: dict[str, int] = {}
         while True:
             attempt += 1
             try:
-                candidates = self._transport.candidate_urls(self.urls)
-                self.url = candidates[(attempt - 1) % len(candidates)]
+                candidates = self._transport.candidate_urls(self.urls, self.announced_urls)
+                last_tried = {url: last_tried.get(url, 0) for url in candidates}
+                self.url = min(last_tried, key=last_tried.__getitem__)
+                last_tried[self.url] = attempt
                 await self._stream(self.url)
             except (RpcError, OSError, ValueError) as error:
                 if isinstance(error, RpcError) and error.message == REMOVED:
@@ -358,6 +384,8 @@ class _Peer:
                 if error_text not in self._logged_errors and len(self._logged_errors) < MAX_LOGGED_ERRORS:
                     log.warning("the connection to member %x at %s is down: %s", self._member, self.url, error_text)
                     self._logged_errors.add(error_text)
+            if self.is_connected:
+                last_tried[self.url] = -1  # most likely, it has only restarted
             self.is_connected = False
             self._outbox = _Outbox()
             self._fail()

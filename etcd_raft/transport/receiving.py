@@ -5,7 +5,7 @@ A stream for another cluster or member is rejected by name: the cause is usually
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
@@ -47,6 +47,8 @@ class PeerHandler:
     _node: ConnectedNode
     _sink: SnapshotFiles
     _clock: Clock
+    #: Gets the ID and the peer URLs of each member that connects.
+    _on_announcement: Callable[[int, Sequence[str]], None] = lambda member, urls: None
     #: The call that is receiving a snapshot at present.
     _receiving: asyncio.Task[Any] | None = None
 
@@ -93,6 +95,7 @@ class PeerHandler:
                 sender = envelope.sender
                 self._check_ids(envelope)
                 self._node.add_unknown_peer(sender, tuple(envelope.sender_urls))
+                self._on_announcement(sender, tuple(envelope.sender_urls))
             self._check_sender(sender, messages)
             RECEIVED.add(f"{sender:x}", by=size)
             self._node.deliver(messages)

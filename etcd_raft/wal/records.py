@@ -28,6 +28,8 @@ MAGIC_BYTES = MAGIC.to_bytes(4, "little")
 ALIGNMENT = 8
 MAX_FRAME = 1 << 30
 VERSION = 1
+#: Begins the message with which a member exits after a CorruptionError.
+DAMAGED = "the data directory is damaged"
 #: What to do about a CorruptionError.
 RECOVERY_HINT = "remove the member and add it again with an empty data directory, or restore a backup"
 

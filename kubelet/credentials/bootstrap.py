@@ -118,11 +118,8 @@ class ServingCertificate:
         if self._settings.tls_cert_file is not None:
             return
         stored = certificate_files.read(self._settings.cert_dir / certificate_files.SERVER_CERT_FILE, self._clock.now())
-        if (
-            self._settings.rotate_server_certificates
-            and stored is not None
-            and certificate_files.covers_ips(stored, ips)
-        ):
+        # After an address change, the certificate still proves the node's name until `rotate` has replaced it.
+        if self._settings.rotate_server_certificates and stored is not None:
             stored.write(self.certificate, self.key)
             return
         if self._settings.rotate_server_certificates or not (self.certificate.exists() and self.key.exists()):

@@ -30,7 +30,7 @@ from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.findings import print_findings
 from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.node_options import MANIFESTS_DIR, NODE_LABEL, NODE_TAINT, TOKEN_FILE, parse_seconds, read_token
-from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR
+from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, WRITE_CONTEXT
 
 
 @click.command(cls=ConfigurableCommand, short_help="Join a cluster as a worker or control-plane node.")
@@ -68,7 +68,10 @@ from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR
 @click.option(
     "--wait/--no-wait", default=True, show_default=True, help="Wait until the node is Ready; test connectivity."
 )
-def join(state_dir: Path, config: AppliedFile | None, dry_run: bool, wait: bool, **flags: Any) -> None:
+@WRITE_CONTEXT
+def join(
+    state_dir: Path, config: AppliedFile | None, dry_run: bool, wait: bool, write_context: bool, **flags: Any
+) -> None:
     """Make this host a worker, or an additional control-plane node with --control-plane.
 
     Once it has joined, the command (or `skiff up`) starts it again without a token. On a control-plane node whose
@@ -94,6 +97,8 @@ def join(state_dir: Path, config: AppliedFile | None, dry_run: bool, wait: bool,
                 up.report_changes(config, node, layout, progress.report)
             # `skiff up --foreground` ends here if its file has `server`.
             up.start(StartContext(node, layout, progress.report, wait), None, flags.get("foreground", False))
+        if write_context and node.role != "worker":
+            up.add_user_context(layout, progress.report)
         if wait:
             _test_connectivity(node, layout, progress)
     except RpcError as error:

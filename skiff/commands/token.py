@@ -92,6 +92,8 @@ def token_create(
     expires = SystemClock().now() + seconds if seconds else None
     new_token = BootstrapToken(identifier, secret, expires, usage_list, group_list, description)
     stored: Obj = call_api(layout, lambda client: client.create(SECRETS, bootstrap_tokens.secret_object(new_token)))
+    if "signing" in usage_list:
+        call_api(layout, lambda client: token_discovery.sign_cluster_info(client, token_text))
     role_flags = ""
     if for_control_plane:
         key = shared_keys.generate_key()

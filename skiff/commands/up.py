@@ -73,6 +73,13 @@ NODE_IP_HELP = (
     "IP address of this node, or one of each IP family; it is waited for and never replaced. By default, or with "
     "`auto`: the source address of the route to --server, or of the default route."
 )
+WRITE_CONTEXT = click.option(
+    "--kubeconfig/--no-kubeconfig",
+    "write_context",
+    default=True,
+    show_default=True,
+    help="On a control-plane node, add the context `skiff` to your kubeconfig and make it current.",
+)
 PODS = click.option(
     "--pods/--no-pods",
     default=None,
@@ -176,13 +183,7 @@ PODS = click.option(
 )
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the node is Ready.")
 @click.option("--foreground", is_flag=True, help="Run the supervisor in the foreground, as the systemd unit does.")
-@click.option(
-    "--kubeconfig/--no-kubeconfig",
-    "write_context",
-    default=True,
-    show_default=True,
-    help="Add the context `skiff` to your kubeconfig and make it current.",
-)
+@WRITE_CONTEXT
 def up(
     state_dir: Path,
     config: AppliedFile | None,
@@ -225,18 +226,21 @@ def up(
             click.echo(f"\nThis host is node {node.node_name} of {node.server}.")
             return
         if write_context:
-            admin_config = user_kubeconfig.read(layout.admin_kubeconfig)
-            assert admin_config is not None, "it has just been used"
-            for path in user_kubeconfig.user_paths(os.environ):
-                user_kubeconfig.write(
-                    path, user_kubeconfig.add_context(user_kubeconfig.read(path), admin_config, CONTEXT)
-                )
-                progress.report(f"context `{CONTEXT}` in {path}")
+            add_user_context(layout, progress.report)
     except RpcError as error:
         fail(f"--container-runtime=docker: {error.message}")
     except KeyboardInterrupt:
         fail("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
     print_next_steps(write_context, layout)
+
+
+def add_user_context(layout: Layout, report: workflow.Reporter) -> None:
+    """Adds the administrator's credentials to the user's kubeconfig, as its current context."""
+    admin_config = user_kubeconfig.read(layout.admin_kubeconfig)
+    assert admin_config is not None, "the node has just started"
+    for path in user_kubeconfig.user_paths(os.environ):
+        user_kubeconfig.write(path, user_kubeconfig.add_context(user_kubeconfig.read(path), admin_config, CONTEXT))
+        report(f"context `{CONTEXT}` in {path}")
 
 
 def parse_overrides(flags: Mapping[str, Any]) -> dict[str, Any]:

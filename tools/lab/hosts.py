@@ -70,10 +70,17 @@ class Host:
     def kubeconfigs(self) -> Path:
         return self.directory / "kubeconfig"
 
+    @property
+    def user_kubeconfig(self) -> Path:
+        return self.directory.with_name(f"{self.name}.kubeconfig")
+
     def command(self, *args: str | Path) -> list[str]:
         """Returns a command line that execs `args` on this host."""
         records = f"SKIFF_HOST_RECORD_DIR={self.directory.parent / 'host-records'}"
-        prefix = ["env", f"SKIFF_STATE_DIR={self.directory}", records, "nsenter", f"--net=/run/netns/{self.namespace}"]
+        variables = [f"SKIFF_STATE_DIR={self.directory}", records]
+        if args[0] == SKIFF:  # `skiff join` must not change the kubeconfig of this machine's user
+            variables.append(f"KUBECONFIG={self.user_kubeconfig}")
+        prefix = ["env", *variables, "nsenter", f"--net=/run/netns/{self.namespace}"]
         return [*prefix, "unshare", "--uts", "sh", "-c", SET_HOSTNAME_SCRIPT, self.name, *map(str, args)]
 
     def run(self, *args: str | Path) -> str:

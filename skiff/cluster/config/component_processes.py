@@ -105,7 +105,9 @@ def etcd(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
     peer = settings.url(ports.etcd_peer)
     local = f"unix://{layout.etcd_socket},https://127.0.0.1:{ports.etcd_client}"
     on_lan = settings.etcd_on_lan and settings.node_ip != "127.0.0.1"
-    initial_cluster = {**settings.store_peers, settings.node_name: peer}
+    # The peers' URLs date from the join and matter only for the first start. This node may have one of them by now.
+    initial_cluster = {name: url for name, url in settings.store_peers.items() if url != peer}
+    initial_cluster[settings.node_name] = peer
     flags = [
         f"--name={settings.node_name}",
         f"--data-dir={layout.etcd}",
@@ -159,6 +161,7 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         f"--kubelet-client-certificate={pki / 'apiserver-kubelet-client.crt'}",
         f"--kubelet-client-key={pki / 'apiserver-kubelet-client.key'}",
         f"--kubelet-certificate-authority={pki / 'kubelet-ca.crt'}",
+        "--kubelet-verify-node-name",
         "--kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname",
         f"--requestheader-client-ca-file={pki / 'front-proxy-ca.crt'}",
         "--requestheader-allowed-names=front-proxy-client",

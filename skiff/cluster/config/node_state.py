@@ -7,6 +7,7 @@
 Only a new node may create a cluster. An initialized node has had a datastore, and never starts without it.
 """
 
+from pathlib import Path
 from typing import Any, Literal
 
 import msgspec
@@ -25,6 +26,8 @@ class NodeState(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: str = ""
     #: In hexadecimal; a restore changes it. Empty unless an etcd member has run here.
     etcd_cluster_id: str = ""
+    #: Identifies this node's etcd member while there is no WAL: before its first start, and after the data are lost.
+    etcd_member_id: str = ""
     has_volumes_directory: bool = False
     #: Manifests wait for these, since an Ingress gets the default class only when it is created.
     has_bootstrap_objects: bool = False
@@ -56,10 +59,15 @@ def update(layout: Layout, **changes: Any) -> None:
 
 def has_datastore(layout: Layout) -> bool:
     """Returns whether the etcd data directory contains a write-ahead log. etcd itself checks its integrity."""
+    return bool(wal_segments(layout))
+
+
+def wal_segments(layout: Layout) -> list[Path]:
+    """Returns the files of etcd's write-ahead log."""
     stored = settings.load(layout.settings)
     flags = stored.extra_config if stored else {}
     data = layout.etcd / flags.get("etcd.data-dir", "")
-    return any((data / (flags.get("etcd.wal-dir") or "member/wal")).glob("*.wal"))
+    return sorted((data / (flags.get("etcd.wal-dir") or "member/wal")).glob("*.wal"))
 
 
 def has_run(layout: Layout) -> bool:

@@ -1,6 +1,7 @@
 """Records which cluster a node belongs to, and checks that its datastore is still that cluster's."""
 
 import asyncio
+from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 import httpx
@@ -8,6 +9,7 @@ import httpx
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.rpc import RpcError
+from kubeclient.etcd3 import Member
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.bootstrap_manifests import CLUSTER_SETTINGS
@@ -53,7 +55,7 @@ async def record(node: ClusterSettings, layout: Layout) -> None:
         raise SettingsError(f"cannot read the cluster's identity: {error}; run `skiff up` again") from error
     node_state.update(layout, cluster_id=cluster_id)
     if not node.etcd_servers and (etcd_id := await _etcd_cluster_id(layout, etcd_members.client_url(node))):
-        node_state.update(layout, etcd_cluster_id=etcd_id)
+        node_state.update(layout, etcd_cluster_id=etcd_id, etcd_member_id=f"{etcd_members.own_id(layout):x}")
 
 
 async def _record_on_worker(layout: Layout) -> None:
@@ -83,12 +85,18 @@ async def check_member(node: ClusterSettings, layout: Layout) -> None:
                 members = await etcd.members()
         except (RpcError, TimeoutError):
             return  # the quorum may need this member
-        if any(member.name == node.node_name or etcd_members.peer_url(node) in member.peer_urls for member in members):
+        if etcd_members.find_own(members, node, layout) or _awaits_first_start(members, node, layout):
             return
     raise SettingsError(
         f"the cluster at {urlsplit(next(iter(peers))).hostname} has continued without this node's etcd member, which "
         f"was removed or predates a restore; run {storage_checks.REJOIN_HINT}. That keeps the volumes"
     )
+
+
+def _awaits_first_start(members: Sequence[Member], node: ClusterSettings, layout: Layout) -> bool:
+    """Returns whether an earlier version, which recorded no member ID, has added a learner for this node."""
+    unstarted = [url for member in members if not member.name for url in member.peer_urls]
+    return not etcd_members.own_id(layout) and etcd_members.peer_url(node) in unstarted
 
 
 async def _etcd_cluster_id(layout: Layout, url: str) -> str:

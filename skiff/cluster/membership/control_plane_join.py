@@ -28,7 +28,7 @@ async def upload_shared_keys(
         files=shared_keys.read_files(layout),
         apiserver_port=node.ports.apiserver,
         etcd_servers=node.etcd_servers,
-        members=() if node.etcd_servers else (etcd_members.client_url(node), *node.store_members),
+        members=() if node.etcd_servers else etcd_members.known_urls(node, layout),
     )
     identifier = token_secret["metadata"]["name"].removeprefix(PREFIX)
     sealed = shared_keys.seal(keys, key, identifier)

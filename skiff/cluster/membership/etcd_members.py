@@ -2,20 +2,26 @@
 
 A new member starts as a learner: it replicates the data but does not vote, so a failed join cannot cost quorum. It is
 promoted once it has caught up.
+
+Members are identified by ID. An address only says where to look, since DHCP may have given it to another node.
 """
 
 import asyncio
+from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 import msgspec
 
-from component_base.clock import Clock
+from component_base.clock import Clock, SystemClock
 from component_base.hosts import join_host_port
 from component_base.rpc import ClientTls, Code, RpcError
-from kubeclient.etcd3 import EtcdClient
+from etcd_raft.entry import stored_member_id
+from kubeclient.etcd3 import EtcdClient, Member
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE
+from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError, load
+from skiff.cluster.membership import peer_urls
 
 RETRY_INTERVAL_SECONDS = 0.2
 RPC_TIMEOUT_SECONDS = 5.0
@@ -32,6 +38,19 @@ def client_url(settings: ClusterSettings) -> str:
 
 def peer_url(settings: ClusterSettings) -> str:
     return settings.url(settings.ports.etcd_peer)
+
+
+def own_id(layout: Layout) -> int:
+    """Returns the ID of this node's member, which need not be running, or 0 if the node has no trace of one."""
+    stored = filter(None, map(stored_member_id, node_state.wal_segments(layout)))
+    return next(stored, 0) or int(node_state.load(layout).etcd_member_id or "0", 16)
+
+
+def find_own(members: Sequence[Member], settings: ClusterSettings, layout: Layout) -> Member | None:
+    """Returns this node's member. If the ID was lost with the node's files, both name and address must match."""
+    if member_id := own_id(layout):
+        return next((member for member in members if member.id == member_id), None)
+    return next((m for m in members if m.name == settings.node_name and peer_url(settings) in m.peer_urls), None)
 
 
 def known_urls(settings: ClusterSettings, layout: Layout) -> tuple[str, ...]:
@@ -74,26 +93,32 @@ async def add_learner(
     own_peer_url = peer_url(settings)
     try:
         async with client(layout, _remote_endpoints(settings, endpoints)) as etcd:
-            if any(
-                member.name == settings.node_name and own_peer_url not in member.peer_urls
-                for member in await etcd.members()
-            ):
-                raise SettingsError(
-                    f"--node-name: another control-plane node is called {settings.node_name}; "
-                    "give this host another name, or run "
-                    f"`skiff node remove {settings.node_name}` on a control-plane node if that one is lost"
-                )
-            await _add_learner_with_retry(etcd, own_peer_url, clock)
-            others = [member for member in await etcd.members() if own_peer_url not in member.peer_urls]
+            _check_name_is_free(await etcd.members(), settings)
+            await _assign_peer_url(etcd, 0, own_peer_url, clock)
+            added = await _add_learner_with_retry(etcd, own_peer_url, clock)
+            node_state.update(layout, etcd_member_id=f"{added.id:x}")
+            others = [member for member in await etcd.members() if member.id != added.id]
     except RpcError as error:
         raise SettingsError(
             f"the datastore at {', '.join(endpoints)} cannot add a member: {_explain_error(error)}"
         ) from error
     return msgspec.structs.replace(
         settings,
-        store_peers={member.name: member.peer_urls[0] for member in others},
+        store_peers={
+            member.name: member.peer_urls[0]
+            for member in others
+            if peer_urls.placeholder(member) not in member.peer_urls
+        },
         store_members=tuple(url for member in others for url in member.client_urls),
     )
+
+
+def _check_name_is_free(others: Sequence[Member], settings: ClusterSettings) -> None:
+    if any(member.name == settings.node_name for member in others):
+        raise SettingsError(
+            f"--node-name: another control-plane node is called {settings.node_name}; give this host another name, "
+            f"or run `skiff node remove {settings.node_name}` on a control-plane node if that one is lost"
+        )
 
 
 async def is_active(settings: ClusterSettings, layout: Layout, endpoints: tuple[str, ...]) -> bool:
@@ -132,14 +157,17 @@ async def remove_previous(
 
     That member may have voted, so it must not return under the same ID without its log.
     """
-    own = {peer_url(settings), peer_url(previous or settings)}
     deadline = clock.monotonic() + ELECTION_SECONDS
     async with client(layout, _remote_endpoints(settings, endpoints)) as etcd:
         while True:
             try:
-                for member in await etcd.members():
-                    is_ours = member.name == settings.node_name or peer_url(settings) in member.peer_urls
-                    if is_ours and own.intersection(member.peer_urls):
+                members = await etcd.members()
+                own = find_own(members, previous or settings, layout)
+                _check_name_is_free([member for member in members if member is not own], settings)
+                for member in members:
+                    # A join may have been interrupted before it learned the ID. That learner has neither vote nor data.
+                    is_abandoned = member.is_learner and not member.name and peer_url(settings) in member.peer_urls
+                    if member is own or is_abandoned:
                         await etcd.remove_member(member.id)
                 return
             except RpcError as error:
@@ -152,7 +180,7 @@ async def remove_previous(
             await clock.sleep(RETRY_INTERVAL_SECONDS)
 
 
-async def _add_learner_with_retry(etcd: EtcdClient, own_peer_url: str, clock: Clock) -> None:
+async def _add_learner_with_retry(etcd: EtcdClient, own_peer_url: str, clock: Clock) -> Member:
     """Adds a learner, waiting while another node is joining."""
     deadline = clock.monotonic() + ADD_LEARNER_TIMEOUT_SECONDS
     while True:
@@ -160,8 +188,7 @@ async def _add_learner_with_retry(etcd: EtcdClient, own_peer_url: str, clock: Cl
             # A newly promoted member may not have published its name yet, which --initial-cluster needs.
             if not all(member.name for member in await etcd.members()):
                 raise RpcError(Code.FAILED_PRECONDITION, TOO_MANY_LEARNERS)
-            await etcd.add_learner([own_peer_url])
-            return
+            return await etcd.add_learner([own_peer_url])
         except RpcError as error:
             if TOO_MANY_LEARNERS not in error.message or clock.monotonic() >= deadline:
                 raise
@@ -182,7 +209,7 @@ async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> No
     The apiserver waits for this, since learners do not serve clients.
     """
     own = client(layout, (client_url(settings),))
-    async with own, client(layout, settings.store_members) as others:
+    async with own, client(layout, _remote_endpoints(settings, known_urls(settings, layout))) as others:
         while True:
             try:
                 status = await own.status()
@@ -201,19 +228,15 @@ async def announce_new_address(previous: ClusterSettings, settings: ClusterSetti
     Returns False if they are unreachable. They may have moved too, and `supervisor/control_plane_discovery.py` then
     finds them. A single-member cluster uses `update_peer_url` once it runs.
     """
-    own_ips = {previous.node_ip, settings.node_ip}
-    others = tuple(url for url in known_urls(previous, layout) if urlsplit(url).hostname not in own_ips)
-    if not others:
+    known = known_urls(previous, layout)
+    if len(known) == 1:
         return True
     try:
-        async with client(layout, others) as etcd:
-            own_member = next(
-                (member for member in await etcd.members() if peer_url(previous) in member.peer_urls), None
-            )
-            if own_member is not None:
-                await etcd.update_member(own_member.id, [peer_url(settings)])
+        async with client(layout, _remote_endpoints(settings, known)) as etcd, asyncio.timeout(RPC_TIMEOUT_SECONDS):
+            if own := find_own(await etcd.members(), previous, layout):
+                await _assign_peer_url(etcd, own.id, peer_url(settings), SystemClock())
             return True
-    except RpcError:
+    except (RpcError, TimeoutError):
         return False
 
 
@@ -221,31 +244,39 @@ async def update_peer_url(settings: ClusterSettings, layout: Layout) -> None:
     """Replaces the local member's stale peer URL, which joining nodes would otherwise use. Raises SettingsError."""
     try:
         async with client(layout, (client_url(settings),)) as etcd:
-            members = await etcd.members()
-            own_member = next(
-                (member for member in members if member.name == settings.node_name or len(members) == 1), None
-            )
-            if own_member is not None and peer_url(settings) not in own_member.peer_urls:
-                await etcd.update_member(own_member.id, [peer_url(settings)])
+            await _assign_peer_url(etcd, (await etcd.status()).header.member_id, peer_url(settings), SystemClock())
     except RpcError as error:
         raise SettingsError(f"cannot update the etcd member's peer URL: {error.message}; run this again") from error
+
+
+async def _assign_peer_url(etcd: EtcdClient, member_id: int, url: str, clock: Clock) -> None:
+    """Takes `url` from any other member, and gives it to `member_id` unless that is 0. Raises RpcError."""
+    deadline = clock.monotonic() + ELECTION_SECONDS
+    failure = RpcError(Code.ABORTED, f"another member keeps claiming {url}")
+    while clock.monotonic() < deadline:
+        try:
+            if (update := peer_urls.next_update(await etcd.members(), member_id, url)) is None:
+                return
+            await etcd.update_member(update[0], [update[1]])
+        except RpcError as error:
+            if error.code not in TRANSIENT_CODES:
+                raise
+            failure = error
+            await clock.sleep(RETRY_INTERVAL_SECONDS)
+    raise failure
 
 
 class MemberAliveError(Exception):
     """Raised when an etcd member is to be removed as permanently lost, but still responds."""
 
 
-async def is_unreachable(layout: Layout, client_urls: tuple[str, ...], timeout: float) -> bool:
-    """Returns whether the member fails to respond within `timeout` seconds, or has never started and so has no URLs."""
-    if not client_urls:
-        return True
+async def responding_id(layout: Layout, url: str) -> int:
+    """Returns the ID of the member that responds at a client URL, or 0."""
     try:
-        async with client(layout, client_urls) as etcd:
-            async with asyncio.timeout(timeout):
-                await etcd.status()
-            return False
+        async with client(layout, (url,)) as etcd, asyncio.timeout(RPC_TIMEOUT_SECONDS):
+            return (await etcd.status()).header.member_id
     except (RpcError, TimeoutError):
-        return True
+        return 0
 
 
 async def remove_lost_member(settings: ClusterSettings, layout: Layout, name: str, force: bool = False) -> bool:
@@ -255,7 +286,8 @@ async def remove_lost_member(settings: ClusterSettings, layout: Layout, name: st
         members = {member.name or urlsplit(member.peer_urls[0]).hostname: member for member in await etcd.members()}
         if (lost := members.get(name)) is None:
             return False
-        if not force and not await is_unreachable(layout, lost.client_urls, RPC_TIMEOUT_SECONDS):
+        urls = {*known_urls(settings, layout), *(url for member in members.values() for url in member.client_urls)}
+        if not force and lost.id in await asyncio.gather(*(responding_id(layout, url) for url in urls)):
             raise MemberAliveError
         await etcd.remove_member(lost.id)
         return True
@@ -265,7 +297,7 @@ async def leave(settings: ClusterSettings, layout: Layout) -> bool:
     """Removes this node's member. Returns False if it is the only member or not a member. Raises RpcError."""
     async with client(layout, known_urls(settings, layout)) as etcd:
         members = await etcd.members()
-        own_member = next((member for member in members if peer_url(settings) in member.peer_urls), None)
+        own_member = find_own(members, settings, layout)
         if own_member is None or len(members) == 1:
             return False
         await etcd.remove_member(own_member.id)

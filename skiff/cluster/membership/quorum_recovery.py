@@ -19,7 +19,6 @@ from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch, status
 
 READY_SECONDS = 60.0
-PROBE_TIMEOUT_SECONDS = 5.0
 
 
 async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock, report: Callable[[str], None]) -> None:
@@ -44,10 +43,9 @@ async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock,
 
 async def _check_peers_unreachable(node: ClusterSettings, layout: Layout) -> None:
     urls = [url for url in etcd_members.known_urls(node, layout) if urlsplit(url).hostname != node.node_ip]
-    unreachable = await asyncio.gather(
-        *(etcd_members.is_unreachable(layout, (url,), PROBE_TIMEOUT_SECONDS) for url in urls)
-    )
-    reachable = [url for url, is_down in zip(urls, unreachable, strict=True) if not is_down]
+    ids = await asyncio.gather(*(etcd_members.responding_id(layout, url) for url in urls))
+    own_id = etcd_members.own_id(layout)
+    reachable = [url for url, member_id in zip(urls, ids, strict=True) if member_id not in (0, own_id)]
     if reachable:
         raise SettingsError(
             f"the control-plane node at {urlsplit(reachable[0]).hostname} responds. Start enough nodes for a quorum; "

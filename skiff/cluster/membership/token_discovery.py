@@ -31,7 +31,7 @@ from kubeclient.contracts import addons
 from kubeclient.contracts.bootstrap_tokens import TOKEN_PATTERN
 from kubeclient.contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
-from kubeclient.rest import RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.addons.bootstrap_manifests import CLUSTER_INFO, CLUSTER_SETTINGS
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError, validate
@@ -129,6 +129,18 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
         ) from error
     finally:
         await client.close()
+
+
+async def sign_cluster_info(client: RestClient, token: str) -> None:
+    """Adds a new token's signature to cluster-info, so that a node can join with it at once.
+
+    The controller manager does the same, but after a restore or a failover it first waits for its Lease.
+    """
+    path = f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}"
+    identifier, _, secret = token.partition(".")
+    if content := ((await client.find(path) or {}).get("data") or {}).get(KUBECONFIG_KEY):
+        signed = {SIGNATURE_PREFIX + identifier: signature(content, identifier, secret)}
+        await client.patch(path, {"data": signed}, MERGE_PATCH)
 
 
 async def allows_anonymous_discovery(server: str, ca: bytes) -> bool:

@@ -10,6 +10,7 @@ from component_base.clock import Clock, SystemClock
 from component_base.durability import write_private
 from component_base.hosts import is_local_ip
 from component_base.processes import terminate_pid
+from etcd_raft.entry import reports_unusable_data
 from skiff.cluster import workflow
 from skiff.cluster.config import image_pull_environment, node_state, profiles, settings
 from skiff.cluster.config.component_processes import processes
@@ -252,7 +253,10 @@ async def _complete_worker(node: ClusterSettings, layout: Layout, clock: Clock, 
     if wait:
         await post_start.wait_for_node(node, layout, clock, report)
         if not await wait_for_serving_certificate(node, layout, clock, SERVING_CERT_TIMEOUT_SECONDS):
-            report("the kubelet has no serving certificate yet; kubectl logs and exec fail until it does")
+            report(
+                "the kubelet has no serving certificate yet; kubectl logs and exec fail until it does. If a lost node "
+                f"had the address {node.node_ip}, run `skiff node remove` for that node"
+            )
     # The node has its own certificate now.
     (layout.kubeconfigs / BOOTSTRAP).unlink(missing_ok=True)
 
@@ -298,12 +302,9 @@ async def report_startup_progress(
                 crashes[process.name] = crashes.get(process.name, 0) + 1
                 report(f"{process.name} {process.last_exit}; restarting it")
                 if crashes[process.name] >= MAX_CRASHES:
-                    hint = (
-                        f"\nThe datastore may be damaged. {storage_checks.RECOVER_HINT}"
-                        if process.name == "etcd"
-                        else ""
-                    )
                     log = launch.log_tail(layout, process.name)
+                    is_unusable = process.name == "etcd" and reports_unusable_data(log)
+                    hint = f"\nThis node's datastore is unusable. {storage_checks.RECOVER_HINT}" if is_unusable else ""
                     raise SettingsError(f"{process.name} keeps crashing; {log}{hint}")
     except TimeoutError:
         raise SettingsError(

@@ -178,7 +178,7 @@ async def rotation_files(
 async def wait_for_serving_certificate(settings: ClusterSettings, layout: Layout, clock: Clock, timeout: float) -> bool:
     """Waits until the kubelet serves with a certificate of the cluster; before that, logs and exec fail."""
     context = ssl.create_default_context(cafile=str(layout.pki / KUBELET_CA_FILE))
-    context.check_hostname = not settings.behind_nat  # then the certificate is for the tunnel IP
+    context.check_hostname = False  # the apiserver verifies the node name; the address may be a former or a tunnel IP
     deadline = clock.monotonic() + timeout
     while clock.monotonic() < deadline:
         if await accepts_connections(settings.node_ip, settings.ports.kubelet, context):

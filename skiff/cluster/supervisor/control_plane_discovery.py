@@ -155,7 +155,8 @@ class ControlPlaneDiscovery:
         """
         known_urls = [url for url in {self._node.server, *read_server_urls(self._file)} if url]
         if self._is_control_plane:
-            return len(known_urls) > 1 and not await accepts_connections("127.0.0.1", self._node.ports.apiserver)
+            has_peers = len(known_urls) > 1 or bool(self._node.store_peers)
+            return has_peers and not await accepts_connections("127.0.0.1", self._node.ports.apiserver)
         for url in known_urls:
             if await self._is_reachable(url):
                 return False

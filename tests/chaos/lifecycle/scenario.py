@@ -313,7 +313,9 @@ class Scenario:
         (run or self._succeed)(node, "image", "load", "/var/log/image.tar")
 
     def _join(self, node: Node, run: Callable[..., object] | None = None) -> None:
-        member = next(other for other in self._others(node) if other.running)
+        member = next((other for other in self._others(node) if other.running), None)
+        if member is None:
+            raise ViolationError(f"{node.host.name} has to join again, but no other control-plane node is running")
         role = f"--node-name={node.host.name}" if node.is_worker else "--control-plane"
         printed = self._succeed(member, "token", "create", role).stdout
         command = (*shlex.split(printed.splitlines()[-1])[1:], *self._flags(node))

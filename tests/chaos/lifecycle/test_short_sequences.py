@@ -1,4 +1,4 @@
-"""The short form of `make chaos-lifecycle`: fixed steps that each once lost data."""
+"""The short form of `make chaos-lifecycle`: fixed steps that each once lost data or stopped the cluster."""
 
 import os
 import subprocess
@@ -14,7 +14,11 @@ from tests.e2e.cluster import ROOT, need
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("nodes", "steps"),
-    [(1, "load-image/power=1 unmount-etcd empty-etcd"), pytest.param(3, "empty-etcd:1", marks=pytest.mark.long)],
+    [
+        (1, "load-image/power=1 unmount-etcd empty-etcd"),
+        pytest.param(3, "empty-etcd:1", marks=pytest.mark.long),
+        pytest.param(3, "--workers=1 permute-addresses/from=3124 permute-addresses/from=4231", marks=pytest.mark.long),
+    ],
 )
 def test_no_acknowledged_data_are_lost(nodes: int, steps: str) -> None:
     need(os.geteuid() == 0, "namespaces and loop devices need root")

@@ -5,9 +5,11 @@ The tests run in order: the nodes join once for the module, and the second test 
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
+import signal
 import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster.membership import node_versions
+from skiff.cluster.membership import node_versions, token_discovery
 from tests.integration.masters.clients import cluster_settings, eventually, stored, written_meanwhile
 from tools.lab.hosts import Host, Lan, connect, disconnect
 
@@ -51,6 +53,26 @@ def test_nodes_discover_all_control_plane_nodes(masters: list[Host]) -> None:
     for host in masters:
         file = host.kubeconfigs / "apiservers"
         eventually(lambda file=file: set(file.read_text().split()) == known, f"the whole list on {host.name}")  # type: ignore[misc]
+
+
+def test_join_writes_the_users_kubeconfig(masters: list[Host]) -> None:
+    for host in masters[1:]:
+        assert f"server: https://{host.address}:6443" in host.user_kubeconfig.read_text()
+
+
+def test_a_new_token_is_signed_without_a_controller_manager(masters: list[Host]) -> None:
+    pids = [host.pids()["controller_manager"] for host in masters]
+    try:
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        token = masters[0].skiff("token", "create").stdout.split()[5]
+        url = f"https://{masters[0].address}:6443/api/v1/namespaces/kube-public/configmaps/cluster-info"
+        assert token_discovery.is_signed_by_token(
+            json.loads(masters[0].run("curl", "-sk", "--noproxy", "*", url)), token
+        )
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
 
 
 def test_each_notes_its_version_for_workers_that_are_upgraded_later(masters: list[Host]) -> None:

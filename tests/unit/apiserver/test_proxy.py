@@ -76,7 +76,7 @@ class Cluster:
 
     async def start(self) -> None:
         directory = self.directory
-        self.authority.issue("kubelet", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(
+        self.authority.issue("kubelet", (), ["n1"], ["127.0.0.1"], CertificateUsage.SERVER).write(
             directory / "k.crt", directory / "k.key"
         )
         self.authority.issue("apiserver").write(directory / "c.crt", directory / "c.key")
@@ -153,6 +153,20 @@ async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
     await cluster.start()
     yield cluster
     await cluster.stop()
+
+
+async def test_a_kubelet_gets_no_requests_for_a_node_that_had_its_address(cluster: Cluster) -> None:
+    status = {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}]}
+    cluster.objects.put("nodes", "lost", status=status)
+    cluster.objects.put("pods", "q", "web", spec={"nodeName": "lost", "containers": [{"name": "c"}]})
+    cluster.proxies = cluster.build("--kubelet-verify-node-name", f"--kubelet-port={cluster.node.port}")
+    assert (await cluster.get("pods/p/log")).status_code == 200
+    assert (await cluster.get("pods/q/log")).status_code == 500
+    for pod, code in (("p", b"101"), ("q", b"500")):
+        reader, writer = await cluster.upgrade(f"pods/{pod}/exec?command=ls&stdout=1")
+        assert (await reader.readline()).split()[1] == code
+        writer.close()
+    assert len(cluster.kubelet.asked) == 2
 
 
 class TestLogs:

@@ -156,6 +156,23 @@ async def test_a_member_that_has_moved_is_found_on_another_host() -> None:
         await until(lambda: pair.receiver.received)
 
 
+async def test_a_member_is_found_at_the_recorded_address_of_another() -> None:
+    async with Pair(elsewhere=["127.0.0.1"]) as pair:
+        hosts = {2: "127.0.0.9", 3: "127.0.0.1"}
+        pair.transport.set_peers([])
+        pair.transport.set_peers([Member(n, "", (f"http://{host}:{pair.port}",), ()) for n, host in hosts.items()])
+        await until(lambda: pair.transport.is_connected(2))
+        assert not pair.transport.is_connected(3)
+
+
+async def test_a_member_is_found_at_the_address_that_it_announces() -> None:
+    async with Pair() as pair:
+        pair.transport.set_peers([])
+        pair.transport.set_peers([Member(2, "b", (f"http://127.0.0.9:{pair.port}",), ())])
+        pair.transport.on_announcement(2, ["nonsense", f"http://127.0.0.1:{pair.port}"])
+        await until(lambda: pair.transport.is_connected(2))
+
+
 def test_hosts_are_read_leniently(tmp_path: Path) -> None:
     file, own = tmp_path / "hosts", ["https://10.0.0.1:2380"]
     assert read_other_peer_hosts(None, own) == read_other_peer_hosts(file, own) == []

@@ -121,6 +121,16 @@ def test_without_flags_the_api_gets_a_self_signed_certificate(tmp_path: Path) ->
     assert serving.key.stat().st_mode & 0o777 == 0o600
 
 
+def test_the_serving_certificate_stays_in_use_at_a_new_address(tmp_path: Path) -> None:
+    """A new one is not approved while a stopped node is still recorded at that address."""
+    clock = ManualClock(NOW)
+    pair = CertificateAuthority.create("ca", clock=clock).issue("n", (), ["n"], ["192.0.2.1"], CertificateUsage.SERVER)
+    certificate_files.write(tmp_path / certificate_files.SERVER_CERT_FILE, pair)
+    serving = ServingCertificate(KubeletSettings("n", cert_dir=tmp_path, rotate_server_certificates=True), clock)
+    serving.prepare(["192.0.2.2"])
+    assert serving.certificate.read_bytes() == pair.certificate
+
+
 def test_flags_become_settings() -> None:
     values = flags().parse_or_raise(
         [

@@ -128,16 +128,17 @@ def test_podless_control_plane_runs_no_containers() -> None:
     assert names == ["etcd", "apiserver", "controller_manager", "scheduler", "kube_proxy"]
 
 
-async def test_concurrent_joins_learn_member_names(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_joins_learn_member_names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The other one has its vote already, but tells its name only later."""
     first = Member(1, "m1", ("https://10.0.0.1:2380",), ("https://10.0.0.1:2379",), False)
     silent, other = (Member(3, name, ("https://10.0.0.3:2380",), (), False) for name in ("", "m3"))
     store = AsyncMock(EtcdClient)
     store.__aenter__.return_value = store
     store.members.side_effect = [[first, silent]] * 5 + [[first, other]] * 2
+    store.add_learner.return_value = Member(2, "", ("https://10.0.0.2:2380",), (), True)
     monkeypatch.setattr(etcd_members, "client", lambda *_: store)
     second = msgspec.structs.replace(FIRST, node_name="m2", node_ip="10.0.0.2")
-    joined = await etcd_members.add_learner(second, Layout.of(Path("/s")), ("https://10.0.0.1:2379",), QuickClock())
+    joined = await etcd_members.add_learner(second, Layout.of(tmp_path), ("https://10.0.0.1:2379",), QuickClock())
     assert joined.store_peers == {"m1": "https://10.0.0.1:2380", "m3": "https://10.0.0.3:2380"}
 
 

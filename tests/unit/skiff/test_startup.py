@@ -1,0 +1,38 @@
+"""What `skiff up` advises when a component does not start."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.phases import startup
+from skiff.cluster.supervisor import launch
+from skiff.cluster.supervisor.status import ProcessStatus
+from tests.quick_clock import QuickClock
+
+
+@pytest.mark.parametrize(
+    ("logged", "is_damaged"),
+    [
+        ("--initial-cluster: https://10.0.0.1:2380 is listed twice", False),
+        ("cannot use --data-dir /etcd: No space left on device", False),
+        ("the data directory is damaged: 2.wal: segment 1 before it is missing", True),
+    ],
+)
+async def test_a_restore_is_advised_only_for_damaged_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, logged: str, is_damaged: bool
+) -> None:
+    async def crashes(*_arguments: object) -> AsyncIterator[ProcessStatus]:
+        for _ in range(startup.MAX_CRASHES):
+            yield ProcessStatus(name="etcd", state="backoff")
+
+    layout = Layout.of(tmp_path)
+    layout.logs.mkdir()
+    layout.log_path("etcd").write_text(f"etcd_raft: {logged}\n")
+    monkeypatch.setattr(launch, "watch_startup", crashes)
+    with pytest.raises(SettingsError, match=logged) as raised:
+        await startup.report_startup_progress(layout, QuickClock(), print, defaultdict(asyncio.Event))
+    assert ("skiff restore" in str(raised.value)) == is_damaged

@@ -20,6 +20,7 @@ from apiserver.admission.node_restriction import NodeRestriction
 from apiserver.admission.pod_security.plugin import PodSecurity
 from apiserver.admission.policies import plugins as policies
 from apiserver.admission.policies.param_authorization import PolicyParamAuthorization
+from apiserver.admission.protected_metadata import ProtectedMetadata
 from apiserver.admission.rbac_escalation import EscalationCheck
 from apiserver.admission.resource_claim_status import ResourceClaimStatusAuthorization
 from apiserver.admission.resource_quota import ResourceQuota
@@ -111,6 +112,7 @@ def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> Admission
         ResourceClaimStatusAuthorization(dependencies),
         certificates.PodCertificateSigning(dependencies),
         PolicyParamAuthorization(dependencies),
+        ProtectedMetadata(dependencies),
     ]
     if rbac is not None:
         always.append(EscalationCheck(dependencies.authorizer, rbac))

@@ -3,6 +3,7 @@
 from apimachinery import Obj, errors, names, timestamps
 from apimachinery.fields import quote
 from apimachinery.resources import ResourceInfo
+from apiserver.admission.protected_metadata import check_binding
 from apiserver.interfaces import Operation
 from apiserver.registry.metadata import check_preconditions, set_condition
 from apiserver.registry.writer import admission_request
@@ -49,7 +50,10 @@ async def bind(context: HandlerContext, exchange: HttpExchange, info: ResourceIn
         check_preconditions(
             info, pod["metadata"], binding_metadata.get("uid") or None, binding_metadata.get("resourceVersion") or None
         )
-        return assign_pod(pod, binding, now)
+        old_metadata = dict(pod["metadata"])
+        pod = assign_pod(pod, binding, now)
+        check_binding(request, old_metadata, pod["metadata"])
+        return pod
 
     await context.writer.update(info, exchange.target.namespace, name, change, write, "binding")
     await exchange.respond_object(201, SUCCESS)

@@ -17,7 +17,7 @@ _OTHER_NAMES = {
 }
 
 
-def _addon_names(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
+def parse_addon_names(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
     names = {_OTHER_NAMES.get(name, name) for name in " ".join(values).replace(",", " ").lower().split()}
     if unknown := sorted(names - ADDONS.keys()):
         raise click.BadParameter(f"there is no add-on {unknown[0]!r}; choose from: {', '.join(ADDONS)}")
@@ -29,7 +29,7 @@ DISABLE = click.option(
     "disabled_addons",
     multiple=True,
     metavar="ADDONS",
-    callback=_addon_names,
+    callback=parse_addon_names,
     help=f"Add-ons to disable in the whole cluster, comma-separated or repeated: {', '.join(ADDONS)}. "
     "Persists until replaced; '' enables all. `skiff addons` changes single ones.",
 )

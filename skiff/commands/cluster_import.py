@@ -5,13 +5,16 @@ from functools import partial
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from component_base.clock import SystemClock
+from component_base.logs import escape_control_chars
 from skiff.cluster import workflow
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
 from skiff.cluster.host import preflight
 from skiff.cluster.migration.report import ImportReport, format_report
 from skiff.cluster.phases import cluster_import as phases
+from skiff.commands.addon_options import parse_addon_names
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.restore import confirm_or_exit
 from skiff.commands.up import up
@@ -36,6 +39,14 @@ EXISTING_FILE = click.Path(path_type=Path, dir_okay=False, exists=True, resolve_
 @click.option("--service-cidr", help="Service CIDR; it must contain all cluster IPs. Default: the source's.")
 @click.option("--pod-cidr", help="Pod CIDR. Default: the source's.")
 @click.option("--cluster-domain", help="DNS domain of the cluster. Default: the source's.")
+@click.option(
+    "--disable",
+    "disabled_addons",
+    multiple=True,
+    metavar="ADDONS",
+    callback=parse_addon_names,
+    help="Add-ons to disable, as for `skiff up`; '' enables all. Default: those that imported software replaces.",
+)
 @click.option("--container-runtime", type=click.Choice(["shim", "containerd"]), help="As for `skiff up`.")
 @click.option(
     "--volumes-dir", type=click.Path(file_okay=False, resolve_path=True), help="Directory for `standard` volumes."
@@ -61,7 +72,7 @@ def import_cluster(
     source_stopped: bool,
     accept_missing_data: bool,
     no_kubeconfig: bool,
-    **flags: str | None,
+    **flags: str | tuple[str, ...] | None,
 ) -> None:
     """Create the cluster from FILE: an etcd snapshot of kubeadm or k3s, which may be zipped, or k3s' state.db.
 
@@ -71,13 +82,15 @@ def import_cluster(
     layout = Layout.of(state_dir)
     report = ProgressPrinter(SystemClock()).report
     overrides = {name: value for name, value in flags.items() if value}
+    if click.get_current_context().get_parameter_source("disabled_addons") is not ParameterSource.DEFAULT:
+        overrides["disabled_addons"] = flags["disabled_addons"] or ()
     if file is None and (
         dry_run or overrides or encryption_config or not (source_stopped or layout.move_journal.exists())
     ):
         fail("pass the FILE to import, or only --source-stopped to start an imported cluster", 2)
 
     def review(summary: ImportReport) -> None:
-        click.echo("\n".join(["", *format_report(summary, verbose), ""]))
+        click.echo("\n".join(["", *map(escape_control_chars, format_report(summary, verbose)), ""]))
         if summary.unreadable and not skip_unreadable:
             fail("nothing was imported, since some objects are unreadable; see above, or pass --skip-unreadable")
         if not (dry_run or yes or confirm_or_exit("Import?", "--yes")):

@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
 from apimachinery import Obj
 from apiserver.encryption.offline import OfflineCodec
 from etcd_raft.entry import write_snapshot
+from skiff.__main__ import root
 from skiff.cluster.backup import etcd_snapshot, file_move_journal
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import Layout, SettingsError
@@ -121,3 +123,10 @@ def test_a_killed_import_leaves_no_cluster_and_can_be_repeated(context: cluster_
         file_move_journal.check_finished(layout)
     subprocess.run(command, check=True)
     file_move_journal.check_finished(layout)
+
+
+@pytest.mark.parametrize(("value", "shown"), [("flannel", "cni"), ("", "''")])
+def test_disable_overrides_the_detected_addons(context: cluster_import.ImportContext, value: str, shown: str) -> None:
+    flags = "--dry-run", "--node-name=server", f"--state-dir={context.layout.state}", f"--disable={value}"
+    result = CliRunner().invoke(root, ["import", str(context.file), *flags])
+    assert f"--disable={shown}  (from the command line)" in result.output

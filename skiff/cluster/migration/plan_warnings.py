@@ -49,7 +49,7 @@ def inspect_source(plan: ImportPlan, replaced_node: str) -> None:
 def inspect_result(plan: ImportPlan, node: ClusterSettings) -> None:
     """Adds warnings about imported objects."""
     for addon in node.disabled_addons:
-        plan.warnings["These add-ons of skiff are disabled, since imported software replaces them"].append(addon)
+        plan.warnings["These add-ons of skiff are disabled, so other software must replace them"].append(addon)
     for obj in plan.objects.values():
         if warning := _warning(plan, obj, node.node_name):
             plan.warnings[warning].append(str(obj))

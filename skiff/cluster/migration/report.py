@@ -16,6 +16,8 @@ class ImportReport(msgspec.Struct, frozen=True, kw_only=True):
 
     source: SourceCluster
     settings: dict[str, str]
+    #: By flag: where a setting comes from.
+    origins: dict[str, str] = {}
     imported: list[str]
     skipped: dict[str, list[str]]
     unreadable: dict[str, list[str]]
@@ -29,7 +31,9 @@ def format_report(report: ImportReport, verbose: bool) -> Iterator[str]:
     source = report.source
     activity = f", last active at {source.last_activity}" if source.last_activity else ""
     yield f"Source: {' '.join([source.distribution, *source.kubelet_versions])}{activity}"
-    yield f"New cluster: {' '.join(f'{flag}={value}' for flag, value in report.settings.items())}"
+    yield "New cluster:"
+    for flag, value in report.settings.items():
+        yield f"  {flag}={value}" + (f"  (from {report.origins[flag]})" if flag in report.origins else "")
     yield from _section("Not imported", report.skipped, verbose)
     yield "  The CA and keys: existing kubeconfigs and tokens do not work in the new cluster"
     yield "  Files on the nodes: images, logs, registry settings, component configuration"

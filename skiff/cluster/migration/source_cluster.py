@@ -1,15 +1,19 @@
-"""Detects the source cluster's distribution and settings from its objects."""
+"""Detects the source cluster's distribution and settings from its objects.
+
+Only what administrators and the control plane can write counts. Tenants write pod templates, which Pod Security does
+not deny; a worker writes its Node, except for the role, and mirror pods in any namespace.
+"""
 
 import json
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import yaml
 
-from apimachinery import protobuf
+from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
 from skiff.cluster.config.settings import SettingsError
 from skiff.cluster.migration.objects import ImportPlan, SourceObject, lookup
@@ -25,7 +29,7 @@ _NETWORK_SETTINGS = {
     "pod_cidr": (("cluster-cidr",), "podSubnet", "10.42.0.0/16"),
     "cluster_domain": (("cluster-domain",), "dnsDomain", "cluster.local"),
 }
-#: skiff's add-ons that conflict with imported software, which is recognized by the image of a DaemonSet.
+#: skiff's add-ons that conflict with imported software, which is recognized by the image of its node agent.
 _REPLACEMENTS = {
     "cni": re.compile(r"calico/node|hardened-calico|cilium/cilium[:@]|weave-kube|antrea|kube-ovn|kube-router"),
     "load-balancer": re.compile(r"metallb[/-]speaker|purelb"),
@@ -40,6 +44,12 @@ class SourceCluster(msgspec.Struct, frozen=True, kw_only=True):
     #: Addresses and ports of the apiservers, and their CA bundle.
     apiservers: list[tuple[str, int]]
     ca: str
+
+
+class DetectedSetting(NamedTuple):
+    value: Any
+    #: Where it was found, for the report.
+    origin: str
 
 
 def describe(plan: ImportPlan) -> SourceCluster:
@@ -64,62 +74,95 @@ def describe(plan: ImportPlan) -> SourceCluster:
     )
 
 
-def detect_settings(plan: ImportPlan, source: SourceCluster, values: Mapping[bytes, bytes]) -> dict[str, Any]:
-    """Returns the fields of ClusterSettings that the source determines."""
-    flags = control_plane_flags(plan, _control_plane_nodes(plan))
+def detect_settings(
+    plan: ImportPlan, source: SourceCluster, values: Mapping[bytes, bytes]
+) -> dict[str, DetectedSetting]:
+    """Returns the fields of ClusterSettings that the source determines. Adds warnings to the plan."""
+    nodes = _control_plane_nodes(plan)
+    flags = control_plane_flags(plan, nodes)
     networking = None
     with suppress(yaml.YAMLError):
         text = plan.lookup("ConfigMap kube-system/kubeadm-config", "data", "ClusterConfiguration")
         networking = lookup(yaml.safe_load(text or ""), "networking")
-    detected: dict[str, Any] = {}
-    for setting, (names, kubeadm_field, k3s_default) in _NETWORK_SETTINGS.items():
-        value = next((flags[name] for name in names if name in flags), None) or lookup(networking, kubeadm_field)
-        detected[setting] = value or (k3s_default if source.distribution == "k3s" else "")
-    # What the allocator has stored is more reliable than configuration. Before 1.33, it used bitmaps.
+    detected: dict[str, DetectedSetting] = {}
+
+    def offer(setting: str, value: object, origin: str) -> None:
+        """Sets a setting, unless an earlier, more reliable origin has."""
+        if value:
+            detected.setdefault(setting, DetectedSetting(value, origin))
+
+    # Before 1.33, the allocator used bitmaps.
     cidrs = plan.lookup("ServiceCIDR kubernetes", "spec", "cidrs") or [
         _allocation_range(values, name) for name in ("serviceips", "secondaryserviceips")
     ]
-    detected["service_cidr"] = ",".join(filter(None, cidrs)) or detected["service_cidr"]
-    node_cidrs = [cidr for node in plan.of_kind("Node") for cidr in node.spec.get("podCIDRs") or () if "." in cidr]
-    detected["node_cidr_mask"] = int(node_cidrs[0].partition("/")[2]) if node_cidrs else None
+    offer("service_cidr", ",".join(filter(None, cidrs)), "the cluster IP allocator")
+    for setting, (names, kubeadm_field, k3s_default) in _NETWORK_SETTINGS.items():
+        for name in names:
+            offer(setting, flags.get(name), f"the control plane's --{name}")
+        offer(setting, lookup(networking, kubeadm_field), "ConfigMap kube-system/kubeadm-config")
+        if source.distribution == "k3s":
+            offer(setting, k3s_default, "the default of k3s")
+    for node in nodes:
+        for cidr in node.spec.get("podCIDRs") or ():
+            if "." in cidr:
+                offer("node_cidr_mask", int(cidr.partition("/")[2]), str(node))
     if (ports := _allocation_range(values, "servicenodeports")) not in ("", DEFAULT_NODE_PORTS):
-        detected["extra_config"] = {"apiserver.service-node-port-range": ports}
-    detected["disabled_addons"] = _replaced_addons(plan)
-    return {name: value for name, value in detected.items() if value}
+        offer("extra_config", {"apiserver.service-node-port-range": ports}, "the node port allocator")
+    replaced = _replaced_addons(plan)
+    offer("disabled_addons", tuple(sorted(replaced)), ", ".join(dict.fromkeys(replaced.values())))
+    return detected
 
 
-def _replaced_addons(plan: ImportPlan) -> tuple[str, ...]:
-    images = " ".join(
-        container.get("image", "")
-        for daemon_set in plan.of_kind("DaemonSet")
-        # Any tenant can name such an image, but Pod Security keeps their pods off the host's network.
-        if lookup(daemon_set.spec, "template", "spec", "hostNetwork")
-        and lookup(daemon_set.body, "status", "currentNumberScheduled")
-        for container in lookup(daemon_set.spec, "template", "spec", "containers") or ()
-    )
-    addons = [name for name, pattern in _REPLACEMENTS.items() if pattern.search(images)]
-    if "cni" in addons:  # all of these plugins enforce NetworkPolicies
-        addons.append("network-policy")
-    if plan.lookup("ConfigMap kube-system/cilium-config", "data", "kube-proxy-replacement") in ("true", "strict"):
-        addons.append("kube-proxy")
-    return tuple(sorted(addons))
+def _replaced_addons(plan: ImportPlan) -> dict[str, str]:
+    """Returns the add-ons that imported software replaces, each with the object that shows it.
+
+    That takes an admitted host-network pod whose ServiceAccount an administrator has bound to a ClusterRole.
+    """
+    bindings = {
+        (subject.get("namespace"), subject["name"]): str(binding)
+        for binding in plan.of_kind("ClusterRoleBinding")
+        for subject in binding.body.get("subjects") or ()
+        if subject["kind"] == "ServiceAccount"
+    }
+    replaced: dict[str, str] = {}
+    for pod in plan.of_kind("Pod"):
+        binding = bindings.get((pod.namespace, pod.spec.get("serviceAccountName")))
+        if binding and "kubernetes.io/config.mirror" not in pod.annotations:
+            replaced |= dict.fromkeys(_provided_addons(pod.spec), f"{pod} with {binding}")
+    for daemon_set in plan.of_kind("DaemonSet"):
+        for name in _provided_addons(lookup(daemon_set.spec, "template", "spec") or {}):
+            if name not in replaced:
+                warning = f"No authorized pod shows that these replace the add-on {name}; if they do, use --disable"
+                plan.warnings[warning].append(str(daemon_set))
+    if "cni" in replaced:  # all of these plugins enforce NetworkPolicies
+        replaced["network-policy"] = replaced["cni"]
+    cilium = "ConfigMap kube-system/cilium-config"
+    if plan.lookup(cilium, "data", "kube-proxy-replacement") in ("true", "strict"):
+        replaced["kube-proxy"] = cilium
+    return replaced
+
+
+def _provided_addons(pod_spec: Obj) -> list[str]:
+    images = " ".join(container.get("image", "") for container in pod_spec.get("containers") or ())
+    return [name for name, pattern in _REPLACEMENTS.items() if pod_spec.get("hostNetwork") and pattern.search(images)]
 
 
 def _control_plane_nodes(plan: ImportPlan) -> list[SourceObject]:
-    """Returns the control plane's Nodes, or all if there is none. A worker can set its annotations, not its role."""
-    nodes = list(plan.of_kind("Node"))
-    return [node for node in nodes if node.labels.keys() & CONTROL_PLANE_ROLES] or nodes
+    return [node for node in plan.of_kind("Node") if node.labels.keys() & CONTROL_PLANE_ROLES]
 
 
 def control_plane_flags(plan: ImportPlan, nodes: Iterable[SourceObject]) -> dict[str, str]:
-    """Returns the flags of k3s on `nodes`, which include its config.yaml, and of kubeadm's static pods.
+    """Returns the flags of k3s on `nodes`, which include its config.yaml, and of kubeadm's static pods there.
 
     The values of a repeated flag are joined by commas.
     """
+    nodes = list(nodes)
+    node_names = {node.name for node in nodes}
     commands = [
         container.get("command") or []
         for pod in plan.of_kind("Pod")
         if pod.namespace == "kube-system" and pod.labels.get("tier") == "control-plane"
+        if pod.spec.get("nodeName") in node_names
         for container in pod.spec["containers"]
     ]
     for node in nodes:

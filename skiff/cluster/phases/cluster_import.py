@@ -140,7 +140,8 @@ async def _plan(context: ImportContext) -> None:
     plan = context.plan = await objects.decode(data.values, keys)
     plan.warnings.update({warning: [] for warning in data.warnings})
     source = source_cluster.describe(plan)
-    node = context.node = _resolve_settings(context, source_cluster.detect_settings(plan, source, data.values))
+    detected = source_cluster.detect_settings(plan, source, data.values)
+    node = context.node = _resolve_settings(context, {name: setting.value for name, setting in detected.items()})
     volumes_directory = Path(node.volumes_dir or context.layout.default_volumes)
     planner.adapt(plan, node, volumes_directory)
     for cidr, network in cidr_conflicts.overlaps(
@@ -148,11 +149,14 @@ async def _plan(context: ImportContext) -> None:
     ):
         warning = f"{cidr} is in use on this host; unless these belong to the source, pass another CIDR"
         plan.warnings[warning].append(network.description)
-    shown = "node_name", "service_cidr", "pod_cidr", "cluster_domain"
-    flags = {f"--{name.replace('_', '-')}": getattr(node, name) for name in shown}
+    origins = {"node_name": "the hostname and the source's Nodes"}
+    origins |= {name: setting.origin for name, setting in detected.items()}
+    origins |= dict.fromkeys(context.overrides, "the command line")
+    flags = _shown_flags(node)
     context.summary = ImportReport(
         source=source,
-        settings=flags | {f"--extra-config={name}": value for name, value in node.extra_config.items()},
+        settings={flag: value for _, flag, value in flags},
+        origins={flag: origins.get(name, "the default of skiff") for name, flag, _ in flags},
         imported=list(plan.objects),
         skipped=dict(plan.skipped),
         unreadable=dict(plan.unreadable),
@@ -164,6 +168,17 @@ async def _plan(context: ImportContext) -> None:
             volumes_directory,
         ),
     )
+
+
+def _shown_flags(node: ClusterSettings) -> list[tuple[str, str, str]]:
+    """Returns (field, flag or label, value) for each setting that a source can determine."""
+    names = "node_name", "service_cidr", "pod_cidr", "cluster_domain"
+    return [
+        *((name, f"--{name.replace('_', '-')}", str(getattr(node, name))) for name in names),
+        ("node_cidr_mask", "node CIDR mask size", str(node.node_cidr_mask)),
+        ("disabled_addons", "--disable", ",".join(node.disabled_addons) or "''"),
+        *(("extra_config", f"--extra-config={name}", value) for name, value in node.extra_config.items()),
+    ]
 
 
 def _resolve_settings(context: ImportContext, detected: dict[str, Any]) -> ClusterSettings:

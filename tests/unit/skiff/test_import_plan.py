@@ -20,6 +20,8 @@ from skiff.cluster.migration.objects import ImportPlan
 Values = dict[bytes, bytes]
 POD = {"containers": [{"name": "a", "image": "a"}]}
 WORKLOAD = {"template": {"spec": POD}}
+CONTROL_PLANE = {"labels": {"node-role.kubernetes.io/control-plane": ""}}
+CALICO = {"hostNetwork": True, "serviceAccountName": "a", "containers": [{"name": "a", "image": "calico/node:v3"}]}
 VOLUMES = Path("/volumes")
 
 
@@ -55,12 +57,13 @@ def plan_for(values: Values) -> ImportPlan:
 
 def detect(values: Values) -> Obj:
     plan = decode(values)
-    return source_cluster.detect_settings(plan, source_cluster.describe(plan), values)
+    detected = source_cluster.detect_settings(plan, source_cluster.describe(plan), values)
+    return {name: setting.value for name, setting in detected.items()}
 
 
 def test_settings_come_from_the_flags_and_defaults_of_k3s() -> None:
     arguments = json.dumps(["server", "--cluster-cidr", "10.8.0.0/16", "--cluster-domain=home"])
-    values = stored("Node a", {"annotations": {"k3s.io/node-args": arguments}})
+    values = stored("Node a", {**CONTROL_PLANE, "annotations": {"k3s.io/node-args": arguments}})
     assert detect(values) == {"service_cidr": "10.43.0.0/16", "pod_cidr": "10.8.0.0/16", "cluster_domain": "home"}
 
 
@@ -69,12 +72,50 @@ def test_older_releases_have_the_service_cidr_in_the_allocator() -> None:
     assert detect({b"/registry/ranges/serviceips": value}) == {"service_cidr": "10.96.0.0/12"}
 
 
+def calico_binding() -> Values:
+    subject = {"kind": "ServiceAccount", "namespace": "calico", "name": "a"}
+    return stored("ClusterRoleBinding calico", subjects=[subject], roleRef={"kind": "ClusterRole", "name": "calico"})
+
+
+def static_pod(node: str) -> Values:
+    container = {"name": "a", "image": "a", "command": ["a", "--cluster-cidr=10.8.0.0/16"]}
+    spec = {"nodeName": node, "containers": [container]}
+    return stored("Pod kube-system/a", {"labels": {"tier": "control-plane"}}, spec=spec)
+
+
+def test_settings_come_from_control_plane_nodes_and_their_static_pods() -> None:
+    plan = decode(stored("Node a", CONTROL_PLANE, spec={"podCIDRs": ["10.8.0.0/25"]}) | static_pod("a"))
+    assert source_cluster.detect_settings(plan, source_cluster.describe(plan), {}) == {
+        "pod_cidr": ("10.8.0.0/16", "the control plane's --cluster-cidr"),
+        "node_cidr_mask": (25, "Node a"),
+    }
+
+
+@pytest.mark.parametrize("server", [{}, stored("Node z", CONTROL_PLANE)])
+@pytest.mark.parametrize(
+    "untrusted",
+    [
+        stored("DaemonSet tenant/a", spec={"template": {"spec": CALICO}}, status={"currentNumberScheduled": 1}),
+        stored("Pod tenant/a", spec=CALICO),
+        stored("Pod calico/a", {"annotations": {"kubernetes.io/config.mirror": ""}}, spec=CALICO),
+        stored("Node b") | static_pod("b"),
+        stored("Node b", spec={"podCIDRs": ["10.8.0.0/30"]}),
+        stored("Node b", {"annotations": {"k3s.io/node-args": '["--cluster-domain=other"]'}}),
+    ],
+)
+def test_tenants_and_workers_determine_no_settings(server: Values, untrusted: Values) -> None:
+    assert detect(untrusted | server | calico_binding()) == {}
+
+
+def test_an_unconfirmed_cni_plugin_is_named_in_a_warning() -> None:
+    plan = decode(stored("DaemonSet calico/a", spec={"template": {"spec": CALICO}}))
+    source_cluster.detect_settings(plan, source_cluster.describe(plan), {})
+    assert [names for text, names in plan.warnings.items() if "--disable" in text] == [["DaemonSet calico/a"]]
+
+
 @pytest.mark.parametrize(("host_network", "pods"), [(True, 1), (True, 0), (False, 1)])
 def test_only_a_cni_plugin_that_ran_disables_ours(host_network: bool, pods: int) -> None:
-    template = {"spec": {"hostNetwork": host_network, "containers": [{"name": "a", "image": "quay.io/calico/node:v3"}]}}
-    values = stored(
-        "DaemonSet kube-system/calico-node", spec={"template": template}, status={"currentNumberScheduled": pods}
-    )
+    values = calico_binding() | (stored("Pod calico/a", spec=CALICO | {"hostNetwork": host_network}) if pods else {})
     assert detect(values) == ({"disabled_addons": ("cni", "network-policy")} if host_network and pods else {})
 
 

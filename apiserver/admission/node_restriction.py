@@ -50,6 +50,9 @@ class NodeRestriction(Plugin):
         check = self._checks.get((request.info.group, request.info.plural))
         if check is not None:
             await check(node, request)
+        # An addition to upstream: finalizers would keep a node's Node, pods and Lease after its removal.
+        if request.obj is not None and _finalizers(request.obj) != _finalizers(request.old):
+            raise admission_denied(request, f"node {quote(node)} is not allowed to modify finalizers")
 
     # -- Pods
 
@@ -242,6 +245,10 @@ def _object_name(request: AdmissionRequest) -> str:
     return request.name
 
 
+def _finalizers(obj: Obj | None) -> set[str]:
+    return set(((obj or {}).get("metadata") or {}).get("finalizers") or ())
+
+
 def _immutable_pvc_fields(pvc: Obj | None) -> dict[str, Any]:
     """The fields of a claim that a node must not change."""
     pvc = pvc or {}
@@ -271,6 +278,8 @@ def check_node(node: str, request: AdmissionRequest) -> None:
         for field, (new_parent, old_parent) in immutable.items():
             if (new_parent.get(field) or None) != (old_parent.get(field) or None):
                 raise admission_denied(request, f"{subject} is not allowed to modify {field}")
+    elif new["metadata"].get("ownerReferences"):  # its Node's UID, by which it is revoked, must outlast any owner
+        raise admission_denied(request, f"{subject} is not allowed to set ownerReferences")
     labels, labels_before = (obj["metadata"].get("labels") or {} for obj in (new, old))
     changed = {key for key in {*labels, *labels_before} if labels.get(key) != labels_before.get(key)}
     forbidden_labels = [key for key in changed if is_forbidden_for_kubelet(key)]

@@ -8,7 +8,7 @@ from ipaddress import ip_address, ip_network
 
 from kube_proxy.intervals import Span, cidr_span
 from kube_proxy.views import Node
-from kubeclient.contracts.pod_network import PeerRecord, is_unicast, parse_record, tunnel_ips
+from kubeclient.contracts.pod_network import REVOKED, PeerRecord, is_unicast, parse_record, tunnel_ips
 
 
 @dataclass(frozen=True)
@@ -37,13 +37,15 @@ def find_peers(
     """Returns all hosts of the pod network by name, including this one, and an error for each rejected podCIDR.
 
     Anyone who can write a Node could claim any CIDR, so only subnets of the cluster CIDRs are accepted. If podCIDRs
-    overlap, this node wins, then the older Node.
+    overlap, this node wins, then the older Node. Revoked Nodes are left out.
     """
     peers, errors = dict[str, Peer](), set[str]()
     taken: dict[bool, list[Span]] = {False: [], True: []}
     oldest_first = sorted(nodes, key=lambda node: (node.metadata.creationTimestamp, node.metadata.name))
     for node in sorted(oldest_first, key=lambda node: node.metadata.name != own_name):
         name, cidrs = node.metadata.name, []
+        if node.metadata.annotations.peer == REVOKED and name != own_name:
+            continue
         for cidr in filter(None, node.spec.podCIDRs or [node.spec.podCIDR]):
             if reason := _claim(cidr, cluster_cidrs, taken[":" in cidr]):
                 errors.add(f"no route to the pods {cidr} of node {name}: {reason}")

@@ -25,6 +25,8 @@ NFT_TABLE = "inet pod-network"
 CONDITION = "PodNetworkDegraded"
 #: A ConfigMap in kube-system, and its keys. Clusters from before the overlay have no backend, and use host-gw.
 SETTINGS, BACKEND_KEY, PEER_PREFIX = "skiff-settings", "networkBackend", "peer."
+#: Replaces the record of a removed node while its Node exists. A node without a record would get direct routes.
+REVOKED = "revoked"
 MIN_MTU, MIN_IPV6_MTU, MAX_MTU = 576, 1280, 65000
 
 

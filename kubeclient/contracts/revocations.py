@@ -5,6 +5,9 @@ JSON. See docs/decisions/0041-revocation-and-rotation.md.
 
 All certificates of a user are revoked by raising the user's *generation*. Certificates that are issued afterwards carry
 it as the group `skiff:generation:N`; those without such a group have generation 0. No clocks are compared.
+
+A single certificate is revoked by its group `skiff:kubeconfig:ID`, which the CA has signed. A fingerprint does not
+identify the signed content, since it also covers the signature.
 """
 
 import hashlib
@@ -25,6 +28,7 @@ ADMIN = "kubernetes-admin"
 #: The user of super-admin.conf. It cannot be revoked, so that no entry locks everybody out.
 SUPER_ADMIN = "kubernetes-super-admin"
 CERTIFICATE_PREFIX = "X509SHA256="
+KUBECONFIG_GROUP_PREFIX = "skiff:kubeconfig:"
 _CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 _NODE_UID = "authentication.kubernetes.io/node-uid"
 _GENERATION = re.compile(r"skiff:generation:([0-9]{1,19})")
@@ -34,8 +38,10 @@ class Revocation(msgspec.Struct, frozen=True, omit_defaults=True):
     """One entry. What it revokes depends on `kind`:
 
     user         the client certificates of the user `subject` whose generation is below `generation`
-    certificate  the client certificate whose SHA-256 fingerprint is `subject`
+    certificate  the client certificate whose kubeconfig group, or SHA-256 fingerprint, is `subject`
     node-uid     the ServiceAccount tokens of pods on the Node whose UID is `subject`
+
+    Do not add a kind: earlier versions delete such entries from the ConfigMap, and reject a local copy that has one.
     """
 
     kind: Literal["user", "certificate", "node-uid"]
@@ -46,6 +52,22 @@ class Revocation(msgspec.Struct, frozen=True, omit_defaults=True):
     def key(self) -> str:
         """The key in the ConfigMap, which cannot contain every character of a user name."""
         return f"{self.kind}.{hashlib.sha256(self.subject.encode()).hexdigest()[:24]}"
+
+    @property
+    def is_kubeconfig(self) -> bool:
+        return self.kind == "certificate" and self.subject.startswith(KUBECONFIG_GROUP_PREFIX)
+
+    def sample_user(self) -> User:
+        """Returns a user whom this entry revokes, for testing whether an apiserver enforces it."""
+        name = "skiff:revocation-probe"
+        certificate = {_CREDENTIAL_ID: (CERTIFICATE_PREFIX,)}
+        if self.kind == "user":
+            return User(self.subject, (f"skiff:generation:{self.generation - 1}",), "", certificate)
+        if self.kind == "node-uid":
+            return User(name, (), "", {_NODE_UID: (self.subject,)})
+        if self.is_kubeconfig:
+            return User(name, (self.subject,), "", certificate)
+        return User(name, (), "", {_CREDENTIAL_ID: (CERTIFICATE_PREFIX + self.subject,)})
 
 
 class RevocationList:
@@ -91,10 +113,16 @@ class RevocationList:
         generation = self.generation(user_name)
         return (f"skiff:generation:{generation}",) if generation else ()
 
-    def revokes_certificate(self, user_name: str, generation: int, fingerprint: str) -> bool:
+    def revokes_certificate(self, user_name: str, generation: int, *identifiers: str) -> bool:
+        """Returns whether a client certificate is revoked. `identifiers` are its fingerprint and its groups."""
         if user_name == SUPER_ADMIN:
             return False
-        return generation < self.generation(user_name) or ("certificate", fingerprint) in self._entries
+        if generation < self.generation(user_name):
+            return True
+        return any(("certificate", identifier) in self._entries for identifier in identifiers)
+
+    def revokes_node(self, uid: str) -> bool:
+        return ("node-uid", uid) in self._entries
 
     def revokes(self, user: User) -> bool:
         """Returns whether the credential with which `user` authenticated is revoked."""
@@ -102,8 +130,8 @@ class RevocationList:
             if credential.startswith(CERTIFICATE_PREFIX):
                 generations = [int(match[1]) for match in map(_GENERATION.fullmatch, user.groups) if match]
                 fingerprint = credential.removeprefix(CERTIFICATE_PREFIX)
-                return self.revokes_certificate(user.name, max(generations, default=0), fingerprint)
-        return any(("node-uid", uid) in self._entries for uid in user.extra.get(_NODE_UID, ()))
+                return self.revokes_certificate(user.name, max(generations, default=0), fingerprint, *user.groups)
+        return any(map(self.revokes_node, user.extra.get(_NODE_UID, ())))
 
 
 def is_certificate_generation_group(group: str) -> bool:

@@ -57,6 +57,8 @@ class NodeStatusInputs:
     extended_resources: Mapping[str, str] = field(default_factory=dict)
     #: None leaves the ExternalIP to others; "" removes it.
     external_ip: str | None = None
+    #: The build metadata of kubeletVersion, by which `skiff status` finds version skew.
+    source_hash: str = ""
 
 
 def new_node(inputs: NodeStatusInputs, now: float) -> Obj:
@@ -100,7 +102,7 @@ def node_status(inputs: NodeStatusInputs, before: Obj, now: float) -> Obj:
         "kernelVersion": machine.kernel,
         "osImage": machine.os_image,
         "containerRuntimeVersion": inputs.runtime,
-        "kubeletVersion": f"v{RELEASE}.0+skiff",
+        "kubeletVersion": f"v{RELEASE}.0+skiff.{inputs.source_hash}".rstrip("."),
         "kubeProxyVersion": "",
         "operatingSystem": "linux",
         "architecture": machine.architecture,

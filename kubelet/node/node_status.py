@@ -8,6 +8,7 @@ from apimachinery import Obj
 from apimachinery.errors import tolerate
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.nft_monitor import watch_chain
+from component_base.source_version import source_hash
 from component_base.tasks import wait_at_most
 from kinds.parts.resource_validation import is_extended_resource
 from kubeclient.contracts.pod_network import parse_record, tunnel_ips
@@ -229,6 +230,7 @@ class NodeStatusManager:
             disk=await asyncio.to_thread(read_filesystem_stats, self._settings.root),
             ips=tuple(dict.fromkeys((*self._state.ips, *self._settings.node_ip))),
             external_ip=self._external_ip,
+            source_hash=source_hash(),
             runtime=self._runtime_version,
             not_ready_reasons=errors,
             pressures=self._state.pressures,

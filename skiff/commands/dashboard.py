@@ -8,9 +8,9 @@ from pathlib import Path
 import click
 
 from apimachinery import timestamps
-from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
+from skiff.cluster.pki.forced_deletion import force_delete
 from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
 from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
 
@@ -79,8 +79,7 @@ async def create_temporary_admin(client: RestClient, name: str, ttl_seconds: int
         # Select by label: users may have ServiceAccounts with the same names.
         for obj in (await client.get(collection, {"labelSelector": LABEL}))["items"]:
             if timestamps.parse_or((obj["metadata"].get("annotations") or {}).get(EXPIRES), 0.0) < now:
-                with tolerate(404):
-                    await client.delete(f"{collection}/{obj['metadata']['name']}")
+                await force_delete(client, f"{collection}/{obj['metadata']['name']}", SystemClock())
     expires = timestamps.format(now + ttl_seconds)
     metadata = {"name": name, "labels": {LABEL: ""}, "annotations": {EXPIRES: expires}}
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
@@ -95,5 +94,4 @@ async def delete_temporary_admin(client: RestClient, name: str) -> None:
     login token.
     """
     for collection in (BINDINGS, ACCOUNTS.format(NAMESPACE)):
-        with tolerate(404):
-            await client.delete(f"{collection}/{name}")
+        await force_delete(client, f"{collection}/{name}", SystemClock())

@@ -113,15 +113,17 @@ def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None,
         matching = [
             entry for entry in await user_credentials.records(client) if entry.id == identifier or entry.user == user
         ]
-        if user and (matching or force or user == ADMIN):
-            await revocation.revoke_users(client, layout, [user], clock)
-        elif matching:
-            await revocation.revoke_certificate(client, layout, matching[0].user, matching[0].fingerprint, clock)
-        else:
+        if not (matching or (user and force) or user == ADMIN):
             hint = ", and --force revokes certificates that were issued in another way" if user else ""
             raise SettingsError(f"no kubeconfig matches {user or identifier}; `skiff kubeconfig list` shows them{hint}")
-        for entry in matching:
-            await user_credentials.unbind(client, entry)
+        try:
+            if user:
+                await revocation.revoke_users(client, layout, [user], clock)
+            else:
+                await revocation.revoke_certificate(client, layout, matching[0].group, matching[0].fingerprint, clock)
+        finally:  # it matters most if an apiserver does not apply the revocation
+            for entry in matching:
+                await user_credentials.unbind(client, entry, clock)
 
     call_api(layout, revoke)
     click.echo(f"all certificates of {user} are revoked" if user else f"kubeconfig {identifier} is revoked")

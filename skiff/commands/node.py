@@ -7,19 +7,21 @@ from pathlib import Path
 import click
 
 from apimachinery.conditions import is_condition_true
-from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
 from skiff.cluster.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.cluster.config.settings import DELETE_HINT, SettingsError
-from skiff.cluster.membership import etcd_members, node_versions, quorum_recovery
+from skiff.cluster.membership import etcd_members, node_versions, pod_network, quorum_recovery
 from skiff.cluster.pki import config_maps, revocation
+from skiff.cluster.pki.forced_deletion import force_delete
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
 from skiff.commands.down import YES
 from skiff.commands.token import call_api, require_control_plane
 
+#: How long controllers have to finalize a removed Node.
+FINALIZER_GRACE_SECONDS = 10.0
 STILL_RUNNING = f"run {DELETE_HINT} on that node, or pass --force to lock it out"
 WORKER_REMOVED_NOTICE = """
 If {name} is compromised, replace the Secrets of its pods and the TLS keys of Ingresses and Gateways, and delete
@@ -99,8 +101,10 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
         await revocation.revoke_node(client, layout, name, SystemClock())
         click.echo(f"the node credentials of {name} are revoked")
         await node_versions.remove(client, name)
-        with tolerate(404):
-            await client.delete(path)
+        await pod_network.withdraw(client, name)
+        if finalizers := await force_delete(client, path, SystemClock(), FINALIZER_GRACE_SECONDS):
+            click.echo(f"warning: removed the finalizers {', '.join(finalizers)}; their cleanup may be incomplete")
+        if node_object:
             click.echo(f"node {name} is deleted; its pods go to other nodes")
         click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
 

@@ -9,7 +9,7 @@ import click
 from component_base import subprocesses
 from component_base.clock import Clock, SystemClock
 from skiff.cluster import workflow
-from skiff.cluster.config import component_processes, settings
+from skiff.cluster.config import component_processes, protections, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import preflight, storage_checks, systemd
 from skiff.cluster.membership import cluster_identity, etcd_exposure, node_versions
@@ -32,6 +32,7 @@ def upgrade(state_dir: Path) -> None:
     layout = Layout.of(state_dir)
     progress = ProgressPrinter(clock)
     try:
+        protections.check(layout)
         node = settings.require(layout)
         if not launch.supervisor_pid(layout):
             fail("this node is not running, so there is nothing to upgrade; `skiff up` starts this version")
@@ -70,6 +71,7 @@ async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, prog
     await rollout.run(on_upgraded)
     if systemd.is_installed(layout):
         systemd.install(layout)
+    protections.record(layout)
     if node.role == "control-plane":
         await post_start.record_version(node, layout)
     await cluster_identity.record(node, layout)

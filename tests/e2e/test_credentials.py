@@ -270,6 +270,7 @@ def test_a_removed_worker_is_denied_also_after_its_name_has_joined_again(nodes: 
     stolen.append(nodes.with_token("stolen-pod.conf", (worker.directory / "pki/ca.crt").read_text(), token))
     assert all(nodes.verdicts(config) == {"accepted"} for config in stolen)
     assert "--force" in nodes.first.skiff("node", "remove", "w1", check=False).stderr
+    nodes.kubectl("patch", "node", "w1", '--patch={"metadata": {"finalizers": ["example.com/marker"]}}')
     finish(nodes.first, "node", "remove", "w1", "--force")
     assert all(nodes.verdicts(config) == {"denied"} for config in stolen)
     assert "skiff token create" in worker.skiff("up", check=False).stderr

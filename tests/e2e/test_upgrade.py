@@ -80,6 +80,7 @@ def test_upgrade_does_not_disrupt_pods_or_clients(earlier: Cluster) -> None:
     programs = {p["argv"][0] for p in noted["processes"] if p["name"] != "containerd"}
     assert programs == {str(SKIFF.with_name("python"))}
     assert containers(kubectl) == before
+    assert "credential revocation" in (earlier.directory / "protections.json").read_text()
     assert kubectl.json("get", "secret", "kept")["data"] == {"a": "Yg=="}
     kubectl("scale", "deployment/web", "--replicas=3")
     eventually(lambda: len(ready_pods(kubectl, "default")) == 3, "a third pod")

@@ -140,6 +140,8 @@ class Layout:
             self.builds,
             self.code_cache,
             self.helm_scratch,
+            self.protections,
+            self.network_backend,
             self.restore_staging,
             self.run,
             self.logs,
@@ -194,6 +196,15 @@ class Layout:
     @property
     def helm_scratch(self) -> Path:
         return self.state / "helm-scratch"
+
+    @property
+    def protections(self) -> Path:
+        """The record of what rules out a downgrade."""
+        return self.state / "protections.json"
+
+    @property
+    def network_backend(self) -> Path:
+        return self.state / "network-backend"
 
     @property
     def pending_token(self) -> Path:

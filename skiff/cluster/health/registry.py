@@ -13,7 +13,7 @@ from skiff.cluster.backup import schedules
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.connectivity import diagnosis
-from skiff.cluster.health import api, components, datastore, disks, isolation, local
+from skiff.cluster.health import api, components, datastore, disks, isolation, local, version_skew
 from skiff.cluster.health.report import UNKNOWN_LEADER, ComponentLeader, HealthReport, Result, not_checked
 from skiff.cluster.host import interoperability, preflight
 from skiff.cluster.host.preflight import Finding
@@ -51,6 +51,8 @@ CHECKS = [
     Check("apiservers", api.check_apiservers),
     Check("leaders", api.check_leaders),
     Check("nodes", api.check_nodes),
+    Check("version skew", version_skew.check_versions),
+    Check("revocations", version_skew.check_revocations),
     Check("configuration", lambda node, _layout, _clock: check_config_file(node), offline=True),
     Check("manifests", check_manifests),
     Check("CNI and standard paths", lambda node, layout, _clock: interoperability.inspect(node, layout)),

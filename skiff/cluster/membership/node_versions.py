@@ -3,15 +3,13 @@
 Versions are compared by their sources: a clone may have changed without a new number.
 """
 
-import hashlib
-import importlib.util
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import httpx
 
 from apimachinery.errors import StatusError
+from component_base.source_version import source_files, source_hash
 from kubeclient.contracts.pod_network import PEER_PREFIX
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
@@ -22,26 +20,6 @@ from skiff.cluster.supervisor import status
 
 PATH = f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}"
 PREFIX = "version."
-PACKAGES = (
-    "component_base", "skiff_pb", "apimachinery", "kinds", "kubeclient", "serving", "apiserver", "scheduler",
-    "controller_manager", "kubelet", "cri_shim", "kube_proxy", "cluster_dns", "etcd_raft", "skiff",
-)  # fmt: skip
-
-
-def source_hash() -> str:
-    """Returns a hash of this installation's sources, which serves as its version."""
-    sums = sorted(hashlib.sha256(path.read_bytes()).digest() for path in source_files())
-    return hashlib.sha256(b"".join(sums)).hexdigest()[:12]
-
-
-def source_files() -> Iterator[Path]:
-    """Yields the Python files of this installation."""
-    for name in PACKAGES:
-        spec = importlib.util.find_spec(name)
-        directory = Path(spec.origin).parent if spec is not None and spec.origin else None
-        for path in directory.rglob("*.py") if directory else ():
-            if "_packages" not in path.parts or name != "skiff":  # where a wheel has the other packages
-                yield path
 
 
 def running_version(layout: Layout) -> str:
@@ -73,7 +51,7 @@ async def remove(client: RestClient, node_name: str) -> bool:
     Returns False if there is none. Raises StatusError, TransportError.
     """
     await patch_if_changed(client, PATH, {"data": {PEER_PREFIX + node_name: None}})  # withdraws its WireGuard key
-    if node_name not in await _recorded_versions(client):
+    if node_name not in await recorded_versions(client):
         return False
     await patch_if_changed(client, PATH, {"data": {PREFIX + node_name: None}})
     return True
@@ -83,7 +61,7 @@ async def check_control_plane(node: ClusterSettings, layout: Layout) -> None:
     """Raises SettingsError unless all control-plane nodes run this version."""
     try:
         async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
-            recorded = await _recorded_versions(client)
+            recorded = await recorded_versions(client)
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"cannot read the control-plane nodes' versions from {node.server}: {error}") from error
     others = sorted(name for name, version in recorded.items() if version != source_hash())
@@ -94,7 +72,7 @@ async def check_control_plane(node: ClusterSettings, layout: Layout) -> None:
         )
 
 
-async def _recorded_versions(client: RestClient) -> dict[str, str]:
-    """Version by control-plane node."""
+async def recorded_versions(client: RestClient) -> dict[str, str]:
+    """Returns the version of each control-plane node."""
     data: dict[str, str] = (await client.get(PATH)).get("data") or {}
     return {key.removeprefix(PREFIX): value for key, value in data.items() if key.startswith(PREFIX)}

@@ -18,6 +18,7 @@ from kubeclient.contracts.pod_network import (
     HOST_GW,
     INSTALL_WIREGUARD,
     PEER_PREFIX,
+    REVOKED,
     SETTINGS,
     WIREGUARD,
     PeerRecord,
@@ -90,17 +91,20 @@ async def publish(client: RestClient, node: ClusterSettings, layout: Layout, rep
         )
 
 
+async def withdraw(client: RestClient, name: str) -> None:
+    """Excludes a removed node from the pod network while its Node exists, since tunnels need no certificate."""
+    patch = {"metadata": {"annotations": {PEER_ANNOTATION: REVOKED}}}
+    # A node that has filled its Node to a size limit must not block its deletion, nor the start of the control plane.
+    with tolerate(404, 413, 422):
+        # Through the status: admission webhooks for `nodes` may not run yet.
+        await client.patch(f"/api/v1/nodes/{name}/status", patch, MERGE_PATCH)
+
+
 async def _withdraw_removed_nodes(client: RestClient, layout: Layout, report: Reporter) -> None:
-    """Deletes the records of removed Nodes that a restore has brought back, since tunnels need no certificate."""
-    removed = {entry.subject for entry in revocation.read_local(layout).entries if entry.kind == "node-uid"}
-    for node in (await client.get("/api/v1/nodes"))["items"] if removed else ():
-        name, annotations = node["metadata"]["name"], node["metadata"].get("annotations") or {}
-        if node["metadata"]["uid"] in removed and PEER_ANNOTATION in annotations:
-            # Through the status: admission webhooks for `nodes` may not run yet.
-            patch = {"metadata": {"annotations": {PEER_ANNOTATION: None}}}
-            with tolerate(404):
-                await client.patch(f"/api/v1/nodes/{name}/status", patch, MERGE_PATCH)
-            report(f"warning: node {name} was removed, but its Node exists; run `skiff node remove {name}` again")
+    """Withdraws the removed Nodes that a restore has brought back, or a finalizer has kept."""
+    for name in await revocation.remaining_nodes(client, revocation.read_local(layout)):
+        await withdraw(client, name)
+        report(f"warning: node {name} was removed, but its Node exists; run `skiff node remove {name}` again")
 
 
 def _without_wireguard(data: dict[str, str], nodes: Sequence[Obj]) -> set[str]:

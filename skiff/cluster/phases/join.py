@@ -19,7 +19,7 @@ from kubeclient.rest import RestClient
 from skiff.cluster import workflow
 from skiff.cluster.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.cluster.backup.file_move_journal import check_finished
-from skiff.cluster.config import node_state, settings
+from skiff.cluster.config import node_state, protections, settings
 from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import (
     cidr_conflicts,
@@ -207,6 +207,7 @@ def _preflight(context: JoinContext) -> None:
     preflight.require_tools(existing.pods if existing else options.pods)
     check_finished(layout)
     storage_checks.check_not_deleting(layout)
+    protections.check(layout)
     storage_checks.check_mounts(layout)
     if existing is None:
         return

@@ -35,7 +35,7 @@ from skiff.cluster.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.cluster.backup.file_move_journal import FileMoveJournal, Move
 from skiff.cluster.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.cluster.backup.restic import RepositoryAccess, Restic
-from skiff.cluster.config import node_state, settings
+from skiff.cluster.config import node_state, protections, settings
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import node_file_removal, storage_checks
 from skiff.cluster.manifests.lock import lock_manifests
@@ -104,6 +104,7 @@ def run(layout: Layout, options: RestoreOptions, confirm: RestoreConfirmations, 
     """Completes an interrupted restore, then runs the requested one. Returns what could not be restored."""
     storage_checks.check_mounts(layout)
     storage_checks.check_not_deleting(layout)
+    protections.check(layout)
     current = restore.current_settings(layout)
     if current is not None and current.role == "worker" and options.repository:
         if not worker_passwords.worker_name_from_password(

@@ -12,7 +12,7 @@ from component_base.hosts import is_local_ip
 from component_base.processes import terminate_pid
 from etcd_raft.entry import reports_unusable_data
 from skiff.cluster import workflow
-from skiff.cluster.config import image_pull_environment, node_state, profiles, settings
+from skiff.cluster.config import image_pull_environment, node_state, profiles, protections, settings
 from skiff.cluster.config.component_processes import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.connectivity import diagnosis
@@ -29,7 +29,7 @@ from skiff.cluster.host import (
     systemd,
 )
 from skiff.cluster.manifests import files as manifest_files
-from skiff.cluster.membership import cluster_identity, etcd_exposure, etcd_members, pod_network
+from skiff.cluster.membership import cluster_identity, etcd_exposure, etcd_members, node_versions, pod_network
 from skiff.cluster.phases import (
     addon_changes,
     legacy_node_adoption,
@@ -190,6 +190,12 @@ async def _await_components(context: StartContext) -> None:
     await complete(context.node, context.layout, context.clock, context.report, context.wait)
 
 
+def _record_protections(context: StartContext) -> None:
+    # The supervisor may run `skiff up` in the middle of an upgrade, which must remain free to roll back.
+    if node_versions.running_version(context.layout):
+        protections.record(context.layout)
+
+
 def _announce_manifests(context: StartContext) -> None:
     directory = manifest_files.directory_of(context.node, context.layout)
     if context.node.manifests_dir and not directory.is_dir():
@@ -316,6 +322,7 @@ async def report_startup_progress(
 #: These change nothing.
 PREFLIGHT: list[Phase[StartContext]] = [
     Phase("check-storage", _check_storage),
+    Phase("check-downgrade", lambda context: protections.check(context.layout)),
     Phase("check-profile", lambda context: profiles.check(context.node)),
     Phase("check-host-files", _check_host_files),
     Phase("check-addons", lambda context: addon_changes.check(context.node, context.layout, context.report)),
@@ -337,6 +344,7 @@ UP: list[Phase[StartContext]] = [
     Phase("liveness", _await_responses),
     Phase("supervisor", ensure_supervisor),
     Phase("components", _await_components),
+    Phase("record-protections", _record_protections),
     Phase("identity", lambda context: cluster_identity.record(context.node, context.layout)),
     Phase(
         "preset-token",

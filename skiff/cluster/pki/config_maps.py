@@ -10,6 +10,8 @@ from skiff.cluster.config.settings import SettingsError
 COLLECTION = "/api/v1/namespaces/kube-system/configmaps"
 #: The current step of a key rotation, and the progress that control-plane nodes report.
 ROTATION, ROTATION_STATUS = "skiff-key-rotation", "skiff-key-rotation-status"
+#: The kubeconfigs of `skiff kubeconfig --user`, by ID.
+KUBECONFIGS = "skiff-kubeconfigs"
 _ATTEMPTS = 20
 
 

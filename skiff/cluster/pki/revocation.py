@@ -6,6 +6,7 @@ an older datastore does not bring revoked credentials back.
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,11 +16,10 @@ import msgspec
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.durability import write_private
-from kubeclient.contracts.revocations import CERTIFICATE_PREFIX, NAME, Revocation, RevocationList
+from kubeclient.contracts.revocations import KUBECONFIG_GROUP_PREFIX, NAME, Revocation, RevocationList
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
 from kubeclient.rest import RestClient
-from serving.client_certificates import CREDENTIAL_ID
 from skiff.cluster.addons.bootstrap_manifests import NODE_AGENT_PREFIX, NODE_DNS_PREFIX
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.pki import config_maps, file_transaction
@@ -58,14 +58,32 @@ def _read(path: Path) -> RevocationList:
         raise SettingsError(f"{path} is corrupt; delete it, and `skiff up` fetches it from the cluster") from error
 
 
+class _KubeconfigRecord(msgspec.Struct):
+    fingerprint: str
+
+
+async def read_merged(client: RestClient, layout: Layout) -> RevocationList:
+    """Returns the revocations in the API and in this node's copy, and writes nothing.
+
+    Adds the group of each kubeconfig that an earlier version revoked only by its fingerprint.
+    """
+    entries = [*RevocationList.parse(await config_maps.read(client, NAME)).entries, *read_local(layout).entries]
+    if revoked := {entry.subject for entry in entries if entry.kind == "certificate"}:
+        for identifier, record in (await config_maps.read(client, config_maps.KUBECONFIGS)).items():
+            with suppress(msgspec.MsgspecError):  # `skiff kubeconfig list` reports it
+                if msgspec.json.decode(record, type=_KubeconfigRecord).fingerprint in revoked:
+                    entries.append(Revocation("certificate", KUBECONFIG_GROUP_PREFIX + identifier))
+    return RevocationList(entries)
+
+
 async def synchronize(client: RestClient, layout: Layout, added: Sequence[Revocation] = ()) -> RevocationList:
     """Merges the credential revocation list in the API, this node's on-disk copy and the `added` entries.
 
     Stores the merged list in both places and returns it.
     """
-    local_entries = (*read_local(layout).entries, *added)
+    known = (*(await read_merged(client, layout)).entries, *added)
     data = await config_maps.update(
-        client, NAME, lambda data: RevocationList((*RevocationList.parse(data).entries, *local_entries)).data()
+        client, NAME, lambda data: RevocationList((*RevocationList.parse(data).entries, *known)).data()
     )
     with file_transaction.locked(layout):
         merged = RevocationList((*RevocationList.parse(data).entries, *read_local(layout).entries))
@@ -80,53 +98,78 @@ async def revoke_users(client: RestClient, layout: Layout, names: Sequence[str],
     # The time keeps generations rising after a restore to a new host, which forgets the latest ones.
     entries = [Revocation("user", name, max(revoked.generation(name) + 1, int(clock.now()))) for name in names]
     await synchronize(client, layout, entries)
-    await _verify(client.config, layout, names[0], revoked.groups_for(names[0]), "", clock)
+    await _verify(client.config, layout, entries[0], clock)
 
 
-async def revoke_certificate(client: RestClient, layout: Layout, user: str, fingerprint: str, clock: Clock) -> None:
-    """Revokes one certificate of a user."""
-    revoked = await synchronize(client, layout, [Revocation("certificate", fingerprint)])
-    await _verify(client.config, layout, user, revoked.groups_for(user), fingerprint, clock)
+async def revoke_certificate(client: RestClient, layout: Layout, group: str, fingerprint: str, clock: Clock) -> None:
+    """Revokes the certificate with this kubeconfig group. The fingerprint is for apiservers of earlier versions."""
+    entry = Revocation("certificate", group)
+    await synchronize(client, layout, [entry, Revocation("certificate", fingerprint)])
+    await _verify(client.config, layout, entry, clock)
 
 
 async def revoke_node(client: RestClient, layout: Layout, name: str, clock: Clock) -> None:
     """Revokes the client certificates of a node and the tokens of its pods. Call it before the Node is deleted."""
-    if (node := await client.find(f"/api/v1/nodes/{name}")) is not None:
-        await synchronize(client, layout, [Revocation("node-uid", node["metadata"]["uid"])])
+
+    async def revoke_uid() -> None:
+        if (node := await client.find(f"/api/v1/nodes/{name}")) is not None:
+            await synchronize(client, layout, [Revocation("node-uid", node["metadata"]["uid"])])
+
+    await revoke_uid()
     await revoke_users(client, layout, (f"system:node:{name}", NODE_AGENT_PREFIX + name, NODE_DNS_PREFIX + name), clock)
+    await revoke_uid()  # until now, the node could register
 
 
-async def _verify(
-    config: KubeConfig, layout: Layout, user: str, groups: Sequence[str], fingerprint: str, clock: Clock
-) -> None:
-    """Waits until each reachable apiserver denies the certificate. Raises SettingsError if one does not."""
+async def remaining_nodes(client: RestClient, revoked: RevocationList) -> list[str]:
+    """Returns the names of the revoked Nodes that still exist."""
+    if not any(entry.kind == "node-uid" for entry in revoked.entries):
+        return []
+    nodes = (await client.get("/api/v1/nodes"))["items"]
+    return [node["metadata"]["name"] for node in nodes if revoked.revokes_node(node["metadata"]["uid"])]
+
+
+def apiservers(config: KubeConfig, layout: Layout) -> list[KubeConfig]:
+    """Returns a copy of `config` for each known apiserver, without failover."""
+    urls = sorted({config.server, *read_server_urls(layout.kubeconfigs / APISERVERS_FILE)})
+    return [replace(config, server=url, others=None) for url in urls]
+
+
+async def is_enforced(client: RestClient, entry: Revocation) -> bool:
+    """Returns whether the client's apiserver denies what `entry` revokes.
+
+    Raises StatusError, TimeoutError or a transport error.
+    """
+    user = entry.sample_user()
     spec = {
-        "user": user,
-        "groups": list(groups),
-        "extra": {CREDENTIAL_ID: [CERTIFICATE_PREFIX + fingerprint]},
+        "user": user.name,
+        "groups": list(user.groups),
+        "extra": dict(user.extra),
         "nonResourceAttributes": {"verb": "get", "path": "/version"},
     }
+    async with asyncio.timeout(RESPONSE_SECONDS):
+        review = await client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": spec})
+    return bool(review["status"].get("denied"))
 
-    async def still_accepts(server: str) -> bool:
+
+async def _verify(config: KubeConfig, layout: Layout, entry: Revocation, clock: Clock) -> None:
+    """Waits until each reachable apiserver enforces the entry. Raises SettingsError if one does not."""
+
+    async def still_accepts(server: KubeConfig) -> bool:
         deadline = clock.monotonic() + APPLY_SECONDS
-        async with RestClient(replace(config, server=server, others=None), "skiff", clock) as client:
+        async with RestClient(server, "skiff", clock) as client:
             while clock.monotonic() < deadline:
                 try:
-                    async with asyncio.timeout(RESPONSE_SECONDS):
-                        review = await client.create(
-                            "/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": spec}
-                        )
+                    if await is_enforced(client, entry):
+                        return False
                 except (StatusError, httpx.TransportError, OSError):
                     return False  # an apiserver that is down reads the list before it serves again
-                if review["status"].get("denied"):
-                    return False
                 await clock.sleep(0.1)
         return True
 
-    servers = sorted({config.server, *read_server_urls(layout.kubeconfigs / APISERVERS_FILE)})
+    servers = apiservers(config, layout)
     for server, accepts in zip(servers, await asyncio.gather(*map(still_accepts, servers)), strict=True):
         if accepts:
             raise SettingsError(
-                f"the revocation is recorded, but the apiserver at {server} does not apply it; run `skiff upgrade` "
-                "there if it has an earlier version, then run this command again"
+                f"the revocation is recorded, but the apiserver at {server.server} does not apply it; "
+                "run `skiff upgrade` there if it has an earlier version, then run this command again"
             )

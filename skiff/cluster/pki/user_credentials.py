@@ -10,18 +10,18 @@ import ssl
 
 import msgspec
 
-from apimachinery.errors import tolerate
 from apimachinery.names import dns1123_label
 from component_base.clock import Clock
 from component_base.pki import KeyPair, spki_hash
 from kubeclient import certificate_files
-from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, RevocationList
+from kubeclient.contracts.revocations import ADMIN, KUBECONFIG_GROUP_PREFIX, SUPER_ADMIN, RevocationList
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.bootstrap_manifests import KUBELET_CLIENT, MANAGED_BY
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.pki import certificates, config_maps, file_transaction, revocation
+from skiff.cluster.pki.config_maps import KUBECONFIGS
+from skiff.cluster.pki.forced_deletion import force_delete
 
-RECORDS = "skiff-kubeconfigs"
 _RBAC = "rbac.authorization.k8s.io"
 #: The limit of a certificate's common name (RFC 5280).
 _MAX_NAME_BYTES = 64
@@ -40,8 +40,13 @@ class IssuedKubeconfig(msgspec.Struct, frozen=True, kw_only=True):
     #: The public-key hash of the CA that signed it.
     issuer: str
 
+    @property
+    def group(self) -> str:
+        """The group that identifies the certificate, and the name of its role binding."""
+        return KUBECONFIG_GROUP_PREFIX + self.id
+
     def status(self, revoked: RevocationList, ca_bundle: bytes, now: float) -> str:
-        if revoked.revokes_certificate(self.user, self.generation, self.fingerprint):
+        if revoked.revokes_certificate(self.user, self.generation, self.group):
             return "Revoked"
         if self.issuer not in map(spki_hash, certificates.pem_blocks(ca_bundle)):
             return "CARotated"
@@ -64,7 +69,7 @@ async def issue(
     role_kind = await _role_kind(client, role, namespace)
     revoked = await revocation.synchronize(client, layout)
     identifier = secrets.token_hex(5)
-    group = _group(identifier)
+    group = KUBECONFIG_GROUP_PREFIX + identifier
     with file_transaction.locked(layout):
         ca = certificates.load_ca(layout.pki, "ca", clock)
     pair = ca.issue(user, (group, *revoked.groups_for(user)), days=ttl / 86400)
@@ -80,13 +85,13 @@ async def issue(
     )
     expired = {entry.id: entry for entry in await records(client) if entry.expires < clock.now()}
     for entry in expired.values():
-        await unbind(client, entry)
+        await unbind(client, entry, clock)
 
     def record(data: dict[str, str]) -> dict[str, str]:
         retained = {key: value for key, value in data.items() if key not in expired}
         return retained | {identifier: msgspec.json.encode(issued).decode()}
 
-    await config_maps.update(client, RECORDS, record)
+    await config_maps.update(client, KUBECONFIGS, record)
     binding = {
         "metadata": {"name": group, "labels": {MANAGED_BY: "skiff"}, "annotations": {"skiff.dev/user": user}},
         "roleRef": {"apiGroup": _RBAC, "kind": role_kind, "name": role},
@@ -99,20 +104,21 @@ async def issue(
 async def records(client: RestClient) -> list[IssuedKubeconfig]:
     """Returns the issued kubeconfigs, sorted by user. Expired ones are dropped when the next one is issued."""
     issued = []
-    for key, value in (await config_maps.read(client, RECORDS)).items():
+    for key, value in (await config_maps.read(client, KUBECONFIGS)).items():
         try:
             issued.append(msgspec.json.decode(value, type=IssuedKubeconfig))
         except msgspec.MsgspecError as error:
-            raise SettingsError(f"ConfigMap kube-system/{RECORDS}: {key} is invalid ({error}); remove it") from error
+            raise SettingsError(
+                f"ConfigMap kube-system/{KUBECONFIGS}: {key} is invalid ({error}); remove it"
+            ) from error
     return sorted(issued, key=lambda entry: (entry.user, entry.expires))
 
 
-async def unbind(client: RestClient, issued: IssuedKubeconfig) -> None:
+async def unbind(client: RestClient, issued: IssuedKubeconfig, clock: Clock) -> None:
     """Deletes the RBAC binding that grants permissions to an issued user kubeconfig, once that kubeconfig is no longer
     valid.
     """
-    with tolerate(404):
-        await client.delete(f"{_bindings(issued.namespace)}/{_group(issued.id)}")
+    await force_delete(client, f"{_bindings(issued.namespace)}/{issued.group}", clock)
 
 
 async def _role_kind(client: RestClient, role: str, namespace: str) -> str:
@@ -127,10 +133,6 @@ async def _role_kind(client: RestClient, role: str, namespace: str) -> str:
         if any(candidate["metadata"]["name"] == role for candidate in roles):
             return kind
     raise SettingsError(f"--role: there is no {' or '.join(collections)} {role!r}; try view, edit or admin")
-
-
-def _group(identifier: str) -> str:
-    return f"skiff:kubeconfig:{identifier}"
 
 
 def _bindings(namespace: str) -> str:

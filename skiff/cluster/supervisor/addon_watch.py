@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from component_base.clock import Clock
 from kubeclient.contracts import addons
-from kubeclient.contracts.pod_network import SETTINGS
+from kubeclient.contracts.pod_network import BACKEND_KEY, SETTINGS
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
-from skiff.cluster.config import settings
+from skiff.cluster.config import protections, settings
 from skiff.cluster.config.component_processes import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.pki.config_maps import COLLECTION
@@ -52,6 +52,7 @@ async def follow(data: Mapping[str, str], node: ClusterSettings, layout: Layout,
         return processes(replace(node, disabled_addons=desired.disabled_addons), layout) != processes(node, layout)
 
     stored = settings.require(layout)
+    protections.record_network_backend(layout, data.get(BACKEND_KEY, ""))
     disabled = addons.apply_changes(addons.disabled_addons(data, stored.disabled_addons), stored.addon_changes)
     if stored.behind_nat:  # without skiff's tunnel, the control plane could not reach this node
         disabled = addons.apply_changes(disabled, {addons.CNI: True})

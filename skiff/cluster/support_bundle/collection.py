@@ -19,13 +19,13 @@ import msgspec
 from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.processes import read_text_or_empty
+from component_base.source_version import source_files
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.health import isolation, registry
 from skiff.cluster.host import systemd
-from skiff.cluster.membership import node_versions
 from skiff.cluster.pki import certificates
 from skiff.cluster.support_bundle import objects
 from skiff.cluster.support_bundle.redaction import MAX_VALUE_LENGTH, MAX_VALUES, REDACTED, WORD, Redactor
@@ -123,7 +123,7 @@ def _jobs(layout: Layout, clock: Clock, role: str, timeout: float) -> list[tuple
 
 def _vocabulary() -> Iterator[Part]:
     words = set(WORD.findall(" ".join([TOOL_WORDS, *map(os.strerror, errno.errorcode)]).lower()))
-    for path in node_versions.source_files():
+    for path in source_files():
         words.update(WORD.findall(f"{path} {path.read_text(errors='replace')}".lower()))
     yield Part(words=list(words))
 

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from component_base.source_version import source_hash
 from skiff.cluster.membership import node_versions, token_discovery
 from tests.integration.masters.clients import cluster_settings, eventually, stored, written_meanwhile
 from tools.lab.hosts import Host, Lan, connect, disconnect
@@ -77,7 +78,7 @@ def test_a_new_token_is_signed_without_a_controller_manager(masters: list[Host])
 
 def test_each_notes_its_version_for_workers_that_are_upgraded_later(masters: list[Host]) -> None:
     noted = {key: value for key, value in cluster_settings(masters[0]).items() if key.startswith(node_versions.PREFIX)}
-    assert noted == {f"{node_versions.PREFIX}{name}": node_versions.source_hash() for name in NAMES}
+    assert noted == {f"{node_versions.PREFIX}{name}": source_hash() for name in NAMES}
 
 
 def test_scheduled_backups_do_not_disrupt_components(masters: list[Host]) -> None:

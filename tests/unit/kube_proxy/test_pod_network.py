@@ -62,6 +62,15 @@ def test_a_node_of_an_earlier_version_keeps_its_direct_route_unless_traffic_must
     assert "n2" in encrypted.errors.pop()
 
 
+@pytest.mark.parametrize("backend", [VXLAN, WIREGUARD, HOST_GW])
+def test_a_revoked_node_is_treated_like_a_deleted_one(backend: str) -> None:
+    revoked = node(2)
+    revoked["metadata"]["annotations"][PEER_ANNOTATION] = "revoked"
+    actual, expected = plan(node(0), node(1), revoked, backend=backend), plan(node(0), node(1), backend=backend)
+    assert (paths(actual), actual.hops, actual.errors) == (paths(expected), expected.hops, expected.errors)
+    assert len({packet_filter.table_script(network, CIDRS, "cbr0", "wg") for network in (actual, expected)}) == 1
+
+
 def test_nodes_behind_nat_use_a_relay_that_both_reach_until_their_own_tunnel_works() -> None:
     first, second = node(1, behindNAT=True, relays=["n0", "n9"]), node(2, behindNAT=True, relays=["n9"])
     relays = node(0), node(9)

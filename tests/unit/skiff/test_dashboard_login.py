@@ -39,6 +39,10 @@ class Api:
         if request.method == "DELETE":
             removed = self.objects.pop(path, None)
             return httpx.Response(200 if removed else 404, json=removed or {"kind": "Status", "code": 404})
+        if "labelSelector" not in request.url.params:
+            if path not in self.objects:
+                return httpx.Response(404, json={"kind": "Status", "code": 404})
+            return httpx.Response(200, json={"metadata": {**self.objects[path]["metadata"], "uid": path}})
         label = request.url.params["labelSelector"]
         inside = [one for at, one in self.objects.items() if at.rpartition("/")[0] == path]
         return httpx.Response(

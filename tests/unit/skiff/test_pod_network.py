@@ -76,7 +76,7 @@ async def test_a_restored_node_object_does_not_readmit_a_removed_node(tmp_path: 
     await revocation.synchronize(client, layout, [Revocation("node-uid", "stolen-uid")])
     await pod_network.publish(client, ClusterSettings(node_name="cp", node_ip="192.0.2.1"), layout, messages.append)
     nodes = [node["metadata"] for node in (await client.get("/api/v1/nodes"))["items"]]
-    assert [node["name"] for node in nodes if node["annotations"].get(PEER_ANNOTATION)] == ["kept"]
+    assert [node["name"] for node in nodes if node["annotations"][PEER_ANNOTATION] != "revoked"] == ["kept"]
     assert "skiff node remove stolen" in messages[0]
 
 

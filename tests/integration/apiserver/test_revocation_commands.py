@@ -1,0 +1,155 @@
+"""The commands that revoke, and their health check, against a real apiserver and a subject that resists."""
+
+import asyncio
+import base64
+import json
+import shutil
+import ssl
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import httpx
+import pytest
+import yaml
+from click.testing import CliRunner
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from component_base.clock import SystemClock
+from kubeclient.rest import MERGE_PATCH
+from skiff.__main__ import root
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.health import report, version_skew
+from skiff.cluster.host.preflight import Finding
+from skiff.commands import node as node_command
+from tests.integration.apiserver.test_revocation import CONFIG_MAPS, revoke
+from tests.integration.cluster_parts import MASTERS, ApiServer, caught_up
+
+FINALIZER = {"finalizers": ["example.com/marker"]}
+MERGE = {"Content-Type": MERGE_PATCH}
+
+
+@pytest.fixture
+def layout(server: ApiServer, api: httpx.Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Layout]:
+    """The state directory of a control-plane node whose apiserver is `server`."""
+    monkeypatch.setattr(node_command, "FINALIZER_GRACE_SECONDS", 0.1)
+    monkeypatch.setattr(report, "SETTLE_SECONDS", 0)
+    created = Layout.of(tmp_path)
+    shutil.copytree(server.certificates.directory, created.pki)
+    created.kubeconfigs.mkdir()
+    shutil.copy(server.kubeconfig("root", (MASTERS,)), created.kubeconfigs / "super-admin.conf")
+    settings.save(created.settings, ClusterSettings(node_name="cp", server=server.url, etcd_servers=("unused",)))
+    api.post(CONFIG_MAPS, json={"metadata": {"name": "skiff-settings"}})
+    yield created
+    for name in ("revocations", "kubeconfigs", "settings"):
+        api.delete(f"{CONFIG_MAPS}/skiff-{name}")
+
+
+def skiff(layout: Layout, *words: str) -> str:
+    result = CliRunner().invoke(root, [*words, f"--state-dir={layout.state}"], catch_exceptions=False)
+    assert result.exit_code == 0, result.output
+    return result.stdout
+
+
+def problems(layout: Layout) -> list[str]:
+    async def check() -> list[str]:
+        results = version_skew.check_revocations(settings.require(layout), layout, SystemClock())
+        return [result.detail async for result in results if isinstance(result, Finding) and not result.ok]
+
+    return asyncio.run(check())
+
+
+def issue_twin(server: ApiServer, layout: Layout) -> httpx.Client:
+    """Issues a kubeconfig, lets the CA sign the same content again, and returns a client with that certificate."""
+    user = yaml.safe_load(skiff(layout, "kubeconfig", "--user=ann", "--role=cluster-admin"))["users"][0]["user"]
+    first = x509.load_pem_x509_certificate(base64.b64decode(user["client-certificate-data"]))
+    ca_key = serialization.load_pem_private_key((layout.pki / "ca.key").read_bytes(), None)
+    public_key = first.public_key()
+    assert isinstance(ca_key, ec.EllipticCurvePrivateKey)
+    validity = first.not_valid_before_utc, first.not_valid_after_utc
+    builder = x509.CertificateBuilder(
+        first.issuer, first.subject, public_key, first.serial_number, *validity, list(first.extensions)
+    )
+    twin = builder.sign(ca_key, hashes.SHA256())
+    assert twin.tbs_certificate_bytes == first.tbs_certificate_bytes
+    assert twin != first
+    file = layout.state / "twin.pem"
+    file.write_bytes(twin.public_bytes(serialization.Encoding.PEM) + base64.b64decode(user["client-key-data"]))
+    context = ssl.create_default_context(cafile=layout.pki / "ca.crt")
+    context.load_cert_chain(file)
+    return httpx.Client(base_url=server.url, verify=context, timeout=30)
+
+
+def only_record(api: httpx.Client) -> dict[str, str]:
+    caught_up(api)
+    (record,) = api.get(f"{CONFIG_MAPS}/skiff-kubeconfigs").json()["data"].values()
+    return dict(json.loads(record))
+
+
+def test_a_kubeconfig_is_revoked_by_its_signed_content(server: ApiServer, api: httpx.Client, layout: Layout) -> None:
+    with issue_twin(server, layout) as twin:
+        identifier = only_record(api)["id"]
+        with issue_twin(server, layout) as other, twin.stream("GET", "/api/v1/namespaces?watch=true") as watch:
+            assert watch.status_code == 200
+            skiff(layout, "kubeconfig", "revoke", identifier)
+            assert (twin.get("/api").status_code, other.get("/api").status_code) == (401, 200)
+            with suppress(httpx.RemoteProtocolError, httpx.ReadError):
+                watch.read()  # an open watch would time out
+
+
+def test_a_revocation_by_fingerprint_is_migrated(server: ApiServer, api: httpx.Client, layout: Layout) -> None:
+    with issue_twin(server, layout) as twin:
+        revoke(api, kind="certificate", subject=only_record(api)["fingerprint"])
+        assert problems(layout) == [f"{server.url} does not enforce all of them"]
+        assert "Revoked" in skiff(layout, "kubeconfig", "list")
+        caught_up(api)
+        assert twin.get("/api").status_code == 401
+        assert problems(layout) == []
+
+
+def test_a_finalizer_does_not_keep_a_revoked_binding(server: ApiServer, api: httpx.Client, layout: Layout) -> None:
+    with issue_twin(server, layout) as holder:
+        path = f"/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/skiff:kubeconfig:{only_record(api)['id']}"
+        holder.patch(path, json={"metadata": FINALIZER}, headers=MERGE).raise_for_status()
+    skiff(layout, "kubeconfig", "revoke", "--user=ann")
+    assert api.get(path).status_code == 404
+
+
+@pytest.mark.parametrize("annotation_bytes", [0, 256 * 1024 - 1])
+def test_a_finalizer_does_not_keep_a_removed_node(api: httpx.Client, layout: Layout, annotation_bytes: int) -> None:
+    name = f"held-{annotation_bytes}"
+    metadata = {"name": name, "annotations": {"a": "x" * annotation_bytes}, **FINALIZER}
+    api.post("/api/v1/nodes", json={"metadata": metadata}).raise_for_status()
+    output = skiff(layout, "node", "remove", name)
+    assert api.get(f"/api/v1/nodes/{name}").status_code == 404
+    assert "example.com/marker" in output
+    assert problems(layout) == []
+
+
+def test_a_node_that_has_outlived_its_removal_is_reported(api: httpx.Client, layout: Layout) -> None:
+    node = api.post("/api/v1/nodes", json={"metadata": {"name": "outlived", **FINALIZER}}).json()
+    revoke(api, kind="node-uid", subject=node["metadata"]["uid"])
+    api.delete("/api/v1/nodes/outlived")
+    assert problems(layout) == ["node outlived was removed, but its Node exists"]
+    skiff(layout, "node", "remove", "outlived")
+    assert problems(layout) == []
+
+
+def test_a_kubelet_cannot_change_finalizers(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+    path, pods = "/api/v1/nodes/resists", f"/api/v1/namespaces/{namespace}/pods"
+    spec = {"nodeName": "resists", "containers": [{"name": "c", "image": "i"}]}
+    api.post(pods, json={"metadata": {"name": "p"}, "spec": spec}).raise_for_status()
+    with server.http("system:node:resists", ("system:nodes",)) as kubelet:
+        for field in (FINALIZER, {"ownerReferences": [{"name": "marker"}]}):
+            assert kubelet.post("/api/v1/nodes", json={"metadata": {"name": "resists", **field}}).status_code == 403
+        kubelet.post("/api/v1/nodes", json={"metadata": {"name": "resists"}}).raise_for_status()
+        for target in (path, f"{path}/status", f"{pods}/p/status"):
+            assert "modify finalizers" in kubelet.patch(target, json={"metadata": FINALIZER}, headers=MERGE).text
+        api.patch(path, json={"metadata": FINALIZER}, headers=MERGE).raise_for_status()
+        assert kubelet.patch(path, json={"metadata": {"labels": {"a": "b"}}}, headers=MERGE).is_success
+        assert kubelet.patch(path, json={"metadata": {"finalizers": None}}, headers=MERGE).status_code == 403
+    api.patch(path, json={"metadata": {"finalizers": None}}, headers=MERGE)
+    api.delete(path)

@@ -9,8 +9,11 @@ test:
   rules: [{if: $CI_COMMIT_BRANCH}]
   parallel:
     matrix:
-      - SUITE: [check, test-unit sim, compiled test-integration test-wheel-pinned test-portable, test-browser, test-e2e]
-  script: [apt-get install -y -q kubernetes-client, make setup $SUITE]
+      - SUITE: [check, unit, sim, integration, e2e-rest, e2e-first, chaos-lifecycle-short, browser, wheel-pinned] # generated: default
+  script: [apt-get install -y -q kubernetes-client, make test]
+portable:
+  rules: [{if: $CI_COMMIT_BRANCH}]
+  script: [make test SUITE=portable]
 audit: # needs a pipeline schedule in the project's settings
   rules: [{if: $CI_PIPELINE_SOURCE == "schedule"}]
   script: [apt-get install -y -q npm, make audit]

@@ -1,4 +1,5 @@
 # Each step is a make target that works in any clone. Tests run as root, since nodes need it.
+# `make reference` writes the matrix from tests/suites.toml.
 name: test
 on:
   push: {branches: [main]}
@@ -12,12 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - {suite: check, targets: check check-workflows}
-          - {suite: unit, targets: test-unit sim}
-          - {suite: integration, targets: compiled test-integration test-wheel-pinned test-portable}
-          - {suite: browser, targets: test-browser}
-          - {suite: containers, targets: test-e2e}
+        suite: [check, unit, sim, integration, e2e-rest, e2e-first, chaos-lifecycle-short, browser, wheel-pinned, portable, wheel] # generated: push
     name: ${{ matrix.suite }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -30,13 +26,9 @@ jobs:
           path: build/compiled
           key: compiled-${{ hashFiles('component_base/**', 'etcd_raft/**', 'skiff_pb/**', 'deploy/setup/compile_modules.py') }}
       - run: sudo bash deploy/setup/system-packages.sh && make setup # pip uses only its own user's cache
-      - run: sudo --preserve-env=CI make ${{ matrix.targets }}
-  wheel:
-    runs-on: ubuntu-24.04 # has helm
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      - run: make test-wheel
+      - run: sudo --preserve-env=CI make test SUITE=${{ matrix.suite }}
+      - if: matrix.suite == 'check'
+        run: sudo make check-workflows
   macos:
     runs-on: macos-15
     timeout-minutes: 30

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures the time from a clone on a bare Debian to a running cluster and its first ready pods, then removes the
-# cluster. `make test-first-pod` runs it on a newly installed Debian, as `make test-fresh` does before the suites.
+# cluster. `make test SUITE=first-pod` runs it on a newly installed Debian, as `make test SUITE=fresh` does before the suites.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

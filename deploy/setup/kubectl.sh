@@ -4,7 +4,8 @@
 set -euo pipefail
 
 target=${1:-.venv/bin}/kubectl
-version=1.34.3
+# The first is within the supported version skew. The second is for hosts that can only reach conda-forge.
+versions=(1.37.1 1.34.3)
 if [[ -x $target ]] || command -v kubectl >/dev/null; then exit 0; fi
 
 work=$(mktemp -d "$target.XXXXXX")
@@ -26,9 +27,11 @@ from_release() {
     chmod +x "$work/kubectl"
 }
 
-echo "setup: installing kubectl $version as $target"
-if { from_conda_forge || from_release; } && "$work/kubectl" version --client >/dev/null; then
-  mv "$work/kubectl" "$target"
-else
-  echo "setup: could not install kubectl; put one on PATH, or the tests that need it will not run" >&2
-fi
+for version in "${versions[@]}"; do
+  echo "setup: installing kubectl $version as $target"
+  if { from_conda_forge || from_release; } && "$work/kubectl" version --client >/dev/null; then
+    mv "$work/kubectl" "$target"
+    exit
+  fi
+done
+echo "setup: could not install kubectl; put one on PATH, or the tests that need it will not run" >&2

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Install what a node needs from the distribution: a container runtime, CNI plugins, nftables and a few tools.
 # `system-packages.sh node` leaves out what only tests need; `compiler` and `browser`: what `make compiled` or
-# `make test-browser` needs instead.
+# `make test SUITE=browser` needs instead.
 # Does nothing when everything is there; explains what to do when it may not or cannot install.
 set -euo pipefail
 
-wanted=${1:-all}
+wanted=${1:-all} apt_flags=
 declare -A package_of=(
   [containerd]=containerd [runc]=runc [nft]=nftables [iptables]=iptables [ip]=iproute2
   [busybox]=busybox-static [mount]=mount [nsenter]=util-linux [haproxy]=haproxy [zstd]=zstd [wg]=wireguard-tools
@@ -27,6 +27,11 @@ case $wanted in
     if grep -qsx ID=debian /etc/os-release; then browser=chromium-headless-shell; fi
     package_of=(["$browser"]=$browser)
     ;;
+  only) # followed by PROGRAM=PACKAGE pairs
+    package_of=()
+    for pair in "${@:2}"; do package_of[${pair%=*}]=${pair#*=}; done
+    apt_flags=--no-remove # such as the host's own Docker
+    ;;
   all) for tool in "${!only_tests[@]}"; do package_of[$tool]=${only_tests[$tool]}; done ;;
 esac
 
@@ -37,7 +42,7 @@ done
 if [[ $wanted == compiler ]]; then
   .venv/bin/python -c 'import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))' ||
     missing+=(python3-dev)
-elif [[ $wanted != browser && ! -x /usr/lib/cni/bridge && ! -x /opt/cni/bin/bridge ]]; then
+elif [[ $wanted != browser && $wanted != only && ! -x /usr/lib/cni/bridge && ! -x /opt/cni/bin/bridge ]]; then
   missing+=(containernetworking-plugins)
 fi
 ((${#missing[@]})) || exit 0
@@ -45,7 +50,7 @@ fi
 if [[ $(id -u) -ne 0 ]] || ! command -v apt-get >/dev/null 2>&1; then
   echo "setup: missing on this machine: ${missing[*]}" >&2
   echo "setup: run 'make setup' as root on Debian or Ubuntu, or install these with your distribution's tool." >&2
-  echo "setup: going on without them; 'make check' and 'make test-unit' work, clusters do not." >&2
+  echo "setup: going on without them; 'make check' and 'make test SUITE=unit' work, clusters do not." >&2
   exit 0
 fi
 
@@ -61,7 +66,7 @@ fi
 trap '[[ -n $made_policy ]] && rm -f "$policy"; rm -f "$log"' EXIT
 exec 9<deploy/setup
 flock 9 # python-environment.sh may run apt-get at the same time
-if ! { apt-get update -q && apt-get install -y -q --no-install-recommends "${missing[@]}"; } >"$log" 2>&1; then
+if ! { apt-get update -q && apt-get install -y -q --no-install-recommends $apt_flags "${missing[@]}"; } >"$log" 2>&1; then
   tail -n 20 "$log" >&2
   echo "setup: apt-get could not install: ${missing[*]}" >&2
   exit 1

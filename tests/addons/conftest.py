@@ -1,4 +1,4 @@
-"""`make test-addons`: replaced add-ons and standard paths, on hosts that have their own /etc, /var and /run."""
+"""`make test SUITE=addons`: replaced add-ons and standard paths, on hosts that have their own /etc, /var and /run."""
 
 import os
 from collections.abc import Iterator

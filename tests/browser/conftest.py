@@ -137,7 +137,7 @@ def browser() -> Iterator[Browser]:
     """Closed after each module, since Playwright's event loop would disturb tests that run their own loop."""
     program = find_chromium()
     if program is None:
-        pytest.skip("chromium is missing: `make test-browser` installs it on Debian")
+        pytest.skip("chromium is missing: `make test SUITE=browser` installs it on Debian")
     with sync_playwright() as playwright:
         # Chromium has no sandbox when it runs as root; it only opens the pages of these tests.
         running = playwright.chromium.launch(executable_path=program, args=["--no-sandbox"])

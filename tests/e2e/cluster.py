@@ -46,16 +46,21 @@ def need(condition: bool, sentence: str) -> None:
     pytest.skip(sentence)
 
 
+def all_kubectls() -> list[Path]:
+    """Returns the versioned binaries of Google's SDK, oldest first, and then the kubectl on PATH."""
+    versioned = [path for directory in KUBECTL_DIRECTORIES for path in Path(directory).glob("kubectl.1.*")]
+    versioned.sort(key=lambda path: [int(part) for part in path.name.split(".")[1:]])
+    on_path = shutil.which("kubectl")
+    # The SDK's own `kubectl` only starts one of those.
+    if on_path is None or (versioned and "google-cloud-sdk" in Path(on_path).resolve().parts):
+        return versioned
+    return [*versioned, Path(on_path)]
+
+
 def kubectls() -> list[Path]:
-    """The oldest and the newest kubectl on this machine; one, if there is only one."""
-    by_version: dict[tuple[int, ...], Path] = {}
-    for directory in KUBECTL_DIRECTORIES:
-        for path in Path(directory).glob("kubectl.1.*"):
-            by_version[tuple(int(part) for part in path.name.split(".")[1:])] = path
-    ordered = [by_version[version] for version in sorted(by_version)]
-    if not ordered and (plain := shutil.which("kubectl")):
-        ordered = [Path(plain)]
-    return [ordered[0], ordered[-1]] if len(ordered) > 1 else ordered
+    """Returns the oldest kubectl of this machine and the one on PATH; one, if there is only one."""
+    found = all_kubectls()
+    return [found[0], found[-1]] if len(found) > 1 else found
 
 
 @dataclass

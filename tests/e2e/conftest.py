@@ -18,8 +18,7 @@ from tests.e2e.cluster import TIMEOUT, Cluster, Kubectl, kubectls, need
 from tests.e2e.machine import Machine
 
 _numbers = itertools.count(1)
-#: Tests that take minutes or need the docker engine run only if a make target sets these: `make test-lab`, `make
-# test-autoscaling`.
+#: Tests that take minutes or need the docker engine run only if their suite in tests/suites.toml sets these.
 ASKED_FOR = {
     "SKIFF_TEST_LAB": "test_lab.py",
     "SKIFF_TEST_AUTOSCALING": "test_autoscaling.py",
@@ -46,7 +45,7 @@ collect_ignore = [file for variable, file in ASKED_FOR.items() if not os.environ
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    if not os.environ.get("SKIFF_TEST_PAGES"):  # `make tutorial`
+    if not os.environ.get("SKIFF_TEST_PAGES"):  # `make test SUITE=tutorial`
         items[:] = [item for item in items if item.get_closest_marker("pages") is None]
     for item in items:
         if "tests/e2e" in str(item.path):

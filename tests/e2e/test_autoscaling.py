@@ -1,4 +1,4 @@
-"""Pods that compute are scaled up, and down when the work ends: `make test-autoscaling`, two minutes."""
+"""Pods that compute are scaled up, and down when the work ends: `make test SUITE=autoscaling`, two minutes."""
 
 from __future__ import annotations
 

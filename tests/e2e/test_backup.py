@@ -1,4 +1,7 @@
-"""A deleted namespace returns from a restic repository, with its volume. `make test-backup` has the longer cases."""
+"""A deleted namespace returns from a restic repository, with its volume.
+
+`make test SUITE=backup` has the longer cases.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Follows docs/cloud-init.md on three hosts that start at the same moment. A part of `make test-switch`.
+"""Follows docs/cloud-init.md on three hosts that start at the same moment. A part of `make test SUITE=switch`.
 
 The test itself carries out `write_files` and `runcmd`. It adds only pebble's address and a cgroup for each host.
 """

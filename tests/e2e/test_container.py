@@ -1,4 +1,4 @@
-"""`make test-container IMAGE=NAME`: the commands of docs/container.md, with a Docker Engine."""
+"""`make test SUITE=container IMAGE=NAME`: the commands of docs/container.md, with a Docker Engine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`make test-container-cluster`: the commands of docs/local-clusters.md, on a real engine."""
+"""`make test SUITE=container-cluster`: the commands of docs/local-clusters.md, on a real engine."""
 
 import hashlib
 import json

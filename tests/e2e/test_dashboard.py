@@ -1,4 +1,4 @@
-"""`make test-dashboard`: the dashboard's buttons, plots, logs and terminal on real containers, in Chromium.
+"""`make test SUITE=dashboard`: the dashboard's buttons, plots, logs and terminal on real containers, in Chromium.
 
 With PICTURES=DIRECTORY it also takes the screenshots of docs/dashboard.md.
 """
@@ -49,7 +49,7 @@ WIDGETS: dict[str, Any] = {
 def browser(cluster: Cluster, tmp_path: Path) -> Iterator[Browser]:
     """Chromium inside the cluster's network; the test talks to it through pipes."""
     program = find_chromium()
-    need(program is not None, "chromium is missing: `make test-browser` installs it on Debian")
+    need(program is not None, "chromium is missing: `make test SUITE=browser` installs it on Debian")
     inside = tmp_path / "chromium"
     inside.write_text(f'#!/bin/sh\nexec {" ".join(cluster.prefix)} {program} "$@"\n')
     inside.chmod(0o755)

@@ -1,4 +1,4 @@
-"""`make test-backup`: real data survive the loss of a host, a datastore, a namespace and a directory.
+"""`make test SUITE=backup`: real data survive the loss of a host, a datastore, a namespace and a directory.
 
 SKIFF_TEST_BACKUP names a conda environment with PostgreSQL and SeaweedFS.
 """

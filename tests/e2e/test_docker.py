@@ -1,4 +1,4 @@
-"""The hello sample on a node whose pods run on Docker (`make test-docker`)."""
+"""The hello sample on a node whose pods run on Docker (`make test SUITE=docker`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Follows docs/migration.md in both directions: `make test-import UPSTREAM=DIRECTORY`.
+"""Follows docs/migration.md in both directions: `make test SUITE=import UPSTREAM=DIRECTORY`.
 
 The directory has kubeadm, kube-apiserver, kube-controller-manager, etcd, etcdctl, etcdutl, and for the k3s case kine.
 """

@@ -1,4 +1,4 @@
-"""A lab as a user runs it. It takes minutes, so it only runs by `make test-lab LAB=… HOSTS=…`.
+"""A lab as a user runs it. It takes minutes, so it only runs by `make test SUITE=lab LAB=… HOSTS=…`.
 
 In containers, which need the docker engine, it tests the image and the compose files too.
 """

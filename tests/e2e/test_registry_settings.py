@@ -1,4 +1,4 @@
-"""Proxy, mirror and login settings on a real node, across a restart. A part of `make test-registries`."""
+"""Proxy, mirror and login settings on a real node, across a restart. A part of `make test SUITE=registries`."""
 
 import json
 import subprocess

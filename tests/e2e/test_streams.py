@@ -1,4 +1,4 @@
-"""Every byte and the exit code arrive, by checksum. `make test-streams` runs the long form."""
+"""Every byte and the exit code arrive, by checksum. `make test SUITE=streams` runs the long form."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Pods on a NAS that stops responding and on a directory that disappears. Run by `make test-unreliable-storage`."""
+"""Pods on a NAS that stops responding and on a directory that disappears.
+
+Run by `make test SUITE=unreliable-storage`.
+"""
 
 import json
 import os

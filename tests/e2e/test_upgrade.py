@@ -1,4 +1,4 @@
-"""`make test-upgrade FROM=FOLDER`: a cluster of the version installed in FOLDER changes to this one in use."""
+"""`make test SUITE=upgrade FROM=FOLDER`: a cluster of the version installed in FOLDER changes to this one in use."""
 
 from __future__ import annotations
 

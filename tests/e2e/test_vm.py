@@ -1,4 +1,4 @@
-"""`make test-vm`: what a host with systemd, AppArmor and cgroups of version 2 does for pods."""
+"""`make test SUITE=vm`: what a host with systemd, AppArmor and cgroups of version 2 does for pods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`make test-wheel-cluster`: a cluster with pods, made by an environment that holds nothing but the wheel."""
+"""`make test SUITE=wheel-cluster`: a cluster with pods, made by an environment that holds nothing but the wheel."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`skiffctl why` on applications with real containers: `make test-why`.
+"""`skiffctl why` on applications with real containers: `make test SUITE=why`.
 
 Each file in why/ is one case, and runs in a namespace that is named after it. Its first YAML document has:
 

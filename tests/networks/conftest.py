@@ -1,4 +1,4 @@
-"""`make test-networks`: real clusters in networks with routers, NAT and firewalls. Each test has its own."""
+"""`make test SUITE=networks`: real clusters in networks with routers, NAT and firewalls. Each test has its own."""
 
 import os
 import shutil

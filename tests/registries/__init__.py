@@ -1,1 +1,1 @@
-"""`make test-registries`: one table of registry behaviours, on our CRI shim and on containerd's CRI plugin."""
+"""`make test SUITE=registries`: one table of registry behaviours, on our CRI shim and on containerd's CRI plugin."""

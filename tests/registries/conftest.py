@@ -1,4 +1,4 @@
-"""Prepares the private network and mount namespaces of `make test-registries`, and prints the table."""
+"""Prepares the private network and mount namespaces of `make test SUITE=registries`, and prints the table."""
 
 import os
 import subprocess
@@ -25,7 +25,7 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> Path:
         kind for kind in ("mnt", "net") if Path(f"/proc/self/ns/{kind}").samefile(f"/proc/{os.getppid()}/ns/{kind}")
     ]
     if shared:
-        pytest.skip("run `make test-registries`, which provides private namespaces")
+        pytest.skip("run `make test SUITE=registries`, which provides private namespaces")
     directory = tmp_path_factory.mktemp("pki")
     for name in ("trusted", "private"):
         ca = CertificateAuthority.create(name)

@@ -1,1 +1,1 @@
-"""Benchmarks: `make bench-NAME`. Timings depend on the machine, so compare results only within one run."""
+"""Benchmarks: `make bench NAME=NAME`. Timings depend on the machine, so compare results only within one run."""

@@ -62,7 +62,7 @@ def main() -> None:
     args = parser.parse_args()
     program = find_chromium()
     if program is None:
-        raise SystemExit("chromium is missing: `make test-browser` installs it on Debian")
+        raise SystemExit("chromium is missing: `make test SUITE=browser` installs it on Debian")
     with tempfile.TemporaryDirectory(prefix="skiff-bench-") as directory:
         shop = Shop(Path(directory))
         try:

@@ -106,6 +106,6 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--traefik", default="traefik", metavar="BINARY")
     if (binary := shutil.which(parser.parse_args().traefik)) is None:
-        parser.error("Traefik is missing; install it from conda-forge, and pass TRAEFIK=BINARY to make")
+        parser.error("Traefik is missing; install it from conda-forge, and pass ARGS=--traefik=BINARY to make")
     with tempfile.TemporaryDirectory(prefix="bench-upload-") as directory:
         asyncio.run(compare(binary, Path(directory)))

@@ -1,5 +1,6 @@
 """Writes the generated pages to docs/."""
 
+from tools.gate import listings
 from tools.reference import benchmarks
 from tools.reference.pages import PAGES, ROOT, render, render_config_schema
 
@@ -9,3 +10,5 @@ for name in PAGES:
 (ROOT / "docs/config.schema.json").write_text(render_config_schema())
 for name, text in benchmarks.render_files().items():
     (ROOT / "docs" / name).write_text(text)
+for path, text in listings.render_files(ROOT).items():
+    path.write_text(text)

@@ -43,7 +43,7 @@ def render_files() -> dict[str, str]:
             f"<!-- results: {name} -->",
             f"![{run['title']}](plots/{name}.svg)",
             table((run["title"], "skiff", "Upstream", "Ratio"), rows),
-            f"`make bench-{name}`, recorded in commit {run['commit']}.",
+            f"`make bench NAME={name}`, recorded in commit {run['commit']}.",
             "<!-- /results -->",
         )
         return "\n\n".join(blocks)

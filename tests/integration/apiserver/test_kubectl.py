@@ -1,7 +1,8 @@
 """Every command of kubectl that talks to a server: the sessions in `kubectl/`, with the kubectls of this machine.
 
 By default each session runs with either the oldest or the newest kubectl. KUBECTLS=all runs each session with each
-kubectl, and with those that KUBECTL_PROGRAMS names (paths, with colons between them): `make test-kubectls`. What needs
+kubectl, and with those that KUBECTL_PROGRAMS names (paths, with colons between them): `make test SUITE=kubectls`.
+What needs
 containers (logs, exec, attach, port-forward, cp) is in tests/e2e.
 """
 
@@ -21,7 +22,7 @@ from threading import Lock
 import httpx
 import pytest
 
-from tests.e2e.cluster import KUBECTL_DIRECTORIES, kubectls, need
+from tests.e2e.cluster import all_kubectls, kubectls, need
 from tests.integration.apiserver.kubectl_sessions import Terminal, sessions
 from tests.integration.cluster_parts import ApiServer, launch, start_apiserver, start_store
 from tests.integration.ports import free_port
@@ -34,8 +35,7 @@ TIMEOUT = 60.0
 def programs() -> list[Path]:
     if os.environ.get("KUBECTLS") != "all":
         return kubectls()
-    binaries = [path for directory in KUBECTL_DIRECTORIES for path in sorted(Path(directory).glob("kubectl.1.*"))]
-    return [*binaries, *(Path(name) for name in os.environ.get("KUBECTL_PROGRAMS", "").split(":") if name)]
+    return [*all_kubectls(), *(Path(name) for name in os.environ.get("KUBECTL_PROGRAMS", "").split(":") if name)]
 
 
 def session_cases() -> list[tuple[Path, Path]]:

@@ -123,6 +123,7 @@ exec runc "$@"
 """
 
 
+@pytest.mark.not_on_docker("Docker has runtimes of its own")
 async def test_a_process_half_started_holds_up_no_others(shim: Node) -> None:
     """containerd would wait 30 seconds for a reader of its output."""
     runc, mark = shim.directory / "other-runc", shim.directory / "begun"
@@ -267,6 +268,7 @@ exit 0
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("step", ["create", "start"])
+@pytest.mark.not_on_docker("Docker has runtimes of its own")
 async def test_a_start_that_containerd_dies_in_fails_only_if_nothing_ran(shim: Node, step: str, when: str) -> None:
     """Otherwise a Job would do its work twice."""
     runc, mark = shim.directory / "other-runc", shim.directory / f"{when}-{step}"
@@ -312,6 +314,7 @@ def parent_of(pid: int) -> int:
     return int(Path(f"/proc/{pid}/stat").read_text().split()[3])
 
 
+@pytest.mark.not_on_docker("Docker knows the states itself")
 async def test_slow_containerd_shim_neither_kills_pods_nor_hides_exits(shim: Node) -> None:
     """After two seconds containerd calls the states of its tasks unknown."""
     pod = shim.pod_config(pid=cri.POD)  # so it has a pause container

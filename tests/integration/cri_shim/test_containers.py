@@ -262,6 +262,7 @@ async def test_mounts_with_their_modes(pod: Pod, tmp_path: Path) -> None:
     assert (tmp_path / "missing" / "folder").is_dir()
 
 
+@pytest.mark.not_on_docker("Docker cannot mount images")
 async def test_an_image_can_be_a_volume(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)

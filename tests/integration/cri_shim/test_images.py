@@ -96,6 +96,7 @@ async def run_once(node: Node, image: str) -> str:
     return text
 
 
+@pytest.mark.not_on_docker("Docker validates its images itself")
 async def test_an_image_with_a_malformed_config_gets_no_name(shim: Node, registry: Registry) -> None:
     image = build_image("skiff.local/odd:1", [[LayerFileEntry("/note", b"odd")]], {"User": ["root"]}, "amd64")
     await registry.push(image, "team/malformed", "1")
@@ -202,6 +203,7 @@ async def test_images_of_the_node_itself_need_no_registry(shim: Node) -> None:
     assert refused.value.code == Code.NOT_FOUND
 
 
+@pytest.mark.not_on_docker("Docker's images stay on their node")
 async def test_only_loaded_images_are_shared_with_peers(shim: Node, registry: Registry) -> None:
     pulled, name, own = small_image("of others"), f"{registry.address}/pulled:1", "skiff.local/toolbox"
     await registry.push(pulled, "pulled", "1")
@@ -251,6 +253,7 @@ async def test_credentials_open_a_private_registry(node: Node) -> None:
         assert await pull(node, name, cri.AuthConfig(auth=packed))
 
 
+@pytest.mark.not_on_docker("`docker load` does it")
 async def test_archives_are_loaded(shim: Node, tmp_path: Path) -> None:
     image = build_image(
         "skiff.local/loaded:2", [busybox_layer()], {"Cmd": ["/bin/busybox", "echo", "it runs"]}, "amd64"
@@ -270,6 +273,7 @@ async def test_archives_are_loaded(shim: Node, tmp_path: Path) -> None:
             assert "skiff.local/loaded:2" not in [tag for info in await images.all() for tag in info.tags]
 
 
+@pytest.mark.not_on_docker("`docker load` does it")
 async def test_loaded_image_survives_full_disk_until_superseded(shim: Node, tmp_path: Path) -> None:
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         for text in (b"old", b"new"):
@@ -284,6 +288,7 @@ async def test_loaded_image_survives_full_disk_until_superseded(shim: Node, tmp_
     assert pinned_by_tags == {("docker.io/library/shop:1",): True, (): False}
 
 
+@pytest.mark.not_on_docker("`docker load` does it")
 async def test_a_layout_that_knows_only_a_tag_is_called_as_its_file(shim: Node, tmp_path: Path) -> None:
     files = {"first.tar": "one", "second.tar": "two"}
     async with open_images(f"unix://{shim.containerd_socket}") as images:
@@ -300,6 +305,7 @@ async def test_a_layout_that_knows_only_a_tag_is_called_as_its_file(shim: Node, 
         assert await images.load(str(tmp_path / "folder")) == ["docker.io/library/folder:v1.0-RC1"]
 
 
+@pytest.mark.not_on_docker("`docker load` does it")
 async def test_of_a_damaged_archive_nothing_stays(shim: Node, tmp_path: Path) -> None:
     """An archive whose first image is complete; the second lacks a layer."""
     good, bad = (build_image(f"skiff.local/half:{n}", [[LayerFileEntry("/n", n.encode())]], {}, "amd64") for n in "12")
@@ -314,6 +320,7 @@ async def test_of_a_damaged_archive_nothing_stays(shim: Node, tmp_path: Path) ->
         assert not [tag for info in await images.all() for tag in info.tags if "half" in tag]
 
 
+@pytest.mark.not_on_docker("`docker load` does it")
 async def test_invalid_archives_are_rejected(shim: Node, tmp_path: Path) -> None:
     cases = {
         "text": (b"no tar file at all", "is not a tar file"),
@@ -332,6 +339,7 @@ async def test_invalid_archives_are_rejected(shim: Node, tmp_path: Path) -> None
 
 
 @pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
+@pytest.mark.not_on_docker("`docker build` does it")
 async def test_an_image_is_built_on_another(
     shim: Node, registry: Registry, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -374,6 +382,7 @@ async def test_an_image_is_built_on_another(
 
 
 @pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
+@pytest.mark.not_on_docker("`docker build` does it")
 async def test_a_build_that_fails_leaves_nothing_mounted(shim: Node, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nRUN touch /a\nRUN false <<END\nEND")
     builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
@@ -386,6 +395,7 @@ async def test_a_build_that_fails_leaves_nothing_mounted(shim: Node, tmp_path: P
 
 
 @pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
+@pytest.mark.not_on_docker("`docker build` does it")
 async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -403,6 +413,7 @@ async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
 
 
 @pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
+@pytest.mark.not_on_docker("`docker build` does it")
 async def test_the_build_cache_is_bounded_and_can_be_pruned(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -421,6 +432,7 @@ async def test_the_build_cache_is_bounded_and_can_be_pruned(
     unmount_below(tmp_path)
 
 
+@pytest.mark.not_on_docker("Docker removes its images itself")
 async def test_shared_layers_survive_concurrent_removal(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -444,6 +456,7 @@ async def test_shared_layers_survive_concurrent_removal(
 
 
 @pytest.mark.parametrize("own", [[], [[LayerFileEntry("/own", b"")]]])
+@pytest.mark.not_on_docker("Docker unpacks its images itself")
 async def test_layers_that_an_image_finds_unpacked_stay_when_their_old_image_is_removed(
     shim: Node, monkeypatch: pytest.MonkeyPatch, own: list[list[LayerFileEntry]]
 ) -> None:
@@ -515,6 +528,7 @@ async def test_a_removed_image_does_not_hurt_its_containers(shim: Node, registry
     await shim.remove(sandbox)
 
 
+@pytest.mark.not_on_docker("`docker load` does it")
 async def test_loading_again_repairs_damaged_layers_and_blobs(shim: Node, tmp_path: Path) -> None:
     files = [LayerFileEntry("/damaged/emptied", b"one "), LayerFileEntry("/damaged/flipped", b"two ")]
     layers = [[*busybox_layer(), *files], [LayerFileEntry("/damaged/missing", b"three")]]

@@ -204,6 +204,7 @@ async def test_duplicate_sandbox_is_not_created(shim: Node) -> None:
     await shim.remove(sandbox)
 
 
+@pytest.mark.not_on_docker("Docker has runtimes of its own")
 async def test_runtime_handler_selects_binary(shim: Node) -> None:
     response = await shim.runtime("Status", cri.StatusRequest())
     assert "other" in [handler.name for handler in response.runtime_handlers]

@@ -1,4 +1,4 @@
-"""Kubeconfigs and key rotation on one real control-plane node. `make test-credentials` has several, with pods."""
+"""Kubeconfigs and key rotation on one real control-plane node. `make test SUITE=credentials` has several, with pods."""
 
 from __future__ import annotations
 

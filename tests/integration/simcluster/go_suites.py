@@ -1,6 +1,6 @@
 """Runs the test suites of Go projects that start envtest: on the programs of `skiff envtest`, and also on upstream's.
 
-    make test-envtest SOURCES=FOLDER [UPSTREAM=FOLDER] [ONLY=PATTERN] [TURNS=2]
+    make test SUITE=envtest SOURCES=FOLDER [UPSTREAM=FOLDER] [ONLY=PATTERN] [TURNS=2]
 
 SOURCES is a project with a `go.mod`, or has several as subfolders. Go must find their dependencies (in `vendor`, its
 cache or its proxy), and their own preparations, such as `make manifests`, must be done. A suite is a package whose

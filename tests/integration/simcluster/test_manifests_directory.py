@@ -1,4 +1,4 @@
-"""The manifests directory against a real apiserver. `make test-switch` also runs the tests that need helm."""
+"""The manifests directory against a real apiserver. `make test SUITE=switch` also runs the tests that need helm."""
 
 import asyncio
 import base64

@@ -1,6 +1,6 @@
 """What hours of use leave in the memory of a whole control plane, in seconds: its clock is advanced.
 
-`make bench-idle` measures the same in processes, as the operating system sees it.
+`make bench NAME=idle` measures the same in processes, as the operating system sees it.
 """
 
 from __future__ import annotations

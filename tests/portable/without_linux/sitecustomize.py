@@ -1,4 +1,4 @@
-"""Hides from every Python process what macOS lacks. `make test-portable` puts this directory on PYTHONPATH."""
+"""Hides from every Python process what macOS lacks. `make test SUITE=portable` puts this directory on PYTHONPATH."""
 
 import mmap
 import os

@@ -56,11 +56,11 @@ NEEDED = {"containerd": "containerd", "docker-registry": "docker-registry", "bus
 def chosen(only: str | None) -> list[str]:
     """The runtimes to test. Without Docker the others are tested."""
     if missing := [f"{name} (package {package})" for name, package in NEEDED.items() if shutil.which(name) is None]:
-        sys.exit(f"make critest needs {', '.join(missing)}")
+        sys.exit(f"make test SUITE=critest needs {', '.join(missing)}")
     if shutil.which("dockerd") is not None:
         return [only] if only else list(RUNTIMES)
     if only == "docker":
-        sys.exit("make critest: there is no dockerd; Debian's package docker.io has it")
+        sys.exit("make test SUITE=critest: there is no dockerd; Debian's package docker.io has it")
     sys.stderr.write("docker: not tested, there is no dockerd (package docker.io)\n")
     return [only] if only else ["containerd", "shim"]
 
@@ -114,7 +114,7 @@ def table(found: dict[str, dict[str, str]]) -> str:
 
 
 async def main() -> None:
-    parser = argparse.ArgumentParser(prog="make critest CRITEST=PROGRAM", description=__doc__)
+    parser = argparse.ArgumentParser(prog="make test SUITE=critest CRITEST=PROGRAM", description=__doc__)
     parser.add_argument("program")
     parser.add_argument("--only", choices=tuple(RUNTIMES))
     parser.add_argument("--logs", type=Path, default=Path("build/critest"), help="folder for what critest prints")

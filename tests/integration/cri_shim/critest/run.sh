@@ -3,8 +3,8 @@
 # It makes shared memory, mounts and firewall rules, and it pulls from public registries, whose names lead to ours here.
 set -euo pipefail
 cd "$(dirname "$0")/../../../.."
-[ -x "${1:-}" ] || { echo "make critest CRITEST=PROGRAM: build cmd/critest of kubernetes-sigs/cri-tools first"; exit 1; }
-[ "$(id -u)" = 0 ] || { echo "make critest needs root: sudo make critest CRITEST=$1"; exit 1; }
+[ -x "${1:-}" ] || { echo "make test SUITE=critest CRITEST=PROGRAM: build cmd/critest of kubernetes-sigs/cri-tools first"; exit 1; }
+[ "$(id -u)" = 0 ] || { echo "make test SUITE=critest needs root: sudo make test SUITE=critest CRITEST=$1"; exit 1; }
 # bash stays as process 1, since it collects the processes that containerd leaves.
 exec unshare --mount --net --ipc --pid --fork --kill-child --mount-proc bash -c '
     ip link set lo up

@@ -1,0 +1,22 @@
+# The suites that take too long for each push. `make reference` writes the matrix from tests/suites.toml.
+name: verify
+on:
+  schedule: [{cron: "43 2 * * 0"}]
+  workflow_dispatch:
+permissions: {contents: read}
+jobs:
+  verify:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [long, wheel-cluster, backup, credentials, upgrade, health, hardened, boot, networks, addons, switch, import, registries, streams, unreliable-storage, autoscaling, why, dashboard, lessons, tutorial, kubectls, docker, lab, container-cluster, first-pod, fresh, vm, fuzz, hostile, odd, sim-long, chaos, chaos-node, chaos-lifecycle, chaos-lab] # generated: weekly
+    name: ${{ matrix.suite }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: {fetch-depth: 0}
+      - run: |
+          "$CONDA/bin/conda" create -qy -p "$RUNNER_TEMP/micromamba" --override-channels -c conda-forge micromamba
+          sudo ln -s "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin/
+      - run: sudo make test SUITE=${{ matrix.suite }}

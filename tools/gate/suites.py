@@ -1,0 +1,64 @@
+"""Reads the list of suites and benchmarks, and selects the suites that a change touches."""
+
+import re
+import tomllib
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path, PurePath
+
+LIST = Path("tests/suites.toml")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Suite:
+    name: str
+    description: str
+    #: The usual duration on two cores, roughly.
+    minutes: float
+    #: A bash script. `python` and `pytest` are those of .venv, and make's variables are in its environment.
+    command: str
+    #: Files and directories whose changes call for this suite, in addition to those that the command names.
+    covers: Sequence[str]
+    #: If set, `make test` runs the suite. Stages run in order, and the suites of one stage two at a time.
+    #: Unit tests see the sources; `integration` compiles modules, which later stages use too.
+    stage: int = 0
+    #: Whether the hosted workflows run it for each push, although `make test` does not.
+    on_push: bool = False
+    root: bool = False
+    #: Variables that the user must set, since they name something that cannot be installed.
+    variables: Sequence[str] = ()
+    #: Program -> the Debian package that has it, beyond those of `make setup`.
+    packages: Mapping[str, str] = field(default_factory=dict)
+    #: Program -> the conda-forge packages that micromamba installs into $TOOLS if it is missing.
+    conda: Mapping[str, str] = field(default_factory=dict)
+    #: Prerequisite -> a bash command that succeeds if it is met.
+    probes: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def paths(self) -> list[str]:
+        return [*self.covers, *re.findall(r"\b(?:tests|deploy)/[\w./-]+(?![\w./%-])", self.command)]
+
+    @property
+    def prerequisites(self) -> list[str]:
+        programs = [*self.packages.values(), *(name.rpartition("/")[2] for name in self.conda)]
+        return [*["root"] * self.root, *programs, *self.probes, *(f"{name}=" for name in self.variables)]
+
+    def is_touched_by(self, changed_files: Iterable[str]) -> bool:
+        paths = self.paths
+        return any(PurePath(file).is_relative_to(path) for file in changed_files for path in paths)
+
+
+def load_suites(file: Path = LIST) -> dict[str, Suite]:
+    """Returns the suites by name, in the file's order, with each `@group` in `covers` expanded."""
+    document = tomllib.loads(file.read_text())
+    groups = {f"@{name}": paths for name, paths in document.get("groups", {}).items()}
+    suites = {}
+    for name, keys in document["suites"].items():
+        covers = [path for entry in keys.pop("covers") for path in groups.get(entry, [entry])]
+        suites[name] = Suite(name=name, covers=covers, **keys)
+    return suites
+
+
+def load_benchmarks(file: Path = LIST) -> dict[str, str]:
+    """Returns the description of each benchmark by name."""
+    return tomllib.loads(file.read_text())["benchmarks"]

@@ -1,7 +1,7 @@
 """Runs subprocesses from an event loop, under the rules of `component_base.subprocesses`.
 
 Prefer `run_subprocess`. For `start_subprocess`, uvloop copies the component's whole address space, which costs
-several times the CPU and blocks the loop: `findings/uvloop-forks-instead-of-vfork-for-subprocesses.sh`.
+several times the CPU and blocks the loop: `findings/uvloop/forks-instead-of-vfork-for-subprocesses.sh`.
 """
 
 import asyncio

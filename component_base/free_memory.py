@@ -51,7 +51,7 @@ def tune_heap() -> None:
     retained the 20 MB and more that the apiserver's threads needed to build OpenAPI documents.
 
     Event loops read TLS into 256 KB buffers, of which a record fills 16. By default glibc maps each of them again,
-    which tripled the CPU time for receiving (findings/asyncio-tls-maps-memory-for-every-read.sh).
+    which tripled the CPU time for receiving (findings/asyncio/tls-maps-memory-for-every-read.sh).
     """
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:

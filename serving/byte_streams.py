@@ -2,7 +2,7 @@
 
 Do not use `asyncio.open_connection` for a backend whose data may wait for a slow client. uvloop's TLS discards
 what it has not decrypted yet if the peer closes while reading is paused, and reports a normal end of file
-(findings/uvloop-drops-tls-data-of-a-slow-reader.sh). And every asyncio transport discards unread input when a write
+(findings/uvloop/drops-tls-data-of-a-slow-reader.sh). And every asyncio transport discards unread input when a write
 fails. `BackendStream` reads only on demand, so unread data stay in the kernel.
 """
 

@@ -29,7 +29,9 @@ def test_every_test_belongs_to_a_suite() -> None:
     commands = " ".join(suite.command for suite in SUITES.values()) + text_of(ROOT / "deploy/setup/test-wheel.sh")
     named = [ROOT / path for path in re.findall(r"tests/[\w./]+", commands)]
     assert [file for file in tracked("tests/*/test_*.py") if not any(map(file.is_relative_to, named))] == []
-    switches = {name for path in tracked("tests/*/conftest.py") for name in re.findall(r"SKIFF_TEST_\w+", text_of(path))}
+    switches = {
+        name for path in tracked("tests/*/conftest.py") for name in re.findall(r"SKIFF_TEST_\w+", text_of(path))
+    }
     assert [name for name in switches if f"{name}=" not in commands] == []
 
 

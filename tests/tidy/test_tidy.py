@@ -239,7 +239,7 @@ def test_no_function_writes_to_its_class() -> None:
 
 def test_every_finding_is_in_the_index() -> None:
     index = (ROOT / "findings/README.md").read_text()
-    assert [path.name for path in tracked("findings/*.sh") if f"({path.name})" not in index] == []
+    assert [path.name for path in tracked("findings/*.sh") if f"({path.parent.name}/{path.name})" not in index] == []
 
 
 def test_every_test_that_the_documents_name_exists() -> None:

@@ -266,3 +266,12 @@ def test_rejected_pvc_is_provisioned_after_class_is_fixed() -> None:
     world.put(CLASSES, mended)
     world.turn()
     assert world.order() == MAKE
+
+
+def test_deleting_a_bound_pv_keeps_its_data_until_the_pvc_is_gone() -> None:
+    world = ProvisionerHarness()
+    world.put(VOLUMES, merge(world.provision(), {"metadata": {"deletionTimestamp": THEN}}))
+    world.turn()
+    assert world.order() == ""
+    world.release()
+    assert world.order() == REMOVE

@@ -20,6 +20,7 @@ from kubelet.containers.resources import container_resources, oom_score_adj
 from kubelet.containers.security import container_security
 from kubelet.containers.sysctls import allowed_sysctls
 from kubelet.containers.user_namespaces import allocate_user_namespace
+from kubelet.pod import SecurityContext
 from kubelet.sync.admit import NodeAdmissionInfo, admit
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.harness import KubeletHarness
@@ -302,3 +303,10 @@ async def test_a_pod_with_a_claimed_device_does_not_run_without_it(bench: Kubele
     claim["status"]["allocation"] = {"devices": {}}
     bench.api.put(place, claim)
     await bench.until(lambda: bench.phase(path) == "Running")
+
+
+@pytest.mark.parametrize(("allowed", "no_new_privs"), [(False, True), (True, False), (None, False)])
+def test_privilege_escalation_can_be_forbidden(allowed: bool | None, no_new_privs: bool) -> None:
+    pod = make_pod("a")
+    container = replace(pod.spec.containers[0], securityContext=SecurityContext(allowPrivilegeEscalation=allowed))
+    assert container_security(pod, container, cri.Image(), NodeProperties("n")).no_new_privs == no_new_privs

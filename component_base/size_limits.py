@@ -27,7 +27,7 @@ class SizeLimitExceededError(OSError):
 
 
 async def read_limited(chunks: AsyncIterable[bytes], limit: int) -> bytes:
-    """Joins chunks. Raises TooLarge as soon as they exceed `limit` bytes."""
+    """Joins chunks. Raises SizeLimitExceededError as soon as they exceed `limit` bytes."""
     data = bytearray()
     async for chunk in chunks:
         if len(data) + len(chunk) > limit:
@@ -43,7 +43,7 @@ async def iter_chunks(read: Callable[[], Awaitable[bytes]]) -> AsyncIterator[byt
 
 
 def decompress(data: bytes, limit: int) -> bytes:
-    """Inflates one gzip or zlib stream. Raises TooLarge beyond `limit` bytes, or zlib.error."""
+    """Inflates one gzip or zlib stream. Raises SizeLimitExceededError beyond `limit` bytes, or zlib.error."""
     decompressor = zlib.decompressobj(_ANY_HEADER)
     plain = decompressor.decompress(data, limit + 1)
     if len(plain) > limit:
@@ -56,7 +56,7 @@ def decompress(data: bytes, limit: int) -> bytes:
 async def read_response(response: httpx.Response, limit: int) -> httpx.Response:
     """Reads and closes a streamed response, so that its `content` is available. The body of a redirect is dropped.
 
-    Raises TooLarge if it exceeds `limit` bytes before or after decompression, or httpx.RequestError.
+    Raises SizeLimitExceededError if it exceeds `limit` bytes before or after decompression, or httpx.RequestError.
     """
     stream = response.stream
     assert isinstance(stream, httpx.AsyncByteStream), "it is from an AsyncClient"

@@ -113,7 +113,7 @@ async def _shut_down_on_signal(server: EtcdServer, stop: asyncio.Event) -> None:
 
 
 async def _log_when_ready(server: EtcdServer, corruption: CorruptionChecker) -> None:
-    """Prints one line when this member has applied what was committed when it started. Raises StoppedError."""
+    """Prints one line when this member has applied what was committed when it started. Raises MemberStoppedError."""
     node = server.node
     settings = server.settings
     while True:

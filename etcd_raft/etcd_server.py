@@ -94,7 +94,7 @@ class EtcdServer:
         self._metrics_server = GrpcServer([], is_peer_allowed=is_client_allowed)
 
     async def bind(self) -> None:
-        """Opens all listening sockets. Raises StartError.
+        """Opens all listening sockets. Raises MemberStartError.
 
         This comes before the data directory is created: a member that cannot serve must not leave a WAL behind, since
         later starts would continue it and ignore their flags for a new cluster.
@@ -112,7 +112,7 @@ class EtcdServer:
             raise MemberStartError(_reason(error)) from None
 
     async def open(self) -> None:
-        """Opens the data directory and creates the replica and the Raft node. Raises StartError."""
+        """Opens the data directory and creates the replica and the Raft node. Raises MemberStartError."""
         settings = self.settings
         try:
             await asyncio.to_thread(self._lock_data_dir)

@@ -122,7 +122,7 @@ class ExecAuthClient(RestClient):
 
 
 def _run_plugin(argv: list[str], environment: dict[str, str], stdin: int | None) -> bytes:
-    """Runs a plugin and returns its standard output. Raises OSError, TooLarge or CalledProcessError."""
+    """Runs a plugin and returns its standard output. Raises OSError, SizeLimitExceededError or CalledProcessError."""
     with subprocesses.start(argv, env=environment, stdin=stdin, stdout=subprocess.PIPE, for_user=True) as process:
         assert process.stdout is not None
         output = process.stdout.read(MAX_OUTPUT_BYTES + 1)

@@ -232,7 +232,9 @@ class RestClient:
         headers: Mapping[str, str] | None = None,
         max_bytes: int | None = None,
     ) -> RestResponse:
-        """Sends any request. Raises StatusError for 4xx and 5xx, and TooLarge for a body of more than `max_bytes`.
+        """Sends any request.
+
+        Raises StatusError for 4xx and 5xx, and SizeLimitExceededError for a body of more than `max_bytes`.
 
         Set that limit if the response is written by anything but the apiserver itself.
         """

@@ -321,7 +321,7 @@ class Http1Protocol(HttpToolsProtocol):
             self._cancel_head_timer()
 
     def _parse(self, data: bytes) -> None:
-        """Feeds the parser until the pipeline is full. Raises HeadError and httptools.HttpParserError."""
+        """Feeds the parser until the pipeline is full. Raises InvalidRequestHeadError and httptools.HttpParserError."""
         start = 0
         while start < len(data):
             if len(self.pipeline) >= MAX_PIPELINED:

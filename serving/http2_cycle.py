@@ -27,7 +27,7 @@ class MalformedRequestError(Exception):
 
 
 def build_scope(connection: dict[str, Any], heads: RequestHeadCache, fields: Headers) -> dict[str, Any]:
-    """Builds an ASGI scope from HTTP/2 header fields. Raises `MalformedRequestError` or HeadError."""
+    """Builds an ASGI scope from HTTP/2 header fields. Raises `MalformedRequestError` or InvalidRequestHeadError."""
     head = heads.entries.get(fields)
     if head is None:
         head = _parse(connection, fields)

@@ -224,7 +224,7 @@ def _compare(old: Any, new: Any, schema: Field, path: Path, comparison: FieldSet
 
 
 def _check_nested_managed_fields(value: Any, schema: Field) -> None:
-    """Raises MissingKeyError if a template's managedFields has a `fieldsV1` that is not a map."""
+    """Raises MissingListKeyError if a template's managedFields has a `fieldsV1` that is not a map."""
     if schema.name == "managedFields" and isinstance(value, list):
         for entry in value:
             if not isinstance((entry or {}).get("fieldsV1"), dict | None):

@@ -106,7 +106,7 @@ class ParsedRequestHead(NamedTuple):
 async def read_head(reader: asyncio.StreamReader) -> ParsedRequestHead:
     """Reads an HTTP/1.1 request head of at most the reader's limit, for servers with one request per connection.
 
-    Raises HeadError, EOFError or OSError (also TimeoutError).
+    Raises InvalidRequestHeadError, EOFError or OSError (also TimeoutError).
     """
     try:
         async with asyncio.timeout(HEAD_SECONDS):

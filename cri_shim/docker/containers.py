@@ -97,7 +97,7 @@ class DockerContainers:
         *,
         all_capabilities: bool,
     ) -> None:
-        """`all_capabilities`: see `oci_to_docker.create_body`."""
+        """`all_capabilities`: see `oci_to_docker.docker_create_request_body`."""
         self._shim = shim
         self._docker = docker
         self._records = records

@@ -64,7 +64,7 @@ class BuildahImageBuilder:
         build_args: Sequence[str],
         options: Sequence[str],
     ) -> list[str]:
-        """Builds an image, loads it into containerd, and returns its names. Raises BuildError.
+        """Builds an image, loads it into containerd, and returns its names. Raises ImageBuildError.
 
         `build_args` holds the `--build-arg` values; `options` are additional flags.
         """
@@ -108,7 +108,7 @@ class BuildahImageBuilder:
     def prune(self) -> int:
         """Discards the build cache and returns the bytes freed. Built images stay, since containerd holds them.
 
-        Raises BuildError while a build is running, or if buildah fails.
+        Raises ImageBuildError while a build is running, or if buildah fails.
         """
         if not self._cache_mounts_dir.exists():
             return 0
@@ -151,7 +151,7 @@ class BuildahImageBuilder:
         self._buildah("push", "--quiet", name, f"docker-archive:{work_dir}/image.tar:{name}")
 
     def _buildah(self, command: str, *arguments: str, cwd: Path | None = subprocesses.CURRENT_DIRECTORY) -> str:
-        """Runs buildah and returns its stdout. Build output and errors go to the terminal. Raises BuildError."""
+        """Runs buildah and returns its stdout. Build output and errors go to the terminal. Raises ImageBuildError."""
         argv = ("buildah", f"--root={self.directory}", f"--runroot={self.run}", command, *arguments)
         stdout = sys.stderr if command == "build" else subprocess.PIPE
         environment = {**os.environ, "TMPDIR": str(self._cache_mounts_dir)}

@@ -134,7 +134,7 @@ def read_chunks(files: ImageFiles, name: str) -> Iterator[bytes]:
 
 
 def read_document(files: ImageFiles, name: str) -> bytes:
-    """Reads a manifest, index or config. Raises TooLarge."""
+    """Reads a manifest, index or config. Raises SizeLimitExceededError."""
     with files.open(name) as file:
         data = file.read(MAX_DOCUMENT_BYTES + 1)
     if len(data) > MAX_DOCUMENT_BYTES:

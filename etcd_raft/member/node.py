@@ -85,7 +85,7 @@ class NodeOptions:
 
 
 class RaftNode:
-    """Drives one Raft member on the event loop. `run` ends with StoppedError or by cancellation."""
+    """Drives one Raft member on the event loop. `run` ends with MemberStoppedError or by cancellation."""
 
     def __init__(self, replica: Replica, transport: Transport, clock: Clock, rng: Rng, options: NodeOptions) -> None:
         self.cluster_id = replica.cluster_id

@@ -81,7 +81,7 @@ class WalWriter:
         return self.latency.is_fast and not self.is_busy
 
     def persist_now(self, ready: Ready, during_write: Callable[[], None] | None = None) -> None:
-        """Writes on the event loop's thread; calls `during_write` while the disk writes. Raises StoppedError."""
+        """Writes on the event loop's thread; calls `during_write` while the disk writes. Raises MemberStoppedError."""
         assert not self.is_busy
         with _stop_on_disk_error():
             self._persist(ready, True, during_write)
@@ -92,7 +92,7 @@ class WalWriter:
 
     @staticmethod
     async def wait_written(writing: Awaitable[None]) -> None:
-        """Waits for a write started by `start_write`. Raises StoppedError if it failed."""
+        """Waits for a write started by `start_write`. Raises MemberStoppedError if it failed."""
         with _stop_on_disk_error():
             await writing
 

@@ -86,7 +86,7 @@ class HaproxyProcess:
             raise InvalidConfigError(self.recent_alerts() or "haproxy rejects its configuration")
 
     async def start_or_reload(self) -> None:
-        """Starts or reloads HAProxy. Call `validate_config` first. Raises ProxyError."""
+        """Starts or reloads HAProxy. Call `validate_config` first. Raises HaproxyError."""
         old_worker = await self.worker_pid()
         if pid := self.pid:
             self._write_pid_file(pid)  # it may be known by its socket only
@@ -159,14 +159,14 @@ class HaproxyProcess:
             raise HaproxyError(f"haproxy cannot be run: {error.strerror}; install it on this node") from error
 
     async def send_commands(self, commands: Sequence[str]) -> None:
-        """Sends Runtime API commands in batches. Raises ProxyError if a command is rejected."""
+        """Sends Runtime API commands in batches. Raises HaproxyError if a command is rejected."""
         for start in range(0, len(commands), MAX_COMMANDS):
             for line in (await self.command("; ".join(commands[start : start + MAX_COMMANDS]))).splitlines():
                 if line.startswith(("No such", "Unknown", "Invalid", "Require", "entry not", "Can't find")):
                     raise HaproxyError(f"haproxy rejected a runtime update: {line}")
 
     async def command(self, line: str, socket: str = ADMIN_SOCKET) -> str:
-        """Sends a line to HAProxy's Runtime API and returns the response. Raises ProxyError."""
+        """Sends a line to HAProxy's Runtime API and returns the response. Raises HaproxyError."""
         try:
             reader, writer = await asyncio.open_unix_connection(str(self.directory / socket))
             with contextlib.closing(writer):

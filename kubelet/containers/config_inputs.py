@@ -51,7 +51,7 @@ class ConfigObjects:
 
 
 def is_recursive_read_only(mount: Mount, supported: bool) -> bool:
-    """Resolves a mount's recursiveReadOnly mode. Raises ConfigError if it is required but not possible."""
+    """Resolves a mount's recursiveReadOnly mode. Raises ContainerConfigError if it is required but not possible."""
     mode = mount.recursiveReadOnly or "Disabled"
     if mode == "Disabled":
         return False

@@ -77,7 +77,7 @@ def _unique(items: Sequence[str]) -> tuple[str, ...]:
 
 
 def host_name_and_domain(pod: Pod, cluster_domain: str) -> tuple[str, str]:
-    """Returns a pod's (hostname, domain); the domain is empty without a subdomain. Raises ConfigError."""
+    """Returns a pod's (hostname, domain); the domain is empty without a subdomain. Raises ContainerConfigError."""
     spec = pod.spec
     if spec.hostnameOverride is not None:
         return spec.hostnameOverride, ""

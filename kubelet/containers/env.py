@@ -20,7 +20,7 @@ _SUBSCRIPT = re.compile(r"^(metadata\.(?:annotations|labels))\['(.+)'\]$")
 
 
 def resolve_field_ref(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tuple[str, ...]) -> str:
-    """Resolves a downward API fieldRef. Raises ConfigError."""
+    """Resolves a downward API fieldRef. Raises ContainerConfigError."""
     path = ref.fieldPath
     meta = pod.metadata
     map_fields = {"metadata.labels": meta.labels or {}, "metadata.annotations": meta.annotations or {}}
@@ -61,7 +61,7 @@ def _default_limit(pod: Pod, resource: str, node: NodeProperties) -> Amount | No
 
 
 def resolve_resource_field_ref(pod: Pod, container: Container, ref: ResourceFieldRef, node: NodeProperties) -> str:
-    """Resolves a downward API resourceFieldRef. Raises ConfigError."""
+    """Resolves a downward API resourceFieldRef. Raises ContainerConfigError."""
     target = pod.container(ref.containerName) if ref.containerName else container
     if target is None:
         raise ContainerConfigError(f"container {ref.containerName} not found")

@@ -43,7 +43,7 @@ def namespace_options(pod: Pod, target_id: str = "") -> cri.NamespaceOption:
 
 
 def to_cri_seccomp(profile: SecurityProfile | None, node: NodeProperties) -> cri.SecurityProfile:
-    """Converts a seccomp profile to CRI. Raises ConfigError if a localhost profile has no name."""
+    """Converts a seccomp profile to CRI. Raises ContainerConfigError if a localhost profile has no name."""
     if profile is None:
         return cri.SecurityProfile(profile_type="RuntimeDefault" if node.seccomp_default else "Unconfined")
     if profile.type != "Localhost":

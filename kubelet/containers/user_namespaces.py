@@ -19,7 +19,7 @@ DEFAULT_ID_RANGE = (IDS_PER_POD, 2**32 - 2 * IDS_PER_POD)
 def allocate_user_namespace(pods_dir: Path, uid: str, etc: Path = Path("/etc")) -> cri.UserNamespace:
     """Returns the pod's exclusive ID mapping, allocating it on first use.
 
-    It is persisted in the pod's directory under `pods_dir`. Raises ConfigError.
+    It is persisted in the pod's directory under `pods_dir`. Raises ContainerConfigError.
     """
     # A damaged file must not keep other pods from starting.
     allocated = {

@@ -195,7 +195,10 @@ class DeviceManager:
     def _numa_affinity(
         self, pod: Pod, containers: Collection[str], requests: Mapping[str, int], reusable: Mapping[str, set[str]]
     ) -> int | None:
-        """Returns the NUMA bitmask to align these containers' devices to; None for any. Raises TopologyError."""
+        """Returns the NUMA bitmask to align these containers' devices to; None for any.
+
+        Raises TopologyAffinityError.
+        """
         if self._topology.policy == "none":
             return None
         hints = []

@@ -54,7 +54,7 @@ class DraDriver:
     service: Any
 
     async def call(self, method: str, request: Any) -> Any:
-        """Calls a gRPC method of the DRA driver. Raises ClaimError."""
+        """Calls a gRPC method of the DRA driver. Raises ResourceClaimError."""
         channel = GrpcioChannel(f"unix://{self.socket}")
         try:
             return await channel.unary(self.service, method, request, timeout=TIMEOUT)
@@ -196,7 +196,10 @@ class DraManager:
         return ClaimCheckpoint(self._root)
 
     async def prepare(self, pod: Pod) -> None:
-        """Prepares a pod's ResourceClaims before its sandbox is created. Raises ClaimError with upstream's message."""
+        """Prepares a pod's ResourceClaims before its sandbox is created.
+
+        Raises ResourceClaimError with upstream's message.
+        """
         entries = []
         claims_path = f"/apis/resource.k8s.io/v1/namespaces/{pod.metadata.namespace}/resourceclaims"
         statuses = msgspec.convert(pod.status.get("resourceClaimStatuses") or [], list[PodClaimStatus])
@@ -328,7 +331,7 @@ class DraManager:
     async def release(self, uid: str) -> None:
         """Unprepares the ResourceClaims that only this pod uses, after its containers have stopped.
 
-        Raises ClaimError if a driver fails.
+        Raises ResourceClaimError if a driver fails.
         """
         entries = [entry for entry in self._checkpoint.entries.values() if uid in entry.pods]
         if not entries:
@@ -351,7 +354,7 @@ class DraManager:
         await asyncio.to_thread(self._checkpoint.save)
 
     async def release_orphaned(self, pods: Collection[str]) -> None:
-        """Releases the ResourceClaims of all pods whose UID is not in `pods`. Raises ClaimError."""
+        """Releases the ResourceClaims of all pods whose UID is not in `pods`. Raises ResourceClaimError."""
         orphaned = {uid for entry in self._checkpoint.entries.values() for uid in entry.pods} - set(pods)
         await wait_for_all(*map(self.release, orphaned))
 

@@ -68,7 +68,7 @@ class ImagePuller:
         get_pull_secrets: Callable[[], Awaitable[list[FetchedSecret]]],
         sandbox: SandboxConfig,
     ) -> cri.Image:
-        """Returns a container's image, pulling it if necessary. Raises LaunchError."""
+        """Returns a container's image, pulling it if necessary. Raises ContainerStartError."""
         image = container.image
         if ":" not in image.rpartition("/")[2] and "@" not in image:
             image += ":latest"  # the default tag

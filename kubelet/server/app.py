@@ -189,7 +189,10 @@ def _stream_routes(app: FastAPI, agent: KubeletAgent, log_offsets: LogReadOffset
 
 
 def _parse_stream_options(params: Mapping[str, str]) -> dict[str, bool]:
-    """Accepts the apiserver's parameter names and those of the API. Raises KubeletError if no stream is requested."""
+    """Accepts the apiserver's parameter names and those of the API.
+
+    Raises KubeletHttpError if no stream is requested.
+    """
 
     def is_enabled(*names: str) -> bool:
         return any(params.get(name) in ("1", "true") for name in names)

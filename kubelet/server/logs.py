@@ -42,7 +42,7 @@ class KubeletHttpError(Exception):
 def parse_log_options(params: Mapping[str, str], now: float) -> LogOptions:
     """Parses the query of a log request.
 
-    Raises KubeletError; as in the apiserver's validation, numbers that are too small get 422.
+    Raises KubeletHttpError; as in the apiserver's validation, numbers that are too small get 422.
     """
 
     def parse_param(name: str, parse: Callable[[str], float]) -> float | None:

@@ -57,7 +57,7 @@ class ContainerLauncher:
         self._secrets: dict[str, FetchedSecret | None] = {}
 
     async def launch(self, pod: Pod, container: Container, start: ContainerToStart, context: SandboxContext) -> None:
-        """Creates and starts a container, and runs its postStart hook. Raises LaunchError."""
+        """Creates and starts a container, and runs its postStart hook. Raises ContainerStartError."""
         container_id = start.created
         reference = pod_reference(pod, container)
         if not container_id:
@@ -266,7 +266,7 @@ class ContainerLauncher:
 
 
 def check_non_root(pod: Pod, container: Container, image: cri.Image) -> None:
-    """Checks runAsNonRoot before the container is created. Raises ConfigError."""
+    """Checks runAsNonRoot before the container is created. Raises ContainerConfigError."""
     if not run_as_non_root(pod, container):
         return
     user = run_as_user(pod, container)

@@ -128,7 +128,7 @@ class PodStopper:
     async def run_hook(
         self, pod: Pod, container: Container, handler: LifecycleHandler, container_id: str, pod_ip: str
     ) -> None:
-        """Runs a postStart or preStop hook. Raises HookError. The caller sets the timeout."""
+        """Runs a postStart or preStop hook. Raises LifecycleHookError. The caller sets the timeout."""
         error_context = f'for Container "{container.name}" in Pod "{pod.full_name}" failed - error'
         if handler.exec is not None:
             command = handler.exec.command or []

@@ -151,7 +151,9 @@ class VolumeManager:
         self._paths[pod.uid] = paths
 
     async def verify(self, pod: Pod, container: Container) -> None:
-        """Checks before each container start that the container's volumes still exist on the host. Raises ConfigError
+        """Checks before each container start that the container's volumes still exist on the host.
+
+        Raises ContainerConfigError
         if not.
 
         Otherwise the runtime would create a missing directory, and the container would run without its data.
@@ -308,7 +310,8 @@ class VolumeManager:
     def env_files(self, pod: Pod, container: Container) -> dict[tuple[str, str], bytes | None]:
         """Reads the files that a container's environment variables refer to through `fileKeyRef`.
 
-        Returns their contents by (volume name, path), with None for a missing file. Blocks. Raises ConfigError.
+        Returns their contents by (volume name, path), with None for a missing file. Blocks.
+        Raises ContainerConfigError.
         """
         contents: dict[tuple[str, str], bytes | None] = {}
         for variable in container.env or ():

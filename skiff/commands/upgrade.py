@@ -55,7 +55,10 @@ def upgrade(state_dir: Path) -> None:
 
 
 async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, progress: ProgressPrinter) -> None:
-    """Upgrades the components, the systemd unit and the recorded version. Raises SettingsError, RolledBackError."""
+    """Upgrades the components, the systemd unit and the recorded version.
+
+    Raises SettingsError, UpgradeRolledBackError.
+    """
     if node.role == "worker":
         await node_versions.check_control_plane(node, layout)
     planned = component_processes.processes(node, layout)

@@ -1,4 +1,4 @@
-"""`make test SUITE=credentials`: revocation and key rotation on three control-plane nodes and a worker, with running pods.
+"""Suite `credentials`: revocation and key rotation on three control-plane nodes and a worker, with running pods.
 
 The tests run in order on one cluster.
 """

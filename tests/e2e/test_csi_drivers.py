@@ -1,4 +1,4 @@
-"""Other people's storage driver with its sidecars, installed by their own manifests: `make test SUITE=csi SOURCES=folder`.
+"""Other people's storage driver with its sidecars, installed by their own manifests (suite `csi`).
 
 The directory has clones of kubernetes-csi's repositories, and in each the binaries in `bin/`, as `make build` leaves
 them: csi-driver-host-path, external-attacher, -health-monitor, -provisioner, -resizer and -snapshotter, livenessprobe,

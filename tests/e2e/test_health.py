@@ -1,4 +1,4 @@
-"""Breaks real clusters, and checks the supervisor, `skiff status` and `skiff support-bundle`: `make test SUITE=health`."""
+"""Breaks real clusters, and checks the supervisor, `skiff status` and `skiff support-bundle` (suite `health`)."""
 
 import base64
 import json

@@ -353,7 +353,7 @@ def test_an_image_that_no_registry_has_comes_from_the_node_that_has_it(
 
 @pytest.mark.skipif(WITH_IPV6, reason="the NAT has only IPv4")
 def test_worker_behind_nat_needs_no_flags(newest: Kubectl, worker: Worker, namespace: str) -> None:
-    """Runs the checks of `make test SUITE=networks` on two layouts: WireGuard through NAT, and VXLAN through a switch that
+    """Runs the checks of the suite `networks` on two layouts: WireGuard through NAT, and VXLAN through a switch that
     drops foreign sources.
     """
     with Topology(newest.cluster) as net:

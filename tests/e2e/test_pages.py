@@ -1,4 +1,4 @@
-"""Types pages as a reader would: in CI the tutorial and NetworkPolicies, with `make test SUITE=tutorial` also the introduction.
+"""Types pages as a reader would: in CI the tutorial and NetworkPolicies, in the suite `tutorial` also the introduction.
 That installs charts of Helm, too.
 """
 

@@ -1,4 +1,4 @@
-"""`make test SUITE=hardened`: what `skiff up --profile=hardened` promises, on a real cluster and on nodes that join it."""
+"""`make test SUITE=hardened`: what `skiff up --profile=hardened` promises, also on nodes that join."""
 
 import json
 

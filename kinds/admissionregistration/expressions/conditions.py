@@ -154,7 +154,7 @@ class MatchConditions:
         return bool(self._conditions)
 
     def evaluate(self, bindings: Mapping[str, Any], *, fail: bool) -> MatchResult:
-        """Evaluates the conditions; `fail` is whether the failure policy is Fail. May raise `Undecided`."""
+        """Evaluates the conditions; `fail` is whether the failure policy is Fail. May raise DecisionNeededError."""
         budget = Budget(MATCH_CONDITIONS_BUDGET)
         errors: list[str] = []
         for condition in self._conditions:

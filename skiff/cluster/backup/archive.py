@@ -83,7 +83,7 @@ def _add(archive: tarfile.TarFile, name: str, file: IO[bytes], size: int) -> Non
 
 
 def read_contents(path: Path) -> BackupTableOfContents:
-    """Returns the table of contents, without verifying the files. Raises ArchiveError, OSError."""
+    """Returns the table of contents, without verifying the files. Raises BackupArchiveError, OSError."""
     try:
         with tarfile.open(path, "r:") as archive:
             return _parse_contents(archive)
@@ -94,7 +94,7 @@ def read_contents(path: Path) -> BackupTableOfContents:
 def unpack(path: Path, directory: Path) -> BackupTableOfContents:
     """Extracts and verifies the archive into an empty directory.
 
-    Raises ArchiveError or OSError, possibly after extracting some files.
+    Raises BackupArchiveError or OSError, possibly after extracting some files.
     """
     try:
         with tarfile.open(path, "r:") as archive:

@@ -62,7 +62,7 @@ class NodeUpgrade:
     async def run(self, on_upgraded: Callable[[str], Awaitable[None]]) -> None:
         """Runs the upgrade. `on_upgraded` is called with each upgraded component's name, and may raise SettingsError.
 
-        Raises RolledBackError, or SettingsError if a rollback is impossible.
+        Raises UpgradeRolledBackError, or SettingsError if a rollback is impossible.
         """
         pinned = dict(self._previous)
         try:

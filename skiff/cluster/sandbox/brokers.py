@@ -73,7 +73,7 @@ async def relay(destination: Path, connection: socket.socket) -> None:
 class AuditLog:
     """Opens and rotates the audit log for the apiserver, which then appends to it directly.
 
-    Rotation needs write access to the directory, which may be /var/log. The client is `BrokeredFile`.
+    Rotation needs write access to the directory, which may be /var/log. The client is `apiserver/audit/log_file.py`.
     """
 
     def __init__(self, path: Path, flags: Mapping[str, str], clock: Clock) -> None:

@@ -3,7 +3,6 @@
 fsync(2) of a file covers its content only. Its name, after a create, rename or unlink, needs an fsync of the directory.
 """
 
-import fcntl
 import os
 import re
 from collections.abc import Callable, Iterator
@@ -127,15 +126,14 @@ def synced_cache(directory: Path, discard: Callable[[], None]) -> Iterator[None]
     the possibly corrupt contents.
     """
     make_directories(directory)
-    with (directory / "unsynced.lock").open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            abandoned = list(directory.glob("unsynced-*"))
-        except BlockingIOError:
-            abandoned = []
+    from component_base.file_locks import file_lock  # Windows has no fcntl
+
+    lock = directory / "unsynced.lock"
+    with file_lock(lock, wait=False) as is_only_writer:
+        abandoned = list(directory.glob("unsynced-*")) if is_only_writer else []
         if abandoned:
             discard()
-        fcntl.flock(lock, fcntl.LOCK_SH)
+    with file_lock(lock, shared=True):
         marker = directory / f"unsynced-{os.urandom(8).hex()}"
         marker.touch()
         for old in abandoned:

@@ -120,11 +120,12 @@ def main() -> int:
         fail(PROGRAM, "--runtime-handlers: pods on Docker always run with Docker's own runtime")
     if os.geteuid() != 0:
         fail(PROGRAM, "must run as root: it creates network namespaces and mounts")
-    # This directory will hold image-defined volumes; host users must not be able to execute binaries from them.
-    volumes = os.path.join(values["root"], "containers")
-    for directory, mode in ((values["root"], 0o711), (values["state"], 0o711), (volumes, 0o700)):
+    # Pods and images choose the contents and modes of files below these, including setuid programs. runc opens the
+    # sources of mounts as the host's root, also for pods with a user namespace.
+    for directory in (values["root"], values["state"], os.path.join(values["root"], "containers")):
         try:
-            os.makedirs(directory, mode=mode, exist_ok=True)
+            os.makedirs(directory, mode=0o700, exist_ok=True)
+            os.chmod(directory, 0o700)
         except OSError as error:
             fail(PROGRAM, f"cannot create directory {directory}: {error.strerror}")
     path = urlsplit(values["listen"]).path

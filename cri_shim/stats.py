@@ -7,10 +7,12 @@ from pathlib import Path
 
 from component_base.measurement_cache import MeasurementCache
 from component_base.rpc import Code, RpcError
+from component_base.safe_paths import disk_usage
 from cri_shim import linux_syscalls, views
 from cri_shim.backend import ContainerBackend
 from cri_shim.cgroups import CgroupReader, CgroupUsage
 from cri_shim.records import ContainerRecord, SandboxRecord
+from cri_shim.sandboxes import sandbox_files
 from cri_shim.sandboxes.sandboxes import INTERFACE
 from cri_shim.shim_context import ShimContext
 from skiff_pb.cri import runtime_pb2 as cri
@@ -36,7 +38,20 @@ class CriStatsCollector:
         self._cgroups = cgroups
         self._image_root = image_root
         self._last_cpu: dict[str, tuple[int, int, int]] = {}
-        self._layers = MeasurementCache(backend.disk_usage, shim.clock, WRITABLE_LAYER_PERIOD)
+        self._backend = backend
+        self._layers = MeasurementCache(self._disk_usage, shim.clock, WRITABLE_LAYER_PERIOD)
+
+    async def _disk_usage(self, container_id: str) -> tuple[int, int]:
+        """Returns the bytes and inodes of a container's writable layer and of the mounts that the shim adds.
+
+        The kubelet does not know these mounts, so they would escape ephemeral-storage limits.
+        """
+        settings = self._shim.settings
+        sandbox_id = self._shim.store.container(container_id).sandbox_id
+        layer_bytes, layer_inodes = await self._backend.disk_usage(container_id)
+        volume_bytes, volume_inodes = await asyncio.to_thread(disk_usage, settings.container_root(container_id))
+        file_bytes = await asyncio.to_thread(sandbox_files.excess_bytes, settings, sandbox_id)
+        return layer_bytes + volume_bytes + file_bytes, layer_inodes + volume_inodes
 
     async def container(self, container_id: str) -> cri.ContainerStats:
         record = self._shim.store.container(container_id)

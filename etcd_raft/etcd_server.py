@@ -5,14 +5,14 @@ top of a node. Everything that can fail is opened before the member contacts oth
 """
 
 import asyncio
-import fcntl
-import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from functools import partial
 
 from component_base import metrics
 from component_base.clock import Clock
+from component_base.file_locks import file_lock
 from component_base.http2.server import GrpcServer
 from component_base.metrics_text import register_collector
 from component_base.rng import Rng
@@ -86,7 +86,7 @@ class EtcdServer:
         self.transport: PeerTransport
         self.peer_queries: PeerQueries
         self._peer_thread: PeerThread
-        self._lock_fd = -1
+        self._lock = ExitStack()
         limit = settings.values["max-request-bytes"] + GRPC_OVERHEAD_BYTES
         is_client_allowed = settings.client_cert_policy.allows
         self._peer_server = GrpcServer([], is_peer_allowed=settings.peer_cert_policy.allows)
@@ -153,13 +153,10 @@ class EtcdServer:
     def _lock_data_dir(self) -> None:
         """Two processes would destroy the log. The kernel releases the lock when the process ends, in whatever way."""
         DiskFileSystem().make_directory(str(self.settings.data_dir))
-        self._lock_fd = os.open(self.settings.data_dir / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            fcntl.flock(self._lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not self._lock.enter_context(file_lock(self.settings.data_dir / "lock", wait=False)):
             raise MemberStartError(
                 f"another process uses --data-dir {self.settings.data_dir}; stop it first, or use another directory"
-            ) from None
+            )
 
     def _create_replica(self, bootstrap: BootstrapResult) -> Replica:
         config = RaftConfig(
@@ -220,6 +217,4 @@ class EtcdServer:
         await self.stop_serving()
         await self._metrics_server.stop(0)
         await asyncio.to_thread(self.storage.close)
-        if self._lock_fd >= 0:
-            os.close(self._lock_fd)
-            self._lock_fd = -1
+        self._lock.close()

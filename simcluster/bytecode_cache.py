@@ -126,7 +126,7 @@ class ImportCache:
         # Opened first, to skip the work if the directory is read-only.
         with open(os.open(temporary, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
             try:
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # noqa: TID251 - locks the private file itself
                 if not os.path.samestat(os.fstat(file.fileno()), os.stat(temporary)):
                     return
             except (BlockingIOError, FileNotFoundError):

@@ -90,7 +90,7 @@ class RotatedFile:
 
     def _rotate(self) -> None:
         """Rotates the file. A lock on the full file makes sure that only one process does."""
-        fcntl.flock(self._fd, fcntl.LOCK_EX)
+        fcntl.flock(self._fd, fcntl.LOCK_EX)  # noqa: TID251 - the private file may have been renamed
         try:
             if self._path.stat().st_ino == self._inode:
                 self.last_rotated = self._backup_name()
@@ -98,7 +98,7 @@ class RotatedFile:
         except FileNotFoundError:
             pass  # another process has renamed it and not created the new one yet
         finally:
-            fcntl.flock(self._fd, fcntl.LOCK_UN)
+            fcntl.flock(self._fd, fcntl.LOCK_UN)  # noqa: TID251
         self._reopen()
 
     def _backup_name(self) -> Path:

@@ -6,7 +6,6 @@ containerd, others from registries.
 
 import asyncio
 import contextlib
-import fcntl
 import json
 import os
 import re
@@ -22,6 +21,7 @@ from urllib.parse import urlsplit
 from apimachinery import Obj
 from component_base import subprocesses
 from component_base.durability import synced_cache
+from component_base.file_locks import file_lock
 from component_base.safe_paths import disk_usage
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import ImageStore
@@ -95,13 +95,15 @@ class BuildahImageBuilder:
         if shutil.which("buildah") is None:
             raise ImageBuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
         self._cache_mounts_dir.mkdir(parents=True, exist_ok=True)
+        self.directory.chmod(0o700)  # a Dockerfile chooses the modes of files in it
         self._enforce_cache_limit()
         try:
-            with (self.directory / "prune.lock").open("w") as lock:
-                fcntl.flock(lock, fcntl.LOCK_SH)
-                # buildah does not sync its layers: after a power loss, it would build on empty files.
-                with synced_cache(self.directory, self._discard_cache):
-                    self._run_build(name, bases, flags, work_dir)
+            # buildah does not sync its layers: after a power loss, it would build on empty files.
+            with (
+                file_lock(self.directory / "prune.lock", shared=True),
+                synced_cache(self.directory, self._discard_cache),
+            ):
+                self._run_build(name, bases, flags, work_dir)
         finally:
             self._enforce_cache_limit()
 
@@ -112,11 +114,9 @@ class BuildahImageBuilder:
         """
         if not self._cache_mounts_dir.exists():
             return 0
-        with (self.directory / "prune.lock").open("w") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise ImageBuildError("a build is using the cache; try again when it has finished") from None
+        with file_lock(self.directory / "prune.lock", wait=False) as is_unused:
+            if not is_unused:
+                raise ImageBuildError("a build is using the cache; try again when it has finished")
             before, _ = disk_usage(self.directory)
             self._discard_cache()
             return max(0, before - disk_usage(self.directory)[0])

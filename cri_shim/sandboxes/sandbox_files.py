@@ -1,6 +1,7 @@
 """A sandbox's files on the host: the hostname, hosts and resolv.conf of its containers, and its shared memory."""
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from component_base.mounting import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, unmount
@@ -11,6 +12,8 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 #: In bytes, as other runtimes have it.
 SHM_SIZE = 64 << 20
+#: More than an ordinary hostname or resolv.conf takes on any filesystem.
+ORDINARY_FILE_BYTES = 64 << 10
 
 
 def render_resolv_conf(config: cri.DNSConfig) -> str | None:
@@ -26,7 +29,7 @@ def render_resolv_conf(config: cri.DNSConfig) -> str | None:
 
 def prepare_sandbox_files(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig) -> None:
     root = settings.sandbox_root(sandbox_id)
-    os.makedirs(root, mode=0o711, exist_ok=True)
+    os.makedirs(root, mode=0o700, exist_ok=True)
     for name, text in (
         ("hostname", f"{config.hostname or os.uname().nodename}\n"),
         ("hosts", _read_host_file("/etc/hosts")),
@@ -39,6 +42,18 @@ def prepare_sandbox_files(settings: ShimSettings, sandbox_id: str, config: cri.P
         if not os.path.ismount(shm):
             os.makedirs(shm, exist_ok=True)
             mount("shm", shm, "tmpfs", MS_NOEXEC | MS_NOSUID | MS_NODEV, f"mode=1777,size={SHM_SIZE}")
+
+
+def excess_bytes(settings: ShimSettings, sandbox_id: str) -> int:
+    """Returns the disk space that a pod has taken by enlarging its hostname and resolv.conf.
+
+    The kubelet mounts and measures an /etc/hosts of its own.
+    """
+    total = 0
+    for name in ("hostname", "resolv.conf"):
+        with suppress(FileNotFoundError):
+            total += max(0, Path(settings.sandbox_root(sandbox_id), name).stat().st_blocks * 512 - ORDINARY_FILE_BYTES)
+    return total
 
 
 def release_sandbox_mounts(settings: ShimSettings, sandbox_id: str) -> None:

@@ -22,7 +22,8 @@ if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
   if [[ $(id -u) -eq 0 ]] && command -v apt-get >/dev/null 2>&1; then
     echo "setup: installing python3-venv"
     # `make up` runs system-packages.sh at the same time, and apt-get cannot run twice.
-    flock deploy/setup bash -c 'apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq python3-venv' >/dev/null
+    install -d -m 700 /run/skiff-locks
+    flock /run/skiff-locks/setup.lock bash -c 'apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq python3-venv' >/dev/null
   else
     echo "setup: $python lacks the venv module; install python3-venv" >&2
     exit 1

@@ -64,7 +64,8 @@ if [[ ! -e $policy ]]; then
   printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod +x "$policy" && made_policy=1
 fi
 trap '[[ -n $made_policy ]] && rm -f "$policy"; rm -f "$log"' EXIT
-exec 9<deploy/setup
+install -d -m 700 /run/skiff-locks
+exec 9>/run/skiff-locks/setup.lock
 flock 9 # python-environment.sh may run apt-get at the same time
 if ! { apt-get update -q && apt-get install -y -q --no-install-recommends $apt_flags "${missing[@]}"; } >"$log" 2>&1; then
   tail -n 20 "$log" >&2

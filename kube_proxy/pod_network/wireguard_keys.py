@@ -1,7 +1,6 @@
 """Generates this host's WireGuard key. The private key never leaves the host, not even in a backup."""
 
 import base64
-import fcntl
 import shutil
 from pathlib import Path
 
@@ -9,6 +8,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from component_base import subprocesses
 from component_base.durability import write_file
+from component_base.file_locks import file_lock
 
 
 def is_installed() -> bool:
@@ -29,8 +29,7 @@ def public_key(path: Path) -> str:
     if not is_installed():
         return ""
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    with path.with_suffix(".lock").open("a") as lock:  # `skiff up` and kube-proxy may both be the first
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with file_lock(path.with_suffix(".lock")):  # `skiff up` and kube-proxy may both be the first
         try:
             key = X25519PrivateKey.from_private_bytes(base64.b64decode(path.read_bytes()))
         except (FileNotFoundError, ValueError):

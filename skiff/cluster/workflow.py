@@ -4,7 +4,6 @@ Every phase is idempotent, so a command that was killed at any point is complete
 """
 
 import asyncio
-import fcntl
 import inspect
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from component_base.clock import SystemClock
+from component_base.file_locks import file_lock
 from skiff.cluster.config.settings import Layout, SettingsError
 
 Context = TypeVar("Context", contravariant=True)
@@ -66,14 +66,10 @@ def try_lock(path: Path) -> Iterator[bool]:
     if path in _held:
         yield True
         return
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with path.open("w") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    with file_lock(path, wait=False) as acquired:
+        if acquired:
             _held.add(path)
-        except BlockingIOError:
-            pass
         try:
-            yield path in _held
+            yield acquired
         finally:
             _held.discard(path)

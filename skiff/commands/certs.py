@@ -152,7 +152,7 @@ def certs_sync(state_dir: Path) -> None:
     """Apply revocations and this node's step of a key rotation. The supervisor runs it."""
     layout = Layout.of(state_dir)
     node = settings.require(layout)
-    with workflow.try_lock(layout.run / "certs-sync.lock") as acquired:
+    with workflow.try_lock(layout.locks / "certs-sync.lock") as acquired:
         if not acquired:
             fail("another `skiff certs sync` is running")
         try:

@@ -3,13 +3,13 @@
 Our entries carry a kubeconfig extension that names the engine. Entries without it are never changed.
 """
 
-import fcntl
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from component_base.file_locks import file_lock
 from kubeclient.kubeconfig import KubeConfigError
 from skiff.cluster.config import user_kubeconfig
 from skiff.container_cluster.engine import PROGRAMS
@@ -37,12 +37,14 @@ def _configs() -> Iterator[tuple[Path, dict[str, Any]]]:
 @contextmanager
 def _locked() -> Iterator[None]:
     """Serializes edits, since clusters are often created in parallel. The file is replaced, so it cannot be locked."""
-    descriptor = os.open(Path.home() if os.access(Path.home(), os.R_OK) else "/", os.O_RDONLY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+    home = os.path.expanduser("~" if os.geteuid() else "~root")  # sudo may keep the caller's $HOME
+    directories = [Path(home, ".cache", "skiff"), *(path.parent for path in user_kubeconfig.user_paths(os.environ))]
+    with ExitStack() as stack:
+        for directory in directories:
+            with suppress(OSError):  # CI jobs may have no home; if no directory is writable, the edit reports it
+                stack.enter_context(file_lock(directory / "skiff-contexts.lock"))
+                break
         yield
-    finally:
-        os.close(descriptor)
 
 
 def engine_of(name: str) -> str | None:

@@ -1,6 +1,5 @@
 """The schedule of repository backups, and the state of all schedules for `skiff status` and `skiff doctor`."""
 
-import fcntl
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -8,6 +7,7 @@ from contextlib import contextmanager
 import msgspec
 
 from component_base.durability import write_private
+from component_base.file_locks import file_lock
 from kinds.parts import ages
 from skiff.cluster.backup.restic import RepositoryAccess
 from skiff.cluster.config import backup_schedule
@@ -57,14 +57,7 @@ def backup_lock(layout: Layout, report: Callable[[str], None]) -> Iterator[None]
     It is separate from the lock of other skiff commands, so that a long upload does not delay a shutdown.
     """
     layout.run.mkdir(mode=0o711, parents=True, exist_ok=True)
-    path = layout.run / "backup.lock"
-    path.touch(mode=0o600)
-    with path.open() as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            report("waiting for a running backup or restore")
-            fcntl.flock(file, fcntl.LOCK_EX)
+    with file_lock(layout.run / "backup.lock", on_wait=lambda: report("waiting for a running backup or restore")):
         yield
 
 

@@ -258,7 +258,7 @@ def cri_shim(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         f"--listen=unix://{layout.cri_socket}",
         f"--docker=unix://{settings.docker_socket}" if on_docker else f"--containerd=unix://{layout.containerd_socket}",
         f"--root={layout.shim}",
-        f"--state={layout.run / 'cri-shim'}",
+        f"--state={layout.shim_state}",
         f"--cni-conf-dir={CNI_CONF if has_external_cni else layout.cni_configuration}",
         f"--cni-bin-dir={CNI_BIN},{cni_directory()}" if has_external_cni else f"--cni-bin-dir={cni_directory()}",
         *([f"--netns-dir={standard_paths.NETNS}"] if settings.uses_standard_paths(layout) else []),

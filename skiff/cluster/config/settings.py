@@ -5,7 +5,6 @@ commands read them. A later `skiff up` with different flags updates them, or fai
 immutable flag.
 """
 
-import fcntl
 import hashlib
 import ipaddress
 import os
@@ -18,6 +17,7 @@ import msgspec
 
 from apimachinery.names import dns1123_subdomain
 from component_base.durability import write_file
+from component_base.file_locks import file_lock
 from component_base.hosts import join_host_port
 from kinds.networking.service_ranges import Network
 from kubeclient.contracts import addons, ingress_settings
@@ -161,9 +161,7 @@ class Layout:
     @contextmanager
     def lock_records(self) -> Iterator[None]:
         """Serializes updates of the node state and the host record, which commands and the supervisor both write."""
-        self.command_lock.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with self.command_lock.with_suffix(".records").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        with file_lock(self.command_lock.with_suffix(".records")):
             yield
 
     def _external_path(self, directory: str, suffix: str) -> Path:
@@ -188,6 +186,15 @@ class Layout:
     @property
     def default_manifests(self) -> Path:
         return self.config_file.with_name("manifests")
+
+    @property
+    def locks(self) -> Path:
+        """The private directory for the lock files of a running node."""
+        return self.run / "locks"
+
+    @property
+    def shim_state(self) -> Path:
+        return self.run / "cri-shim"
 
     @property
     def manifests_report(self) -> Path:

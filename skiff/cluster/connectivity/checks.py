@@ -118,7 +118,7 @@ class ConnectivityTest:
     async def _attach(self, stack: AsyncExitStack) -> list[Finding]:
         """Creates the test's network namespace, or returns why it cannot."""
         subject = "pod network"
-        if not stack.enter_context(workflow.try_lock(self._layout.run / "connectivity.lock")):
+        if not stack.enter_context(workflow.try_lock(self._layout.locks / "connectivity.lock")):
             hint = "try again when it has finished"
             return [Finding(subject, False, "another connectivity test is running", hint, checked=False)]
         try:

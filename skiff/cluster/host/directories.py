@@ -31,11 +31,12 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
         (layout.pki, 0o700),
         (layout.kubeconfigs, 0o700),
         (layout.cni_configuration, 0o755),
-        (layout.shim, 0o711),
-        (layout.kubelet, 0o755),
+        (layout.kubelet, 0o750),
+        (layout.containerd_state, 0o711),  # pods with a user namespace pass through it to their root filesystems
+        *((private, 0o700) for private in _private_directories(layout)),
     ):
         try:
-            directory.mkdir(parents=True, exist_ok=True)
+            directory.mkdir(mode, parents=True, exist_ok=True)
             directory.chmod(mode)
         except OSError as error:
             raise SettingsError(f"cannot create {directory}: {error.strerror}") from error
@@ -52,6 +53,16 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
         raise SettingsError(f"--registry-mirror: {error}") from error
     text = _containerd_config(settings, layout, hosts_directory)
     write_file(layout.containerd_config, text.encode(), 0o644)  # only if it differs: a change restarts containerd
+
+
+def _private_directories(layout: Layout) -> list[Path]:
+    """Returns the directories in which pods, images or other programs choose the modes of files."""
+    # With its own CRI plugin, containerd mounts the pods' /dev/shm in these.
+    plugins = "io.containerd.grpc.v1.cri", "io.containerd.sandbox.controller.v1.shim"
+    own = [layout.shim, layout.shim_state, layout.builds_run, layout.http_proxy]
+    if (layout.builds / "prune.lock").exists():  # otherwise a directory of this name may be the user's
+        own.append(layout.builds)
+    return [*own, *(layout.containerd_state / plugin for plugin in plugins)]
 
 
 def check_containerd_drop_ins(settings: ClusterSettings, layout: Layout) -> None:

@@ -168,14 +168,20 @@ async def _wait_for_tokens(rotation: Rotation, settings: ClusterSettings, layout
 
 
 def _token_key_ids(pod: Obj, layout: Layout) -> set[str]:
-    """Returns the IDs of the keys that have signed the projected tokens of a pod."""
+    """Returns the IDs of the keys that have signed the projected tokens of a pod; "" for an unreadable one."""
     volumes = layout.kubelet_root / "pods" / pod["metadata"]["uid"] / "volumes" / "kubernetes.io~projected"
     key_ids = set()
     for volume in pod["spec"].get("volumes") or ():
+        if not os.path.isdir(volumes / volume["name"]):  # no container mounts it
+            continue
         for source in (volume.get("projected") or {}).get("sources") or ():
             if token := source.get("serviceAccountToken"):
-                with suppress(FileNotFoundError):  # no container mounts the volume
+                try:
                     key_ids.add(trust_publishing.key_id((volumes / volume["name"] / token["path"]).read_bytes()))
+                except FileNotFoundError:
+                    continue
+                except (OSError, ValueError):  # the pod's author chooses the path, and must not stop the rotation
+                    key_ids.add("")
     return key_ids
 
 

@@ -252,6 +252,7 @@ def _download(context: RestoreContext) -> None:
         context.moves += volume_data.download(context.restic, context.source, context.volumes, staging)
     if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
         file_move_journal.remove(layout.restored_images)
+        (layout.restore_staging / IMAGES).chmod(0o700)
         context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
 
 

@@ -3,7 +3,6 @@
 All new contents are first written to one journal. Whoever takes the lock next completes an interrupted commit.
 """
 
-import fcntl
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from component_base.durability import sync_directory, write_file, write_private
+from component_base.file_locks import file_lock
 from skiff.cluster.config.settings import Layout
 
 #: New contents by path; all paths are below the state directory.
@@ -23,13 +23,9 @@ _JOURNAL = "journal.json"
 def locked(layout: Layout) -> Iterator[None]:
     """Excludes other writers of this node's keys and certificates. Not re-entrant."""
     layout.pki.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor = os.open(layout.pki, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+    with file_lock(layout.pki):
         _replay(layout)
         yield
-    finally:
-        os.close(descriptor)
 
 
 def commit(layout: Layout, files: Files) -> None:

@@ -1,6 +1,5 @@
 """Finds the Python installation and the code that a component needs, and makes them readable in its sandbox."""
 
-import fcntl
 import os
 import py_compile
 import shutil
@@ -12,6 +11,7 @@ from pathlib import Path
 
 from component_base import compiled
 from component_base.durability import atomic_write
+from component_base.file_locks import file_lock
 from skiff.cluster.sandbox.rootfs import SYSTEM_TREES, RootFilesystem, host_path, is_public
 
 #: The packages below all components; see the layers in pyproject.toml.
@@ -36,8 +36,7 @@ def mount_code(filesystem: RootFilesystem, package: str, cache: Path, reserved: 
         executable = destination
     filesystem.link(executable, executable.resolve())
     cache.mkdir(mode=0o700, exist_ok=True)
-    with (cache / "lock").open("a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # components start at the same time
+    with file_lock(cache / "lock"):  # components start at the same time
         for directory in packages:
             _compile(directory)
         for tree in sorted(tree for tree in code if code.isdisjoint(tree.parents)):

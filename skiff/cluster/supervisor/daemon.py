@@ -7,7 +7,6 @@ components keep running, and the next supervisor adopts them by PID and command 
 
 import asyncio
 import contextlib
-import fcntl
 import logging
 import os
 import signal
@@ -23,6 +22,7 @@ import msgspec
 from component_base import logs, privileges, subprocesses
 from component_base.async_subprocesses import start_subprocess
 from component_base.clock import Clock, SystemClock
+from component_base.file_locks import file_lock
 from component_base.flags import FlagSet
 from component_base.processes import describe_exit, terminate_pid, wait_for_pid
 from component_base.tasks import restart_on_failure, spawn
@@ -400,6 +400,11 @@ async def supervise(layout: Layout, finish: bool) -> None:
         layout.supervisor_pid.unlink(missing_ok=True)
 
 
+def _is_earlier_version_running(layout: Layout) -> bool:
+    """Returns whether a supervisor uses the former lock file. Any user could open that, so its lock proves nothing."""
+    return (layout.run / "supervisor.lock").exists() and bool(set(launch.find_supervisors(layout)) - {os.getpid()})
+
+
 def main() -> int:
     flags = FlagSet("supervisor", "keep the components of a cluster on this host running")
     flags.string("state-dir", str(DEFAULT_STATE), "directory that holds the cluster's state")
@@ -411,10 +416,10 @@ def main() -> int:
     layout = Layout.of(Path(values["state-dir"]))
     # Two supervisors would start each component twice. The kernel frees the lock when this process ends or becomes the
     # next one.
-    with (layout.run / "supervisor.lock").open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise SystemExit("supervisor: another supervisor is already running for this node") from None
+    with file_lock(layout.locks / "supervisor.lock", wait=False) as acquired:
+        if not acquired or _is_earlier_version_running(layout):
+            raise SystemExit("supervisor: another supervisor is already running for this node")
+        for name in ("supervisor.lock", "certs-sync.lock", "connectivity.lock"):  # of earlier versions
+            (layout.run / name).unlink(missing_ok=True)
         asyncio.run(supervise(layout, values["finish"]))
     return 0

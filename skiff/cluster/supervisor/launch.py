@@ -45,7 +45,7 @@ def supervisor_pid(layout: Layout) -> int:
         pid = int(layout.supervisor_pid.read_text())
     except (OSError, ValueError):
         return 0
-    return pid if _is_supervisor(pid, layout) else 0
+    return pid if _is_supervisor(pid, layout) and status.is_trusted(pid) else 0
 
 
 def _is_supervisor(pid: int, layout: Layout) -> bool:
@@ -198,7 +198,7 @@ async def begin_shutdown(layout: Layout, clock: Clock) -> None:
 
     A supervisor of an earlier version exits on this signal instead. Either way, the components keep running.
     """
-    for pid in _find_supervisors(layout):
+    for pid in find_supervisors(layout):
         commands = _commands_of(pid)
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGUSR1)
@@ -215,11 +215,11 @@ def is_shutting_down(layout: Layout) -> bool:
 
 async def stop_supervisor(layout: Layout) -> None:
     """Has the supervisor stop all components, and waits until it has exited."""
-    for pid in _find_supervisors(layout):
+    for pid in find_supervisors(layout):
         await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
 
 
-def _find_supervisors(layout: Layout) -> list[int]:
+def find_supervisors(layout: Layout) -> list[int]:
     """Searches by command line, since the PID file may be lost or not written yet."""
     expected = supervisor_command(layout)[1:]
     return status.find(lambda argv: argv[1:] in (expected, [*expected, FINISH_FLAG]))

@@ -96,11 +96,22 @@ def canonical_state_dir(state: Path) -> Path:
     return state
 
 
+def is_trusted(pid: int) -> bool:
+    """Returns whether root or this user runs the process. Any user can imitate a command line."""
+    with suppress(OSError):
+        real_uid = Path(f"/proc/{pid}/status").read_bytes().partition(b"\nUid:")[2].split()[0]
+        return int(real_uid) in (0, os.getuid())
+    return False
+
+
 def find(matches: Callable[[list[str]], bool]) -> list[int]:
-    """Returns the PIDs whose command line matches. Skips other PID namespaces: nodes in containers use our paths."""
+    """Returns the trusted PIDs whose command line matches.
+
+    Skips other PID namespaces: nodes in containers use our paths.
+    """
     pids = []
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         with suppress(OSError):
             if matches(command_line(pid)) and os.path.samefile(f"/proc/{pid}/ns/pid", "/proc/self/ns/pid"):
                 pids.append(pid)
-    return pids
+    return list(filter(is_trusted, pids))

@@ -22,6 +22,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base import subprocesses
 from component_base.durability import write_file
+from component_base.file_locks import file_lock
 from component_base.rng import system_rng
 from component_base.tasks import spawn
 from kubeclient.discovery import Resource
@@ -125,9 +126,10 @@ def _start_exam(session: Session, minutes: int, seed: int, yes: bool) -> None:
 
 def _start_log(session: Session) -> None:
     """Starts the logger process unless it is running; it does not survive a reboot."""
+    (exam_directory() / "log").touch(mode=0o600)
     with (exam_directory() / "log").open("a+") as log:
         try:
-            fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)  # noqa: TID251 - the lock outlives this process
         except BlockingIOError:
             return
         argv = learn_argv(session, "exam", "keep-log")
@@ -190,8 +192,7 @@ def _grade(session: Session, output: Callable[[str], None]) -> None:
     """Grades the exam, outputs the report and cleans up. A lock serializes the learner's call and the timer's."""
     exam = _load_exam(session)
     result = exam_directory() / "report"
-    with (exam_directory() / "exam.json").open() as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
+    with file_lock(exam_directory() / "exam.json"):
         if not result.exists():
             time.sleep(GRACE_SECONDS)
             ended_at, missing = min(session.now(), exam["end"]), dict[str, list[str]]()

@@ -119,6 +119,20 @@ def walk_bottom_up(root: int, through_mounts: bool = False) -> Iterator[tuple[in
         os.close(current_fd)
 
 
+def walk_tree(path: str | os.PathLike[str]) -> Iterator[tuple[int | None, str]]:
+    """Yields what `walk_bottom_up` does for a directory, and then (None, path). Ends early on any OSError.
+
+    It replaces os.walk and Path.rglob, which recurse, and use paths that may grow too long.
+    """
+    with contextlib.suppress(OSError):
+        root = os.open(path, _DIRECTORY_FLAGS)
+        try:
+            yield from walk_bottom_up(root)
+        finally:
+            os.close(root)
+        yield None, os.fspath(path)
+
+
 def _list_directory(directory_fd: int) -> tuple[list[str], list[str]]:
     files: list[str] = []
     directories: list[str] = []

@@ -14,6 +14,7 @@ from apimachinery.errors import tolerate
 from component_base.clock import Clock
 from component_base.tasks import spawn
 from kubeclient.informer import Informer
+from kubeclient.paths import path_segment
 from kubelet.api import ApiServerClient
 from kubelet.containers.config_inputs import ConfigObjects, ObjectKey
 from kubelet.pod import PartialApiStruct
@@ -139,9 +140,9 @@ class FetchedSecret:
 
 
 async def fetch_secret(api: ApiServerClient, namespace: str, name: str) -> FetchedSecret | None:
-    """Gets a Secret without watching it, as for imagePullSecrets. Returns None on 403 or 404."""
-    with tolerate(403, 404):
-        body = await api.get(f"/api/v1/namespaces/{namespace}/secrets/{name}")
+    """Gets a Secret without watching it, as for imagePullSecrets. Returns None on 400, 403 or 404."""
+    with tolerate(400, 403, 404):
+        body = await api.get(f"/api/v1/namespaces/{namespace}/secrets/{path_segment(name)}")
         uid = (body.get("metadata") or {}).get("uid", "")
         return FetchedSecret(body.get("type", ""), _decode_base64(body.get("data")), uid, namespace, name)
     return None

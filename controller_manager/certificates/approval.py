@@ -16,6 +16,7 @@ from kubeclient.certificate_request import WAIT_SECONDS
 from kubeclient.contracts.bootstrap_tokens import node_group
 from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import InformerFactory
+from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
 from kubeclient.views import Meta
 
@@ -147,7 +148,7 @@ class ApprovalController(ImperativeController):
 
     async def _validate_serving_sans(self, subject: subjects.CsrSubject, name: str) -> str:
         """Returns why a serving CSR cannot be auto-approved, or "" if the node requests only its own SANs."""
-        node = await self._client.find(f"/api/v1/nodes/{name}")
+        node = await self._client.find(f"/api/v1/nodes/{path_segment(name)}")
         return self._san_validator.denial_reason(subject, node) if node is not None else f"node {name} not found"
 
 

@@ -22,7 +22,7 @@ from apimachinery import Obj
 from component_base import subprocesses
 from component_base.durability import synced_cache
 from component_base.file_locks import file_lock
-from component_base.safe_paths import disk_usage
+from component_base.safe_paths import disk_usage, remove_tree
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import ImageStore
 from cri_shim.images.registry_hosts import DOCKER_HUB, RegistryEndpoint, RegistryHosts
@@ -131,7 +131,7 @@ class BuildahImageBuilder:
     def _discard_cache(self) -> None:
         self._buildah("rm", "--all")  # containers left by killed builds
         self._buildah("rmi", "--all", "--force")
-        shutil.rmtree(self._cache_mounts_dir)
+        remove_tree(self._cache_mounts_dir)
         self._cache_mounts_dir.mkdir()
 
     def _run_build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], work_dir: Path) -> None:

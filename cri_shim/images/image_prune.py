@@ -8,15 +8,14 @@ from cri_shim.images.image_catalog import ImageInfo, find_image
 
 def image_references(value: object) -> Iterator[str]:
     """Yields the images of all containers and image volumes at any depth of an API object."""
-    if isinstance(value, list):
-        for item in value:
-            yield from image_references(item)
-    elif isinstance(value, dict):
-        for key, item in value.items():
-            if key in ("image", "imageID", "reference") and isinstance(item, str):
-                yield item
-            else:
-                yield from image_references(item)
+    pending = [value]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, list):
+            pending += reversed(value)
+        elif isinstance(value, dict):
+            yield from (value[key] for key in ("image", "imageID", "reference") if isinstance(value.get(key), str))
+            pending += reversed(value.values())
 
 
 def unused_images(images: Sequence[ImageInfo], references: Iterable[str], *, include_named: bool) -> list[ImageInfo]:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from component_base.processes import read_text_or_empty
+from component_base.safe_paths import walk_tree
 from kubelet.containers.resources import CFS_PERIOD, MAX_SHARES, MIN_SHARES, PodCgroup, qos_class
 from kubelet.pod import Pod
 
@@ -159,13 +160,13 @@ class CgroupManager:
         `kill` kills these so that the next call succeeds: the runtime may have lost track of some.
         """
         for _, directory in self._directories(path):
-            for cgroup_dir, _, _ in os.walk(directory, topdown=False):
+            for parent, name in walk_tree(directory):
                 with contextlib.suppress(OSError):
-                    os.rmdir(cgroup_dir)
-                with contextlib.suppress(OSError):
-                    pids = Path(cgroup_dir, "cgroup.procs").read_text().split() if kill else ()
-                    for pid in filter(None, map(int, pids)):  # 0: a process in another PID namespace
-                        os.kill(pid, signal.SIGKILL)
+                    os.rmdir(name, dir_fd=parent)
+                if kill and name == "cgroup.procs":
+                    with contextlib.suppress(OSError), open(os.open(name, os.O_RDONLY, dir_fd=parent)) as pids:
+                        for pid in filter(None, map(int, pids.read().split())):  # 0: in another PID namespace
+                            os.kill(pid, signal.SIGKILL)
         if path in self.burstable_shares:
             self._update_qos_shares(path)
 

@@ -21,6 +21,7 @@ from component_base.processes import unix_listener_pid
 from component_base.rpc import RpcError, service_in_package
 from component_base.tasks import wait_for_all
 from kubeclient.contracts.devices import SLICES, ClaimNotCreatedError, PodClaim, PodClaimStatus, claim_name
+from kubeclient.paths import path_segment
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient
 from kubelet.devices.health import DeviceHealth
@@ -210,7 +211,7 @@ class DraManager:
         ):
             try:
                 if (name := claim_name(pod_claim, statuses)) is not None:
-                    entries.append(_validate_claim(pod, await self._api.get(f"{claims_path}/{name}")))
+                    entries.append(_validate_claim(pod, await self._api.get(f"{claims_path}/{path_segment(name)}")))
             except ClaimNotCreatedError as error:
                 raise ResourceClaimError(f'pod "{pod.metadata.namespace}/{pod.metadata.name}": {error}') from None
             except StatusError as error:

@@ -6,13 +6,14 @@ reader therefore sees either the old files or the new ones, never a mixture.
 """
 
 import os
+import stat
 import tempfile
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from component_base.safe_paths import remove_tree
+from component_base.safe_paths import remove_tree, walk_tree
 
 DATA_LINK = "..data"
 NEW_DATA_LINK = "..data_tmp"
@@ -48,8 +49,12 @@ def write_atomically(target: Path, payload: Mapping[str, FileProjection], *, fs_
     # Use upstream's name format: applications that scan all directories exclude it with patterns such as `..2*`.
     directory = Path(tempfile.mkdtemp(prefix=time.strftime("..%Y_%m_%d_%H_%M_%S.", time.gmtime()), dir=target))
     directory.chmod(0o755)
-    for path, file in payload.items():
-        _write_file(directory, path, file, fs_group)
+    try:
+        for path, file in payload.items():
+            _write_file(directory, path, file, fs_group)
+    except (OSError, ValueError):
+        remove_tree(directory)  # or each retry would leave another one
+        raise
     new_link = target / NEW_DATA_LINK
     new_link.unlink(missing_ok=True)
     new_link.symlink_to(directory.name)
@@ -76,8 +81,11 @@ def _current_data_dir(target: Path) -> Path | None:
 
 
 def _matches_payload(directory: Path, payload: Mapping[str, FileProjection]) -> bool:
-    present = {str(p.relative_to(directory)) for p in directory.rglob("*") if not p.is_dir()}
-    return present == set(payload) and all((directory / path).read_bytes() == payload[path].data for path in present)
+    count = sum(not stat.S_ISDIR(os.lstat(name, dir_fd=parent).st_mode) for parent, name in walk_tree(directory))
+    return count == len(payload) and all(
+        os.path.isfile(directory / path) and (directory / path).read_bytes() == file.data
+        for path, file in payload.items()
+    )
 
 
 def _write_file(payload_dir: Path, path: str, file: FileProjection, fs_group: int | None) -> None:

@@ -9,6 +9,7 @@ from component_base.clock import Clock
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most
 from kubeclient.contracts.volumes import ResourceList, storage_bytes
+from kubeclient.paths import path_segment
 from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH
 from kubelet.api import ApiServerClient
@@ -86,7 +87,8 @@ class VolumeExpander:
         claim_ref = spec.get("claimRef")
         if claim_ref is None:  # released while still in use
             return
-        path = f"/api/v1/namespaces/{claim_ref['namespace']}/persistentvolumeclaims/{claim_ref['name']}"
+        namespace = path_segment(claim_ref["namespace"])
+        path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{path_segment(claim_ref['name'])}"
         claim = await self._api.get(path)
         status = claim.get("status") or {}
         meta = claim["metadata"]

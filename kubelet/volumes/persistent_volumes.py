@@ -12,6 +12,7 @@ from apimachinery import Obj
 from apimachinery.integers import parse_unsigned
 from component_base.isolated_io import run_isolated_with_timeout
 from kinds.podspec.node_matching import NodeSelector, node_matches
+from kubeclient.paths import path_segment
 from kubelet.api import ApiServerClient
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import HostPath, Pod, Volume
@@ -186,7 +187,7 @@ async def _mount_csi(csi: CsiMounter, pod: Pod, source: CsiVolumeSource) -> Clai
 
 async def _get_bound_pvc(api: ApiServerClient, pod: Pod, volume: Volume) -> Obj:
     name = claim_name(pod, volume)
-    claim = await api.get(f"/api/v1/namespaces/{pod.metadata.namespace}/persistentvolumeclaims/{name}")
+    claim = await api.get(f"/api/v1/namespaces/{pod.metadata.namespace}/persistentvolumeclaims/{path_segment(name)}")
     meta = claim["metadata"]
     if volume.ephemeral is not None and all(
         owner.get("uid") != pod.uid for owner in meta.get("ownerReferences") or () if owner.get("controller")
@@ -206,7 +207,7 @@ async def _get_pv(api: ApiServerClient, claim: Obj, node: NodeProperties) -> Obj
     """Returns a PVC's PersistentVolume. Raises VolumeError unless it is bound to the PVC and usable on this node."""
     name = claim["spec"]["volumeName"]
     uid = claim["metadata"].get("uid")
-    volume: Obj = await api.get(f"/api/v1/persistentvolumes/{name}")
+    volume: Obj = await api.get(f"/api/v1/persistentvolumes/{path_segment(name)}")
     spec: Obj = volume.get("spec") or {}
     bound_uid = (spec.get("claimRef") or {}).get("uid")
     if bound_uid != uid:

@@ -22,6 +22,7 @@ from component_base.locks import KeyedLocks
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most, wait_for_all
 from kubeclient.contracts.volumes import CsiVolume
+from kubeclient.paths import path_segment
 from kubelet.api import ApiServerClient
 from kubelet.pod import Pod
 from kubelet.volumes.csi import volume_records
@@ -344,9 +345,9 @@ class CsiMounter:
         """
         mode = "Ephemeral" if source.is_ephemeral else "Persistent"
         try:
-            driver_spec: Obj = (await self._api.get(f"/apis/storage.k8s.io/v1/csidrivers/{source.driver}")).get(
-                "spec"
-            ) or {}
+            driver_spec: Obj = (
+                await self._api.get(f"/apis/storage.k8s.io/v1/csidrivers/{path_segment(source.driver)}")
+            ).get("spec") or {}
         except StatusError as error:
             if error.code != 404:
                 raise
@@ -383,7 +384,7 @@ class CsiMounter:
         """Fetches a Secret's decoded data for a CSI call. Raises StatusError."""
         if name is None:
             return {}
-        secret = await self._api.get(f"/api/v1/namespaces/{name[0]}/secrets/{name[1]}")
+        secret = await self._api.get(f"/api/v1/namespaces/{path_segment(name[0])}/secrets/{path_segment(name[1])}")
         try:
             return {key: base64.b64decode(value).decode() for key, value in (secret.get("data") or {}).items()}
         except UnicodeDecodeError as error:

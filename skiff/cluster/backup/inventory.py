@@ -10,6 +10,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from kubeclient.contracts.volumes import VOLUMES
 from kubeclient.kubeconfig import KubeConfig
+from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 
@@ -53,7 +54,7 @@ def pod_pvc_keys(pod: Obj) -> list[str]:
 
 def claim_path(claim: str) -> str:
     namespace, _, name = claim.partition("/")
-    return f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
+    return f"/api/v1/namespaces/{path_segment(namespace)}/persistentvolumeclaims/{path_segment(name)}"
 
 
 async def bound_volumes(config: ClusterSettings, pods: list[Obj], client: RestClient) -> list[Obj]:
@@ -62,9 +63,9 @@ async def bound_volumes(config: ClusterSettings, pods: list[Obj], client: RestCl
         return [volume for volume in (await client.get(VOLUMES))["items"] if volume["status"].get("phase") == "Bound"]
     volumes = []
     for name in sorted({name for pod in pods for name in pod_pvc_keys(pod)}):
-        with tolerate(403, 404):  # the pod has been deleted meanwhile
+        with tolerate(400, 403, 404):  # the name is invalid, or the pod has been deleted meanwhile
             if volume := (await client.get(claim_path(name)))["spec"].get("volumeName"):
-                volumes.append(await client.get(f"{VOLUMES}/{volume}"))
+                volumes.append(await client.get(f"{VOLUMES}/{path_segment(volume)}"))
     return volumes
 
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from apimachinery import Obj
+from kubeclient.paths import path_segment
 
 CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
 #: Cluster-scoped resources of which a namespace may need some objects.
@@ -49,7 +50,7 @@ class SavedObject:
 
     @property
     def path(self) -> str:
-        return f"{self.collection}/{self.name}"
+        return f"{self.collection}/{path_segment(self.name)}"
 
     def __str__(self) -> str:
         return f"{self.resource}/{self.name}"

@@ -40,6 +40,9 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
             directory.chmod(mode)
         except OSError as error:
             raise SettingsError(f"cannot create {directory}: {error.strerror}") from error
+    # All users can write to the volumes in it. It may not exist yet, or be on an NFS server that squashes root.
+    with contextlib.suppress(OSError):
+        Path(settings.volumes_dir or layout.default_volumes).chmod(0o700)
     for link in layout.log_links:
         (layout.logs / link.name).mkdir(exist_ok=True)
         with contextlib.suppress(OSError):  # it is there, or another kubelet has a directory of its own

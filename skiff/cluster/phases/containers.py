@@ -8,6 +8,7 @@ from pathlib import Path
 
 from component_base.clock import Clock
 from component_base.processes import child_pids, start_ticks, terminate_pid, unix_listener_pid, wait_for_pid
+from component_base.safe_paths import walk_tree
 from kubelet import entry as kubelet
 from skiff.cluster.config import component_processes
 from skiff.cluster.config.settings import ClusterSettings, Layout
@@ -80,7 +81,14 @@ async def kill_remaining_containers(layout: Layout) -> None:
 
 
 def _descendants(pid: int) -> list[int]:
-    return [descendant for child in child_pids(pid) for descendant in (child, *_descendants(child))]
+    """Returns a process tree without its root, parents first. A container may nest processes to any depth."""
+    found: dict[int, None] = {}
+    pending = [pid]
+    while pending:
+        children = [child for child in child_pids(pending.pop()) if child not in found]
+        found |= dict.fromkeys(children)
+        pending += children
+    return list(found)
 
 
 def remove_cgroups(layout: Layout, root: Path = CGROUPS) -> None:
@@ -91,6 +99,6 @@ def remove_cgroups(layout: Layout, root: Path = CGROUPS) -> None:
     ]  # controller, --cgroup-root
     for parent in [parent for top in kubepods_roots for parent in (top, *top.glob("*"))]:
         for pod in pods:
-            for directory, _, _ in os.walk(parent / f"pod{pod}", topdown=False):
+            for directory, name in walk_tree(parent / f"pod{pod}"):
                 with contextlib.suppress(OSError):
-                    os.rmdir(directory)
+                    os.rmdir(name, dir_fd=directory)

@@ -72,15 +72,15 @@ def select(value: Any, paths: Iterable[str]) -> Any:
 
 def strings(value: Any, fields: tuple[str, ...] = (), skipped: tuple[str, ...] = ()) -> Iterator[str]:
     """Yields the strings of a JSON value: all, or those below the keys in `fields`, but none below `skipped`."""
-    if isinstance(value, dict):
-        for key, item in value.items():
-            if key not in skipped:
-                yield from strings(item, () if key in fields else fields, skipped)
-    elif isinstance(value, list | tuple):
-        for item in value:
-            yield from strings(item, fields, skipped)
-    elif isinstance(value, str) and not fields:
-        yield value
+    pending = [(value, not fields)]
+    while pending:
+        value, is_selected = pending.pop()
+        if isinstance(value, dict):
+            pending += [(value[key], is_selected or key in fields) for key in reversed(value) if key not in skipped]
+        elif isinstance(value, list | tuple):
+            pending += [(item, is_selected) for item in reversed(value)]
+        elif isinstance(value, str) and is_selected:
+            yield value
 
 
 def private_values(obj: Obj, is_secret: bool) -> Iterator[str]:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from apiserver.encryption import configuration
@@ -334,6 +335,14 @@ def test_private_files_are_private(layout: Layout) -> None:
     for path in [*layout.pki.rglob("*.key"), *layout.kubeconfigs.glob("*.conf")]:
         assert path.stat().st_mode & 0o077 == 0, path
     assert layout.pki.stat().st_mode & 0o077 == 0
+
+
+def test_existing_directories_with_files_of_pods_become_private(layout: Layout, tmp_path: Path) -> None:
+    existing = tmp_path / "volumes", layout.shim, layout.containerd_state / "io.containerd.grpc.v1.cri"
+    for directory in existing:
+        directory.mkdir(0o755, parents=True)
+    directories.prepare(msgspec.structs.replace(wanted(), volumes_dir=str(existing[0])), layout)
+    assert [directory.stat().st_mode & 0o077 for directory in existing] == [0, 0, 0]
 
 
 def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_does(layout: Layout) -> None:

@@ -90,3 +90,16 @@ def test_only_own_firewall_rules_are_removed(network: list[str], tmp_path: Path)
     assert iptables("-t", "nat", "-S") == "".join(
         line for line in before[1].splitlines(keepends=True) if "skiff" not in line
     )
+
+
+@pytest.mark.root
+def test_another_users_process_is_not_taken_for_ours(tmp_path: Path) -> None:
+    layout = Layout.of(tmp_path)
+    argv = ["containerd-shim", "-c", "echo; read line", str(layout.containerd_socket)]
+    for uid in (0, 54321):
+        with subprocess.Popen(
+            argv, executable="/bin/sh", stdin=subprocess.PIPE, stdout=subprocess.PIPE, user=uid
+        ) as shim:
+            assert shim.stdout
+            shim.stdout.readline()
+            assert containers.containerd_shim_pids(layout) == ([] if uid else [shim.pid])

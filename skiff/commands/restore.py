@@ -60,6 +60,11 @@ def confirm_or_exit(question: str, flags: str) -> bool:
 @PASSWORD_FILE
 @click.option("--snapshot", default="", metavar="ID", help="Repository backup to restore. Default: the newest.")
 @click.option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
+@click.option(
+    "--accept-namespace-labels",
+    is_flag=True,
+    help="With --namespace: restore even if the existing namespace has weaker Pod Security or lacks saved labels.",
+)
 @click.option("--volumes-only", is_flag=True, help="Restore only this node's volumes and images. Implied on workers.")
 @click.option(
     "--overwrite-volumes/--keep-volumes",
@@ -94,6 +99,8 @@ def restore(
     report = ProgressPrinter(SystemClock()).report
     if namespace == "":  # an unset shell variable must not restore the whole cluster
         fail("--namespace: the name is empty", 2)
+    if flags["accept_namespace_labels"] and not namespace:
+        fail("--accept-namespace-labels needs --namespace", 2)
     if flags["file"] and repository:
         fail("pass either a file or --repository", 2)
     if not repository and (flags["snapshot"] or flags["volumes_only"] or overwrite):

@@ -16,7 +16,7 @@ from kubeclient.contracts.local_path_volumes import PROVISIONER
 from kubeclient.contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, TrashedVolume
-from skiff.cluster import workflow
+from skiff.cluster import restrictions, workflow
 from skiff.cluster.backup import file_move_journal, inventory, volume_data
 from skiff.cluster.backup.schedules import backup_lock
 from skiff.cluster.config import node_state, settings
@@ -105,12 +105,20 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
         ):
             raise SettingsError(f"PersistentVolume {volume} still exists; see `kubectl describe pv {volume}`")
         recover()
+        with tolerate(409):
+            await client.create("/api/v1/namespaces", restrictions.placeholder_namespace(namespace))
+            click.echo(
+                f"Namespace {namespace} was created with {restrictions.ENFORCE}=restricted. `skiff restore --namespace "
+                f"{namespace}` brings back its own labels; otherwise set them with `kubectl label --overwrite`."
+            )
         for collection, body in objects.items():
             with tolerate(409):
                 await client.create(collection, body)
 
     if config.role == "worker":
         recover()
+        # Applying a Namespace would replace the labels of one that exists.
+        click.echo(f"If namespace {namespace} is gone, first restore it, or create it with its labels.", err=True)
         click.echo("Create these objects with `kubectl apply -f -`:", err=True)
         click.echo("---\n".join(map(to_yaml, objects.values())), nl=False)
     else:
@@ -133,12 +141,11 @@ def _find(local: LocalPathVolumeStore, name: str) -> tuple[str, TrashedVolume | 
 
 
 def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
-    """Returns a namespace, and a PersistentVolume and PVC that are reserved for each other, by API collection."""
+    """Returns a PersistentVolume and PVC that are reserved for each other, by API collection."""
     reference = {"namespace": claim.namespace, "name": claim.name}
     size = {"storage": claim.size}
     shared = {"accessModes": ["ReadWriteOnce"], "storageClassName": claim.storage_class}
     return {
-        "/api/v1/namespaces": {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": claim.namespace}},
         VOLUMES: {
             "apiVersion": "v1",
             "kind": "PersistentVolume",

@@ -11,6 +11,7 @@ from pathlib import Path
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
 
+ENFORCE = "pod-security.kubernetes.io/enforce"
 APPLICATION = """
 apiVersion: apps/v1
 kind: StatefulSet
@@ -50,6 +51,7 @@ def test_a_deleted_namespace_is_restored(cluster: Cluster, newest: Kubectl, name
 
     (tmp_path / "password").write_text("secret\n")
     repository = f"--repository={tmp_path / 'repository'}", f"--password-file={tmp_path / 'password'}"
+    newest("label", "namespace", namespace, f"{ENFORCE}=baseline")
     newest("apply", "-n", namespace, "-f-", input=APPLICATION)
     checksum = shell("head -c 5000000 /dev/urandom > /data/file; chown 70:71 /data/file; sha256sum < /data/file")
     cluster.skiff("backup", *repository)
@@ -61,9 +63,13 @@ def test_a_deleted_namespace_is_restored(cluster: Cluster, newest: Kubectl, name
     assert Path(listed.split()[-1], "file").read_text() == "later\n"
 
     cluster.skiff("restore", *repository, f"--namespace={namespace}")
+    assert newest.json("get", "namespace", namespace)["metadata"]["labels"][ENFORCE] == "baseline"
     assert shell("sha256sum < /data/file; sha256sum < /data/dump") == 2 * checksum
     assert shell("echo $PASSWORD; stat -c %u:%g /data/file") == "hush\n70:71\n"
     claim, owner = newest.json("get", "-n", namespace, "pvc/data-app-0", "sts/app")["items"]
     assert [reference["uid"] for reference in claim["metadata"]["ownerReferences"]] == [owner["metadata"]["uid"]]
     again = cluster.skiff("restore", *repository, f"--namespace={namespace}", "--yes", check=False)
     assert "pass --overwrite-volumes or --keep-volumes" in again.stderr
+    newest("label", "namespace", namespace, f"{ENFORCE}-")
+    weaker = cluster.skiff("restore", *repository, f"--namespace={namespace}", "--keep-volumes", check=False)
+    assert "pass --accept-namespace-labels" in weaker.stderr

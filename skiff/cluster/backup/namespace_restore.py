@@ -1,6 +1,7 @@
 """Restores the objects of one namespace into a running cluster, through the API.
 
-Objects that exist stay as they are, so an interrupted restore can be repeated.
+Objects that exist stay as they are, so an interrupted restore can be repeated. Workloads and RoleBindings are only
+created while all restrictions of the namespace are in force.
 """
 
 import asyncio
@@ -13,11 +14,12 @@ from component_base.clock import Clock
 from etcd_raft.entry import snapshot_items
 from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from skiff.cluster import restrictions
 from skiff.cluster.backup import namespace_restore_plan
 from skiff.cluster.backup.archive import STORE
 from skiff.cluster.backup.namespace_restore_plan import CLAIMS, CLUSTER_SCOPED, VOLUMES, SavedObject
 from skiff.cluster.backup.restore import UnpackedBackup
-from skiff.cluster.config.settings import SettingsError
+from skiff.cluster.config.settings import ClusterSettings, SettingsError
 
 #: Failed objects are retried, since a CRD, ServiceAccount or webhook that they need may only just have been created.
 RETRY_DELAYS = 0.0, 0.5, 1.0, 2.0, 4.0
@@ -51,8 +53,17 @@ def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
     return objects
 
 
-async def check_conflicts(objects: Sequence[SavedObject], client: RestClient) -> None:
-    """Raises SettingsError if the cluster's present objects would keep pods from getting their restored volumes."""
+def keep_default_pod_security(namespace: SavedObject, source: ClusterSettings, target: ClusterSettings) -> None:
+    """Labels a saved Namespace with the level that the hardened profile gave it, if `target` lacks that profile."""
+    if source.profile == "hardened" != target.profile and namespace.name != "kube-system":
+        namespace.body["metadata"].setdefault("labels", {}).setdefault(restrictions.ENFORCE, "baseline")
+
+
+async def check_conflicts(objects: Sequence[SavedObject], client: RestClient, *, accept_labels: bool = False) -> None:
+    """Raises SettingsError if the cluster's present objects would keep pods from getting their restored volumes.
+
+    Unless `accept_labels`, also if the namespace restricts its pods less than the saved one.
+    """
     for saved in objects:
         live = await client.find(saved.path) if saved.resource in ("namespaces", CLAIMS, VOLUMES) else None
         if live is None:
@@ -62,9 +73,21 @@ async def check_conflicts(objects: Sequence[SavedObject], client: RestClient) ->
         if live["metadata"].get("deletionTimestamp") or is_reclaimed:
             raise SettingsError(f"{saved} is being deleted; run this again when it is gone")
         _check_same_volume(saved, live)
+        if not accept_labels:
+            _check_labels(saved, live)
         is_bound = saved.resource == VOLUMES and live["status"].get("phase") == "Bound"
         if is_bound and (claim := str(ClaimRecord.from_pv(live))) != str(ClaimRecord.from_pv(saved.body)):
             raise SettingsError(f"{saved} now belongs to PVC {claim}; delete that first")
+
+
+def _check_labels(saved: SavedObject, live: Obj) -> None:
+    if saved.resource != "namespaces" or restrictions.is_placeholder(live):
+        return
+    if commands := restrictions.lost_restrictions(saved.body, live):
+        raise SettingsError(
+            f"namespace {saved.name} may restrict its pods less than in the backup; run `{'; '.join(commands)}` and "
+            "repeat this, or pass --accept-namespace-labels"
+        )
 
 
 def _check_same_volume(saved: SavedObject, live: Obj) -> None:
@@ -76,20 +99,35 @@ def _check_same_volume(saved: SavedObject, live: Obj) -> None:
 
 
 async def create(
-    objects: Sequence[SavedObject], clock: Clock, report: Callable[[str], None], client: RestClient
+    objects: Sequence[SavedObject],
+    clock: Clock,
+    report: Callable[[str], None],
+    client: RestClient,
+    *,
+    accept_labels: bool = False,
 ) -> list[str]:
     """Creates the missing objects. Returns a message for each that could not be restored."""
     live: dict[str, Obj] = {}
     errors: dict[str, str] = {}
     for pause in RETRY_DELAYS:
         await clock.sleep(pause)
+        is_restricted = True
         for saved in objects:
-            if saved.path not in live:
-                try:
-                    live[saved.path] = await _ensure(saved, report, client)
-                    errors.pop(saved.path, None)
-                except (StatusError, SettingsError) as error:
-                    errors[saved.path] = f"{saved} was not restored: {error}"
+            if saved.path in live or (saved.needs_restrictions and not is_restricted):
+                continue
+            try:
+                current = await _ensure(saved, report, client)
+                if not accept_labels:
+                    _check_labels(saved, current)
+                if saved.resource == "resourcequotas" and not await restrictions.wait_for_quota(
+                    saved.path, client, clock
+                ):
+                    raise SettingsError(restrictions.QUOTA_NOT_ENFORCED)
+                live[saved.path] = current
+                errors.pop(saved.path, None)
+            except (StatusError, SettingsError, RecursionError) as error:
+                errors[saved.path] = f"{saved} was not restored: {error}"
+                is_restricted = is_restricted and not saved.is_restriction
         if not errors:
             break
     restored = [saved for saved in objects if saved.path in live]
@@ -104,7 +142,13 @@ async def create(
                 metadata["annotations"] = {OWNERS_PENDING: None}
             with tolerate(404):
                 await client.patch(saved.path, {"metadata": metadata}, MERGE_PATCH)
-    return list(errors.values())
+    problems = list(errors.values())
+    if held_back := len(objects) - len(live) - len(errors):
+        problems.append(
+            f"{held_back} more objects, such as workloads and RoleBindings, were not restored without the namespace's "
+            "labels, policies and quotas; fix those and run this again"
+        )
+    return problems
 
 
 async def _ensure(saved: SavedObject, report: Callable[[str], None], client: RestClient) -> Obj:
@@ -118,6 +162,10 @@ async def _ensure(saved: SavedObject, report: Callable[[str], None], client: Res
             body["metadata"]["annotations"] = {**(body["metadata"].get("annotations") or {}), OWNERS_PENDING: ""}
         live = await _create(saved, body, report, client)
         report(f"{saved} created")
+    elif saved.resource == "namespaces" and restrictions.is_placeholder(live):
+        saved_fields = {field: body["metadata"].get(field) or {} for field in ("labels", "annotations")}
+        live = await client.replace(saved.path, live | {"metadata": live["metadata"] | saved_fields})
+        report(f"{saved} has its saved labels and annotations again")
     elif saved.resource == VOLUMES and live["status"].get("phase") == "Released":
         reference = {**body["spec"]["claimRef"], "uid": None, "resourceVersion": None}
         await client.patch(saved.path, {"spec": {"claimRef": reference}}, MERGE_PATCH)

@@ -1,8 +1,11 @@
 """Decides which objects of a backup are created to restore a namespace, in which order and in which form. Pure."""
 
 import copy
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+
+import msgspec
 
 from apimachinery import Obj
 from kubeclient.paths import path_segment
@@ -16,13 +19,12 @@ _DERIVED = {
     "pods", "replicasets.apps", "controllerrevisions.apps", "jobs.batch", "endpointslices.discovery.k8s.io",
     "resourceclaims.resource.k8s.io",
 }  # fmt: skip
-#: "" stands for all other resources. Data and policies precede what starts pods; a quota would reject objects until
-#: its usage is computed.
-_ORDER = (
-    *CLUSTER_SCOPED, CLAIMS, "serviceaccounts", "secrets", "configmaps", "limitranges",
-    "networkpolicies.networking.k8s.io", "roles.rbac.authorization.k8s.io", "rolebindings.rbac.authorization.k8s.io",
-    "services", "", "resourcequotas",
-)  # fmt: skip
+#: These start no pods and grant no access. They precede quotas, which may have been lowered since they were created.
+_DATA = *CLUSTER_SCOPED, CLAIMS, "serviceaccounts", "secrets", "configmaps"
+#: Resources that restrict workloads. CNI providers have their own kinds, such as ciliumnetworkpolicies.cilium.io.
+_RESTRICTIONS = re.compile(r"namespaces|limitranges|resourcequotas|\w*networkpolicies\..*")
+#: What follows the restrictions, before all other resources.
+_PREREQUISITES = "roles.rbac.authorization.k8s.io", "rolebindings.rbac.authorization.k8s.io", "services"
 _JOB_UID_LABELS = "controller-uid", "batch.kubernetes.io/controller-uid"
 _STALE_ANNOTATIONS = (
     "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node",
@@ -52,6 +54,15 @@ class SavedObject:
     def path(self) -> str:
         return f"{self.collection}/{path_segment(self.name)}"
 
+    @property
+    def is_restriction(self) -> bool:
+        return _RESTRICTIONS.fullmatch(self.resource) is not None
+
+    @property
+    def needs_restrictions(self) -> bool:
+        """Whether it may start pods, expose them, or let a tenant in."""
+        return self.resource not in _DATA and not self.is_restriction
+
     def __str__(self) -> str:
         return f"{self.resource}/{self.name}"
 
@@ -68,7 +79,12 @@ def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     needed |= {(VOLUMES, saved.body["spec"].get("volumeName")) for saved in namespaced if saved.resource == CLAIMS}
     required = (saved for saved in live if (saved.resource, saved.name) in needed)
     selected = [*(saved for saved in required if not _is_foreign_volume(saved, namespace)), *namespaced]
-    return sorted(selected, key=lambda saved: _ORDER.index(saved.resource if saved.resource in _ORDER else ""))
+    return sorted(selected, key=_creation_order)
+
+
+def _creation_order(saved: SavedObject) -> tuple[bool, int]:
+    first = _PREREQUISITES if saved.needs_restrictions else _DATA
+    return saved.needs_restrictions, first.index(saved.resource) if saved.resource in first else len(first)
 
 
 def _is_foreign_volume(saved: SavedObject, namespace: str) -> bool:
@@ -103,7 +119,7 @@ def manifest_for_restore(saved: SavedObject) -> Obj:
 
     Owner references are added once the new UIDs are known.
     """
-    body = copy.deepcopy(saved.body)
+    body = msgspec.json.decode(msgspec.json.encode(saved.body))  # the API accepts objects too deep for deepcopy
     body.pop("status", None)
     preserved_fields = "name", "namespace", "labels", "annotations", "managedFields"
     metadata = body["metadata"] = {

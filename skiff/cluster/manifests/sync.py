@@ -1,4 +1,4 @@
-"""Applies a manifests directory: namespaces and CRDs, then other objects, then charts. It never deletes an object."""
+"""Applies a manifests directory: namespaces and CRDs, restrictions, other objects, then charts. It deletes nothing."""
 
 import logging
 from collections.abc import Callable, Iterator
@@ -13,6 +13,7 @@ from component_base.clock import Clock
 from component_base.logs import escape_control_chars
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.rest import RestClient
+from skiff.cluster import restrictions
 from skiff.cluster.host.file_permissions import untrusted_writer
 from skiff.cluster.manifests import documents, events, files, helm_chart, helm_release, inventory, release_policy
 from skiff.cluster.manifests.chart_runner import ChartRunner
@@ -28,9 +29,12 @@ PASS_SECONDS = 15.0
 CRD_SECONDS = 10.0
 MAX_MESSAGE_LENGTH = 600
 _DEFINITIONS = ("Namespace", "CustomResourceDefinition")
+_RESTRICTIONS = ("LimitRange", "NetworkPolicy", "ResourceQuota")
 #: Lower ranks go first, and other kinds have 0. A webhook would deny the objects of its own server.
 _RANKS = {
-    **dict.fromkeys(("ServiceAccount", "Secret", "ConfigMap", "StorageClass", "PriorityClass", "IngressClass"), -1),
+    **dict.fromkeys(("ServiceAccount", "Secret", "ConfigMap", "StorageClass", "PriorityClass", "IngressClass"), -2),
+    **dict.fromkeys((*_RESTRICTIONS, "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"), -1),
+    **dict.fromkeys(("MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding"), -1),
     **dict.fromkeys(("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration", "APIService"), 1),
 }
 
@@ -108,6 +112,8 @@ class _Pass:
         self.changed: set[Result] = set()
         #: The file of each object, by its name in the inventory.
         self._files: dict[str, str] = {}
+        #: By namespace, a restriction that could not be applied.
+        self._failed_restrictions: dict[str, str] = {}
 
     async def run(self) -> None:
         with self._isolate(str(self._options.directory)):
@@ -124,7 +130,7 @@ class _Pass:
             await self._report_removed()
 
     @contextmanager
-    def _isolate(self, file: str, name: str = "") -> Iterator[None]:
+    def _isolate(self, file: str, name: str = "", content: Obj | Chart | None = None) -> Iterator[None]:
         """Turns an error into the result of one file or object."""
         try:
             yield
@@ -133,6 +139,12 @@ class _Pass:
                 log.exception("unexpected error in %s", file)
             message = escape_control_chars(" ".join(str(error).split()))[:MAX_MESSAGE_LENGTH]
             self.results.append(Result(file, name, "Failed", message or type(error).__name__))
+            if isinstance(content, dict) and (namespace := _restricted_namespace(content)):
+                self._failed_restrictions[namespace] = f"{name} in {file}"
+
+    def _require_restrictions(self, namespace: str) -> None:
+        if failed := self._failed_restrictions.get(namespace):
+            raise ManifestError(f"it is not created until {failed} is applied, which restricts its namespace")
 
     def _read_directory(self) -> list[Document]:
         directory = self._options.directory
@@ -158,7 +170,7 @@ class _Pass:
     def _objects(self, found: list[Document]) -> list[_Item]:
         items: dict[str, _Item] = {}
         for file, obj in found:
-            with self._isolate(file, f"{obj['kind'].lower()} {obj['metadata']['name']}"):
+            with self._isolate(file, f"{obj['kind'].lower()} {obj['metadata']['name']}", obj):
                 resource = self.applier.resource(obj)
                 name = f"{resource.prefix} {_namespaced_name(obj) if resource.namespaced else obj['metadata']['name']}"
                 if name not in items or items[name].content != obj:  # many files repeat their Namespace
@@ -205,7 +217,7 @@ class _Pass:
         entries = await inventory.update(self._client, record) if items else {}
         for item in items:
             entry = entries[item.name]
-            with self._isolate(item.file, item.name):
+            with self._isolate(item.file, item.name, item.content):
                 if entry.active != entry.copies[node].digest:
                     message = (
                         f"the different version from {entry.author} is active; copy its file here, or run "
@@ -223,7 +235,13 @@ class _Pass:
             self.changed.add(self.results[-1])
 
     async def _apply_object(self, item: _Item, obj: Obj) -> None:
+        may_be_workload = self.applier.resource(obj).namespaced and _RANKS.get(obj["kind"], 0) >= 0
+        if self._failed_restrictions and may_be_workload and await self._client.find(item.path) is None:
+            self._require_restrictions(obj["metadata"].get("namespace") or "default")
         has_changed = await self.applier.apply(obj)
+        is_quota = (obj["apiVersion"], obj["kind"]) == ("v1", "ResourceQuota")
+        if is_quota and not await restrictions.wait_for_quota(item.path, self._client, self._clock):
+            raise ManifestError(restrictions.QUOTA_NOT_ENFORCED)
         deadline = self._clock.monotonic() + CRD_SECONDS
         while has_changed and obj["kind"] == "CustomResourceDefinition" and self._clock.monotonic() < deadline:
             if is_condition_true(await self._client.get(item.path), "Established"):
@@ -234,6 +252,8 @@ class _Pass:
     async def _apply_chart(self, item: _Item, chart: Chart, rendered: str) -> None:
         helm_input = await helm_chart.build_input(self._client, chart)
         revisions = await helm_release.history(self._client, chart)
+        if not revisions:
+            self._require_restrictions(chart.namespace)
         manifest = await helm_release.deployed_manifest(self._client, revisions, helm_input, rendered)
         if manifest is None:
             self._charts.start(item.name, chart, helm_input)
@@ -269,3 +289,15 @@ class _Pass:
 
 def _namespaced_name(obj: Obj) -> str:
     return f"{obj['metadata'].get('namespace') or 'default'}/{obj['metadata']['name']}"
+
+
+def _restricted_namespace(obj: Obj) -> str:
+    """Returns the namespace whose new objects must wait for `obj`, or "".
+
+    Custom resources do not count: their CRD or webhook may come from a chart in that namespace.
+    """
+    if obj["apiVersion"].rpartition("/")[0] not in ("", "extensions", "networking.k8s.io"):
+        return ""
+    if obj["kind"] == "Namespace":
+        return str(obj["metadata"]["name"])
+    return str(obj["metadata"].get("namespace") or "default") if obj["kind"] in _RESTRICTIONS else ""

@@ -3,6 +3,7 @@
 import re
 
 from apimachinery import Obj
+from skiff.cluster import restrictions
 from skiff.cluster.config.settings import ClusterSettings
 from skiff.cluster.migration.objects import ImportPlan, SourceObject, lookup
 from skiff.cluster.migration.skip_rules import FLANNEL
@@ -20,6 +21,10 @@ _BUILT_IN_FINALIZERS = re.compile(
 _NOTABLE_FLAGS = re.compile(
     r"oidc-issuer-url|audit-policy-file|(authentication|authorization)-config|admission-control-config-file"
     r"|feature-gates|runtime-config|kube.*-arg|tls-san|flannel-backend|private-registry"
+)
+LOST_POD_SECURITY = (
+    "The source's default Pod Security level is not imported, so these namespaces will admit privileged pods; before "
+    "--source-stopped, label them or run `skiff up --profile=hardened`"
 )
 _WARNINGS_BY_KIND = {
     "HelmChart.helm.cattle.io": "HelmChart objects have no effect any more; manage their releases with helm",
@@ -39,11 +44,21 @@ def inspect_source(plan: ImportPlan, replaced_node: str) -> None:
     """Adds warnings about objects that are going to be skipped."""
     for name in filter(_NOTABLE_FLAGS.fullmatch, control_plane_flags(plan, plan.of_kind("Node"))):
         plan.warnings["These flags of the source are not imported; see `skiff up --help`"].append(f"--{name}")
+    if _may_have_default_pod_security(plan):
+        for namespace in plan.of_kind("Namespace"):
+            if restrictions.ENFORCE not in namespace.labels and not namespace.name.startswith("kube-"):
+                plan.warnings[LOST_POD_SECURITY].append(str(namespace))
     for node in plan.of_kind("Node"):
         entries = [f"{key}={value}" for key, value in custom_labels(node).items()]
         entries += [f"{taint['key']}={taint.get('value', '')}:{taint['effect']}" for taint in custom_taints(node)]
         if entries and node.name != replaced_node:
             plan.warnings["Set these labels and taints when the nodes join"].append(f"{node}: {' '.join(entries)}")
+
+
+def _may_have_default_pod_security(plan: ImportPlan) -> bool:
+    flags = control_plane_flags(plan, plan.of_kind("Node"))
+    has_config = any("admission-control-config-file" in f"{name}={value}" for name, value in flags.items())
+    return has_config or plan.lookup("ConfigMap kube-system/skiff-settings", "data", "profile") == "hardened"
 
 
 def inspect_result(plan: ImportPlan, node: ClusterSettings) -> None:

@@ -66,6 +66,7 @@ class RestoreOptions:
     node_ip: str = ""
     volumes_dir: Path | None = None
     restore_keys: bool = False
+    accept_namespace_labels: bool = False
 
 
 @dataclass
@@ -204,6 +205,7 @@ def _read_objects(context: RestoreContext) -> None:
         if config.role == "worker":
             raise SettingsError("this host is a worker; restore objects on a control-plane node")
         context.objects = namespace_restore.read(context.backup, context.options.namespace)
+        namespace_restore.keep_default_pod_security(context.objects[0], context.backup.config, config)
 
 
 def _pause_manifests(context: RestoreContext) -> None:
@@ -215,7 +217,9 @@ def _pause_manifests(context: RestoreContext) -> None:
 def _check_conflicts(context: RestoreContext) -> None:
     if context.objects:
         config = settings.require(context.layout)
-        inventory.call_api(config, context.layout, partial(namespace_restore.check_conflicts, context.objects))
+        accept_labels = context.options.accept_namespace_labels
+        check = partial(namespace_restore.check_conflicts, context.objects, accept_labels=accept_labels)
+        inventory.call_api(config, context.layout, check)
 
 
 def _choose_volumes(context: RestoreContext) -> None:
@@ -317,7 +321,8 @@ def _create_objects(context: RestoreContext) -> None:
                 f"{title} is on node {node}. Unless `skiff volumes list` there still shows it, run `skiff restore "
                 f"--repository ... --namespace {context.options.namespace} --volumes-only` there"
             )
-    create = partial(namespace_restore.create, context.objects, SystemClock(), context.report)
+    accept = context.options.accept_namespace_labels
+    create = partial(namespace_restore.create, context.objects, SystemClock(), context.report, accept_labels=accept)
     context.problems += inventory.call_api(config, context.layout, create)
 
 

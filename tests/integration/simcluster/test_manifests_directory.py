@@ -110,6 +110,16 @@ async def node(cluster: Cluster, tmp_path: Path) -> AsyncIterator[Node]:
         yield Node(cluster, client, tmp_path / "one")
 
 
+async def test_new_workloads_wait_for_the_restrictions_of_their_namespace(node: Node) -> None:
+    pods = (manifest("spec: {containers: [{name: a, image: a}]}", "Pod", name) for name in "ab")
+    node.write("a.yaml", "".join(pods) + manifest(kind="Endpoints", name="other, namespace: kube-public"))
+    node.write("z.yaml", manifest("spec: {hrd: {pods: '1'}}", "ResourceQuota"))
+    assert ["until resourcequota" in problem for problem in await node.apply()] == [True, True, False]
+    assert not node.cluster.list("pods", "", "default")
+    node.write("z.yaml", manifest("spec: {hard: {pods: '1', requests.storage: 0.5Gi}}", "ResourceQuota"))
+    assert ["exceeded quota" in problem for problem in await node.apply()] == [True]
+
+
 async def test_definitions_go_first_and_each_failure_stays_its_own(node: Node) -> None:
     node.write(
         "a.yaml", manifest(kind="Boat", name="a, namespace: sea") + manifest("dta: {}", name="typo") + manifest()

@@ -63,8 +63,9 @@ def test_data_precede_workloads_and_finished_work_is_not_repeated() -> None:
         saved("persistentvolumes", "pvc-1", "", spec={"claimRef": {"namespace": "ns"}}),
         saved("persistentvolumeclaims", "data", owner="Database", spec={"volumeName": "pvc-1"}),
         saved("secrets", "password", owner="Database"),
-        saved("databases.example.com", "db"),
         saved("resourcequotas", "quota"),
+        saved("rolebindings.rbac.authorization.k8s.io", "tenant"),
+        saved("databases.example.com", "db"),
     ]
     skipped = [
         saved("secrets", "password", "other"),

@@ -255,3 +255,12 @@ def test_a_pending_import_runs_only_the_api(tmp_path: Path) -> None:
         "etcd",
         "apiserver",
     ]
+
+
+def test_namespaces_that_lose_the_default_pod_security_level_are_named() -> None:
+    values = stored("Namespace a") | stored(
+        "Namespace b", {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}
+    )
+    assert not any("Pod Security" in text for text in plan_for(values).warnings)
+    values |= stored("ConfigMap kube-system/skiff-settings", data={"profile": "hardened"})
+    assert [names for text, names in plan_for(values).warnings.items() if "Pod Security" in text] == [["Namespace a"]]

@@ -59,6 +59,7 @@ def test_an_unrelated_user_reaches_only_the_allow_list(
         f"{path}: {' '.join(access)}"
         for path, access in sorted(second.items())
         if path in first
+        and not path.startswith(f"{layout.state}/disks")  # hostPath volumes of test_workloads.py
         and (access != ["read"] or path in locks or not any(fnmatch(path, f"{layout.state}/{p}") for p in READABLE))
     ]
 

@@ -4,7 +4,8 @@
 - A host and path belong to the oldest Ingress that names them, and so does the certificate for a host. The others get a
   warning Event.
 - The most specific host counts first (a name, a wildcard, none), then an exact path, then the longest prefix. Prefixes
-  match whole elements of a path. `ImplementationSpecific` is treated as `Prefix`.
+  match whole elements of a path. `ImplementationSpecific` is treated as `Prefix`. Protected paths of class nginx
+  cover more; see `kubeclient/contracts/nginx_locations.py`.
 - An Ingress's default backend serves its hosts' other paths, and hosts that no Ingress names.
 - A path keeps its place if its Service does not exist: requests get status 503, and no other application sees them.
 """
@@ -30,6 +31,7 @@ from controller_manager.ingress.backends import AddressLookup, BackendError, Bac
 from controller_manager.ingress.certificates import dns_names, sni_names
 from controller_manager.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
 from controller_manager.ingress.passthrough import passthrough_listener
+from controller_manager.ingress.public_backends import find_public_backend
 from controller_manager.ingress.views import Ingress, IngressPort, ServiceBackend, ingress_class_name
 from controller_manager.views import Secret, Service
 from kubeclient.contracts import nginx, routes
@@ -47,9 +49,6 @@ ALLOW_AUTH_FROM = "skiff.dev/allow-auth-from"
 
 
 log = logging.getLogger(__name__)
-
-#: Matches the part of a regular expression after its literal prefix.
-_NON_LITERAL_SUFFIX = re.compile(r"([^\w/-]|.[?*{|]).*")
 
 INVALID_CERTIFICATE, ALREADY_TAKEN, INVALID_PATH = "InvalidCertificate", "AlreadyTaken", "InvalidPath"
 TOO_LARGE, SYNC_FAILED = "TooLarge", "SyncFailed"
@@ -111,8 +110,12 @@ def translate_ingresses(
     }
     passwords: dict[str, dict[routes.BasicAuthUsers, float]] = {}
     _run_step(routings, lambda routing: routing.read_annotations(hosts, passwords.setdefault(routing.namespace, {})))
+    closed = {(routing.namespace, host): routing.key for routing in routings for host in routing.closed_hosts}
     _run_step(routings, IngressRouting.claim_paths)
     _run_step(routings, IngressRouting.add_default_or_canary)
+    _run_step(routings, lambda routing: routing.close_hosts(closed))
+    aliases: dict[tuple[str, str], set[str]] = {}
+    _run_step(routings, lambda routing: routing.limit_aliases(aliases))
     owners.clear()  # breaks reference cycles
     all_rules: RulesByHost = {}
     for host, rules in (pair for routing in routings for pair in routing.rules.items()):
@@ -120,7 +123,7 @@ def translate_ingresses(
     _run_step(
         routings,
         partial(
-            IngressRouting.resolve_annotation_backends, find_backend=cache(partial(_find_public_backend, all_rules))
+            IngressRouting.resolve_annotation_backends, find_backend=cache(partial(find_public_backend, all_rules))
         ),
     )
     certified: dict[str, tuple[str, str]] = {}
@@ -189,6 +192,8 @@ class IngressRouting:
         #: The hosts for which it may have routes, and those of `spec.tls` for which it may have certificates.
         self.allowed_hosts: set[str] = set()
         self.tls_hosts: set[str] = set()
+        #: The hosts on which it closes all of its namespace's Ingresses of class nginx.
+        self.closed_hosts: set[str] = set()
 
     def _host_request(self, host: str) -> HostnameUseRequest:
         return HostnameUseRequest(self.key, host_pattern(host, one_label=True), self.namespace, self._shared_with)
@@ -237,19 +242,48 @@ class IngressRouting:
             else:
                 self._nginx.reject_users("this namespace has too many expensive hashes; use `htpasswd -B -C 5`")
         self.warnings += self._nginx.warnings
+        if is_nginx and self._nginx.closes_hosts:
+            self.closed_hosts = {rule.host for rule in self._ingress.spec.rules}
 
     def claim_paths(self) -> None:
         if self._nginx.canary is not None:
             return
         for host, rule in self._iter_rules():
             owner = self._owners.setdefault((host, rule.path, rule.kind), self)
-            if owner is self:
+            if owner is self or _protects_other_spelling(rule, owner.rules.get(host, ())):
                 self.rules.setdefault(host, []).append(rule)
             else:
                 message = (
                     f"{host or 'any host'}, path {rule.path or '/'} belongs to Ingress {owner.key}, which is older"
                 )
                 self.warnings.append((ALREADY_TAKEN, message))
+
+    def close_hosts(self, closed: Mapping[tuple[str, str], str]) -> None:
+        """Closes its rules for the (namespace, host) pairs in `closed`, whose values name the responsible Ingress."""
+        for rules in self.rules.values() if closed and not self._nginx.is_closed else ():
+            for index, rule in enumerate(rules):
+                if rule.nginx and (cause := closed.get((self.namespace, rule.nginx.host))):
+                    source = replace(rule.nginx, protection=routes.Protection.ACCESS_CONTROL)
+                    rules[index] = replace(_fail_closed(rule), nginx=source)
+                    message = f"skiff cannot enforce the auth-tls-secret or server-snippet of Ingress {cause}, "
+                    message += f"which covers all paths of {source.host or 'any host'}; {nginx.FAIL_CLOSED_HINT}"
+                    self.warnings.append((nginx.UNENFORCEABLE, message))
+
+    def limit_aliases(self, aliases: dict[tuple[str, str], set[str]]) -> None:
+        """Closes the aliases that exceed a host's limit, since proxies repeat all of the host's paths for each alias.
+
+        `aliases` collects them by namespace and host.
+        """
+        for alias in self._nginx.aliases:
+            for host in sorted({rule.nginx.host for rule in self.rules.get(alias, ()) if rule.nginx}):
+                known = aliases.setdefault((self.namespace, host), set())
+                if len(known) < nginx.MAX_ALIASES:
+                    known.add(alias)
+                if alias not in known:
+                    self.rules[alias] = [replace(_fail_closed(rule), nginx=None) for rule in self.rules[alias]]
+                    message = f"{host} already has {nginx.MAX_ALIASES} aliases, so {alias} gets status 503"
+                    self.warnings.append((nginx.INVALID, f"annotation {nginx.PREFIX}server-alias: {message}"))
+                    break
 
     def add_default_or_canary(self) -> None:
         if (canary := self._nginx.canary) is None:
@@ -258,7 +292,8 @@ class IngressRouting:
         for host, rule in self._iter_rules():
             owner = self._owners.get((host, rule.path, rule.kind))
             if owner is not None and owner.namespace == self.namespace:
-                owner.rules[host] = list(canary.apply_to_rules(rule, owner.rules[host]))
+                if not owner._nginx.is_closed:  # the canary relies on the owner's access control
+                    owner.rules[host] = list(canary.apply_to_rules(rule, owner.rules[host]))
             else:
                 message = f"canary: no other Ingress here has {host}{rule.path or '/'} with the same rewrites"
                 self.warnings.append((nginx.INVALID, message))
@@ -272,9 +307,8 @@ class IngressRouting:
         for host in sorted(self.rule_hosts & self.allowed_hosts):
             if (owner := self._owners.get((host, "", "prefix"))) is None:
                 self._owners[host, "", "prefix"] = self
-                self.rules.setdefault(host, []).append(
-                    self._nginx.build_rule("", "prefix", backend, self._has_tls(host))
-                )
+                rule = self._nginx.build_rule("", "prefix", backend, self._has_tls(host))
+                self.rules.setdefault(host, []).append(self._with_source(rule, host, "", "Prefix"))
             elif not spec.rules:
                 message = f"the default backend for all hosts is that of Ingress {owner.key}, which is older"
                 self.warnings.append((ALREADY_TAKEN, message))
@@ -304,7 +338,15 @@ class IngressRouting:
                 kind = "start" if is_regex else "exact" if http_path.pathType == "Exact" else "prefix"
                 path = path.rstrip("/") if kind == "prefix" else path
                 route_rule = self._nginx.build_rule(path, kind, backend, self._has_tls(rule.host))
+                route_rule = self._with_source(route_rule, rule.host, http_path.path or "/", http_path.pathType)
                 yield from ((host, route_rule) for host in hosts)
+
+    def _with_source(self, rule: RouteRule, host: str, path: str, path_type: str) -> RouteRule:
+        """Adds to a rule of class nginx how the Ingress spells it. Solvers have no say on the hosts that they use."""
+        if ingress_class_name(self._ingress) != nginx.CLASS or self.is_acme_solver:
+            return rule
+        created = self._ingress.metadata.creationTimestamp or ""
+        return replace(rule, nginx=self._nginx.describe_path(host, path, path_type, created))
 
     def _has_tls(self, host: str) -> bool:
         covering = {host, f"*.{host.partition('.')[2]}"}
@@ -503,29 +545,16 @@ def _secret_not_found(name: str) -> WarningEvent:
     return INVALID_CERTIFICATE, f'secret "{name}" not found'
 
 
-def _find_public_backend(all_rules: RulesByHost, name: str, path: str, namespace: str) -> RouteBackend:
-    """Returns the backend that serves a host and path to everybody, or ABSENT.
-
-    A protected rule is never its own authentication server, and neither is another namespace's catch-all.
-    """
-    for host in (name, f"*.{name.partition('.')[2]}", ""):
-        # Rules with header matches belong to canaries.
-        for rule in sorted((r for r in all_rules.get(host, ()) if not r.headers), key=lambda r: r.rank):
-            filters = rule.filters or routes.RouteFilters()
-            if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
-                is_public = filters.admission is None and filters.path is None
-                is_public &= filters.redirect is None or filters.redirect.only_plain
-                backend = rule.shares[0].backend if is_public and rule.shares else MISSING_BACKEND
-                return backend if host == name or backend.namespace == namespace else MISSING_BACKEND
-            if rule.kind == "start" and path.lower().startswith(_NON_LITERAL_SUFFIX.sub("", rule.path.lower())):
-                return (
-                    MISSING_BACKEND  # this regex may match, and the host's fallback backend might allow every request
-                )
-    return MISSING_BACKEND
-
-
 def _fail_closed(rule: RouteRule) -> RouteRule:
-    return RouteRule(rule.path, rule.kind, shares=_FAIL_CLOSED_BACKENDS, namespace=rule.namespace)
+    return RouteRule(rule.path, rule.kind, shares=_FAIL_CLOSED_BACKENDS, namespace=rule.namespace, nginx=rule.nginx)
+
+
+def _protects_other_spelling(rule: RouteRule, older_rules: Iterable[RouteRule]) -> bool:
+    """Returns whether a protected path only collides with one that differs for ingress-nginx, like /a and /a/."""
+    if (source := rule.nginx) is None or not source.protection:
+        return False
+    older = (other.nginx for other in older_rules if (other.path, other.kind) == (rule.path, rule.kind))
+    return any(other and other.namespace == source.namespace and other.path != source.path for other in older)
 
 
 def _remaining_bytes(rules: RulesByHost, claims: tuple[HostClaim, ...]) -> int:

@@ -69,9 +69,10 @@ local function match_values(result, rule, conditions, value_of)
   return result
 end
 
+-- With `path` nil, only the other conditions count.
 local function meets(txn, rule, path)
   if rule.method and rule.method ~= txn.f:method() then return false end
-  local result = rule.kind ~= "regex" or matches_pattern(rule, rule.path, path)
+  local result = not path or rule.kind ~= "regex" or matches_pattern(rule, rule.path, path)
   if not result then return false end
   local headers = rule.headers and txn.http:req_get_headers()
   result = match_values(result, rule, rule.headers, function(name)
@@ -98,6 +99,41 @@ local function earlier(best, rules, txn, path, trusted)
   return best
 end
 
+-- The rule of the first location that matches, and true or the status for a request that cannot be decided.
+local function locate(site, locations, txn, path, trusted)
+  for _, one in ipairs(locations) do
+    local rule, text = site.located[one.rule], one.path or ""
+    local result = is_trusted(trusted, rule.namespace)
+    if one.kind == "regex" then
+      result = result and matches_pattern(NONE, text, path)
+    else
+      result = result and (one.kind == "exact" and path or path:sub(1, #text)) == text
+    end
+    if result == true then result = meets(txn, rule) end
+    if result == true or result and rule.protection > 0 then return rule, result end
+  end
+end
+
+local function replaces(found, rule, is_fallback)
+  if found.protection < rule.protection + (is_fallback and 1 or 0) then return false end
+  local is_same_tenant = rule.nginx and rule.nginx.namespace == found.nginx.namespace
+  return is_same_tenant and not is_fallback or rule.kind ~= "exact" and found.length > rule.length
+end
+
+-- The protected rule that ingress-nginx would choose, or else `rule`; see `nginx_locations.py`.
+local function protecting_rule(site, rule, txn, path, trusted)
+  if not site.location_lists or rule and rule.status then return rule end
+  path = path == "" and "/" or path:gsub("/%.$", "/")
+  for _, list in ipairs(site.location_lists) do
+    local found, result = locate(site, list.locations, txn, path, trusted)
+    if found and found.protection > 0 and (not rule or replaces(found, rule, list.is_fallback)) then
+      if result ~= true then return { status = result } end
+      rule = found
+    end
+  end
+  return rule
+end
+
 local function rule_of(site, txn, path, trusted)
   local best = site.exact and earlier(nil, site.exact[path], txn, path, trusted)
   local prefix = site.prefix or NONE
@@ -105,7 +141,7 @@ local function rule_of(site, txn, path, trusted)
   for stop = math.min(#path, site.longest + 1), 1, -1 do
     if path:byte(stop) == SLASH then best = earlier(best, prefix[path:sub(1, stop - 1)], txn, path, trusted) end
   end
-  return earlier(best, site.others, txn, path, trusted)
+  return protecting_rule(site, earlier(best, site.others, txn, path, trusted), txn, path, trusted)
 end
 
 local function if_trusted(listener, trusted)
@@ -317,7 +353,7 @@ local function refused_by(txn, auth, host, later)
   local place = expanded(txn, "$scheme://$http_host$request_uri", host)
   headers["x-original-url"], headers["x-original-method"] = { place }, { txn.f:method() }
   headers["x-forwarded-method"] = { txn.f:method() }
-  headers["x-auth-request-redirect"] = { txn.f:pathq() }
+  headers["x-auth-request-redirect"], headers["x-original-uri"] = { txn.f:pathq() }, { txn.f:pathq() }
   local answer = ask(auth.backend, auth.method, auth.host or host, expanded(txn, auth.path, host), headers)
   local status, cookies = answer.status, answer.headers["set-cookie"]
   if status >= 200 and status < 300 then
@@ -379,8 +415,16 @@ local function change(http, kind, changes)
   for _, name in ipairs(changes.remove or NONE) do drop(http, name) end
 end
 
+-- Removes the client's headers that ingress-nginx drops or overwrites, as `haproxy.txt` does for rules in the map.
+local function remove_nginx_headers(http)
+  for name in pairs(http:req_get_headers()) do
+    if name:find("[^%w-]") or name == "x-scheme" or name:find("^x%-original%-forwarded") then http:req_del_header(name) end
+  end
+end
+
 -- Applies the filters of a rule and chooses its backend.
 local function apply(txn, rule, outside_port, host, path)
+  if rule.nginx then remove_nginx_headers(txn.http) end
   local share = pick(rule.shares)
   local later, mirrors, new, cors, max_body = {}, {}, nil, nil, nil
   for _, filters in ipairs({ rule.filters or NONE, share and share.filters or NONE }) do

@@ -16,10 +16,13 @@ from msgspec.structs import asdict, replace
 
 from kubeclient.contracts import routes
 from kubeclient.contracts.hostname_ownership import EVERY_NAMESPACE, HostClaim, host_pattern, trusted_namespaces
+from kubeclient.contracts.nginx_locations import LocationList, location_lists
 
 TABLE_FILE, PATH_MAP_FILE = "routes.table", "paths.map"
 #: Terminates an exact path in the map, where a prefix ends with `/`. No request that is served has it in its path.
 EXACT_PATH_SUFFIX = "/../"
+#: Follows the backend in the map for rules of class nginx, whose requests lose more headers; see `haproxy.txt`.
+NGINX_SUFFIX = "~nginx"
 #: HAProxy rejects a map with a line that does not fit its buffer.
 MAX_TOKEN_LENGTH = 8192
 #: Steps of PCRE for one value. A pattern cannot raise it, and no other request waits longer than some microseconds.
@@ -92,18 +95,19 @@ def build_routing_tables(documents: Iterable[routes.RoutesDocument], directory: 
         for host, listener in port.items():
             sites = {}
             needs_certificate = listener.clients is not None and listener.clients.required
+            # A Gateway's wildcard is another site than an Ingress's of the same spelling.
+            ingress_rules = {site.host: site.rules for site in listener.sites if site.one_label or "*" not in site.host}
             for virtual_host in listener.sites:
                 key = host_pattern(virtual_host.host, virtual_host.one_label)
-                rules = [
-                    replace(rule, path=f"(?is)(?:{rule.path}).*", kind="regex") if rule.kind == "start" else rule
-                    for rule in virtual_host.rules
-                ]
+                rules = [_with_whole_path_regex(rule) for rule in virtual_host.rules]
+                locations = location_lists(virtual_host.host, ingress_rules) if key[:1] != "*" else []
+                patterns.update(item.path for entry in locations for item in entry.locations if item.kind == "regex")
                 admissions = [rule.filters.admission for rule in rules if rule.filters is not None]
                 routing.users.update(a.users for a in admissions if a is not None and a.users is not None)
                 patterns.update(rule.path for rule in rules if rule.kind == "regex")
                 patterns.update(m.value for rule in rules for m in (*rule.headers, *rule.query) if m.is_regex)
-                site = _host_table(rules, routing.backends)
-                is_in_map = key[:1] not in ("", "*", "?") and not needs_certificate
+                site = _host_table(virtual_host.rules, locations, routing.backends)
+                is_in_map = key[:1] not in ("", "*", "?") and not needs_certificate and not locations
                 is_in_map &= listener.protocol == "http"  # connections have no path to look up
                 is_in_map = (
                     is_in_map
@@ -247,25 +251,46 @@ def _table_key(port: PortListeners) -> object:
     )
 
 
-def _host_table(rules: Sequence[routes.RouteRule], sections: dict[str, BackendSection]) -> dict[str, object]:
+def _with_whole_path_regex(rule: routes.RouteRule) -> routes.RouteRule:
+    return replace(rule, path=f"(?is)(?:{rule.path}).*", kind="regex") if rule.kind == "start" else rule
+
+
+def _host_table(
+    rules: Sequence[routes.RouteRule], lists: Sequence[LocationList], sections: dict[str, BackendSection]
+) -> dict[str, object]:
     """Indexes a host's rules by path for Lua. Each entry's `number` is its precedence."""
     by_type: dict[str, dict[str, list[object]]] = {"exact": {}, "prefix": {}}
     regex_rules: list[object] = []
     for number, rule in enumerate(rules):
-        path = rule.path.rstrip("/") if rule.kind == "prefix" else rule.path
-        entry = {**asdict(rule), "path": path, "number": number, "way": _add_backend_sections(rule, sections)}
-        entry["protects"] = _restricts_access(rule)
-        (by_type[rule.kind].setdefault(path, []) if rule.kind in by_type else regex_rules).append(entry)
+        entry = _rule_entry(rule, sections) | {"number": number}
+        (by_type[rule.kind].setdefault(str(entry["path"]), []) if rule.kind in by_type else regex_rules).append(entry)
     longest = max((len(path.encode()) for path in by_type["prefix"]), default=0)
-    return {**by_type, "others": regex_rules, "longest": longest}
+    # A rule has several locations, which refer to it by its index in `located`.
+    indexes: dict[routes.RouteRule, int] = {}
+    location_tables = [
+        {
+            "is_fallback": group.is_fallback,
+            "locations": [
+                {"kind": item.kind, "path": item.path, "rule": indexes.setdefault(item.rule, len(indexes) + 1)}
+                for item in group.locations
+            ],
+        }
+        for group in lists
+    ]
+    located = [_rule_entry(rule, sections) for rule in indexes]
+    return {**by_type, "others": regex_rules, "longest": longest, "location_lists": location_tables, "located": located}
 
 
-def _restricts_access(rule: routes.RouteRule) -> bool:
-    """Returns whether a rule keeps some or all clients away from its paths."""
-    admission = rule.filters.admission if rule.filters is not None else None
-    if admission is not None and admission.restricts_clients:
-        return True
-    return all(weighted.backend in (routes.MISSING_BACKEND, routes.INVALID_BACKEND) for weighted in rule.shares)
+def _rule_entry(rule: routes.RouteRule, sections: dict[str, BackendSection]) -> dict[str, object]:
+    entry = asdict(_with_whole_path_regex(rule))
+    return entry | {
+        "path": rule.path.rstrip("/") if rule.kind == "prefix" else entry["path"],
+        "length": len(rule.path),
+        "way": _add_backend_sections(rule, sections),
+        "protects": rule.restricts_access,
+        "protection": int(rule.protection),
+        "nginx": rule.nginx and {"namespace": rule.nginx.namespace},
+    }
 
 
 def _add_backend_sections(rule: routes.RouteRule, sections: dict[str, BackendSection]) -> str:
@@ -295,13 +320,14 @@ def _add_to_path_map(host: str, rules: Sequence[routes.RouteRule], paths: dict[s
     """Adds a host's rules to the path map if that routes exactly like the table. Returns whether it did."""
     entries: dict[str, str] = {}
     for rule in rules:
-        is_path_only = replace(rule, path="", kind="prefix", shares=()) == routes.RouteRule()
+        is_path_only = replace(rule, path="", kind="prefix", shares=(), nginx=None) == routes.RouteRule()
         weighted = rule.shares[0] if len(rule.shares) == 1 else None
         if not is_path_only or rule.kind == "regex" or weighted is None or weighted.filters or not weighted.weight:
             return False
         path = rule.path + EXACT_PATH_SUFFIX if rule.kind == "exact" else f"{rule.path.rstrip('/')}/"
         try:
-            entries.setdefault(safe_token(host + path), backend_name(weighted.backend))
+            suffix = NGINX_SUFFIX if rule.nginx else ""
+            entries.setdefault(safe_token(host + path), backend_name(weighted.backend) + suffix)
         except ValueError:
             return False
     if list(rules) != sorted(rules, key=lambda rule: rule.rank):

@@ -18,7 +18,10 @@ from kubeclient.contracts.routes import (
     AuthRequest,
     BasicAuthUsers,
     Cors,
+    HeaderChanges,
+    NginxPath,
     PathRewrite,
+    Protection,
     Redirect,
     RouteAccessPolicy,
     RouteBackend,
@@ -39,6 +42,7 @@ MAX_ENTRIES = 500
 #: The spellings of Go's strconv.ParseBool, in lower case.
 _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 MAX_USERS = 1000
+MAX_ALIASES = 20
 _PROTOCOLS = {"HTTP": "http", "HTTPS": "https", "GRPC": "h2c", "GRPCS": "https"}
 _UNITS = {"": 0, "k": 10, "m": 20, "g": 30}
 _DEFAULT_CORS_METHODS = "GET,PUT,POST,DELETE,PATCH,OPTIONS"
@@ -46,7 +50,7 @@ _HEADERS = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-C
 _SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
 _HOST, _PATH = r"[\w-]+(\.[\w-]+)*", r"/[\w./~!&'()*+,;=:@-]*"
 _ALIAS = rf"(\*\.)?{_HOST}"
-_ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,19}}"
+_ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,{MAX_ALIASES - 1}}}"
 #: Variables that `routes.lua` knows; others would stay in the address.
 _VARIABLES = (
     *("host", "http_host", "best_http_host", "server_name", "scheme", "pass_access_scheme"),
@@ -62,7 +66,7 @@ _DESCRIPTIONS = {
         (_AUTH_URL, _SIGNIN), f"an http or https URL with no other variables than ${', $'.join(_VARIABLES)}"
     ),
     _REDIRECT_URL: "an http or https URL, or one without a path followed by $request_uri",
-    _ALIASES: "up to 20 comma-separated host names",
+    _ALIASES: f"up to {MAX_ALIASES} comma-separated host names",
     _SECONDS: "a number from 1 to 999999",
     _NUMBER: "a number",
     _PATH: "a path that begins with /",
@@ -131,6 +135,9 @@ class NginxAnnotations:
             host=read("upstream-vhost", rf"{_HOST}(:\d+)?"),
             cors=self._parse_cors(),
         )
+        policy = self._filters.admission
+        if policy and policy.users and not (policy.auth and "authorization" in policy.auth.headers):
+            self._filters = replace(self._filters, request=HeaderChanges(remove=("authorization",)))
         self._base_rule = RouteRule(
             backend_timeout=max(
                 int(read(annotation, _SECONDS, "0")) for annotation in ("proxy-read-timeout", "proxy-send-timeout")
@@ -170,6 +177,25 @@ class NginxAnnotations:
         """Whether some clients must not reach the Ingress's paths."""
         admission = self._filters.admission
         return self.is_closed or (admission is not None and admission.restricts_clients)
+
+    @property
+    def closes_hosts(self) -> bool:
+        """Whether an unenforceable restriction would, in ingress-nginx, also protect other Ingresses of its hosts."""
+        names = f"{PREFIX}auth-tls-secret", f"{PREFIX}server-snippet"
+        return any(restricts_access(name, self._annotations.get(name, "")) for name in names)
+
+    def describe_path(self, host: str, path: str, path_type: str, created: str) -> NginxPath:
+        """Returns how ingress-nginx sees a path of the Ingress, or with an empty `path`, its default backend."""
+        protection = Protection.NONE
+        if self.is_protected:
+            protection = Protection.ACCESS_CONTROL
+        elif self._filters.admission is not None and self._filters.admission.rate:
+            protection = Protection.RATE_LIMIT
+        # A target that skiff does not support counts, too.
+        rewrites = self._annotations.get(f"{PREFIX}rewrite-target", "").strip() not in ("", path or "/")
+        is_regex = self._use_regex or rewrites
+        namespace = self._key.partition("/")[0]
+        return NginxPath(namespace, host, path, path_type, is_regex, protection, created if protection else "")
 
     def reject_users(self, reason: str) -> None:
         """Rejects the Ingress's basic auth Secret for `reason`: its routes fail closed, and its password hashes are not

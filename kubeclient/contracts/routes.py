@@ -10,6 +10,7 @@ path, then the longest prefix, then the oldest document, and then the order in w
 
 import base64
 from collections.abc import Mapping
+from enum import IntEnum
 
 import msgspec
 from msgspec import Struct
@@ -234,6 +235,35 @@ class RetryPolicy(Struct, frozen=True, omit_defaults=True):
     attempts: int = 0
 
 
+class Protection(IntEnum):
+    """How far a rule keeps clients away from its paths."""
+
+    NONE = 0
+    RATE_LIMIT = 1
+    ACCESS_CONTROL = 2
+
+
+class NginxPath(Struct, frozen=True, omit_defaults=True):
+    """A path as an Ingress of class nginx spells it; see `nginx_locations.py`."""
+
+    namespace: str
+    #: The host in the Ingress's rule, also if an alias serves it.
+    host: str = ""
+    #: "" for a default backend.
+    path: str = ""
+    path_type: str = "Prefix"
+    #: It makes regular expressions of all paths of its host.
+    is_regex: bool = False
+    protection: Protection = Protection.NONE
+    #: The creationTimestamp of a protected Ingress.
+    created: str = ""
+
+    @property
+    def is_string_prefix(self) -> bool:
+        """Whether /a also protects /a.php. Authors expect this of the type, although ingress-nginx makes it Prefix."""
+        return bool(self.protection) and self.path_type == "ImplementationSpecific"
+
+
 class RouteRule(Struct, frozen=True, omit_defaults=True):
     """A routing rule for requests that match all its conditions; empty conditions always match."""
 
@@ -258,6 +288,21 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     retry: RetryPolicy | None = None
     #: Set for rules with a wildcard or no host: they serve another namespace's host only if that trusts this one.
     namespace: str = ""
+    nginx: NginxPath | None = None
+
+    @property
+    def protection(self) -> Protection:
+        if self.nginx is not None:
+            return self.nginx.protection
+        return Protection.ACCESS_CONTROL if self.restricts_access else Protection.NONE
+
+    @property
+    def restricts_access(self) -> bool:
+        """Whether the rule keeps some or all clients away from its paths."""
+        admission = self.filters.admission if self.filters is not None else None
+        if admission is not None and admission.restricts_clients:
+            return True
+        return all(weighted.backend in (MISSING_BACKEND, INVALID_BACKEND) for weighted in self.shares)
 
     @property
     def rank(self) -> tuple[bool, int]:

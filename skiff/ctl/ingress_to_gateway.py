@@ -44,9 +44,8 @@ class SourceIngress:
         self.annotations: dict[str, str] = meta.get("annotations") or {}
         ingress_class = self.annotations.get("kubernetes.io/ingress.class") or self.spec.get("ingressClassName")
         key = f"{self.namespace}/{self.name}"
-        self.nginx_options = nginx.NginxAnnotations(
-            key, self.annotations, ingress_class == nginx.CLASS, lambda key: {}, set()
-        )
+        self._is_nginx = ingress_class == nginx.CLASS
+        self.nginx_options = nginx.NginxAnnotations(key, self.annotations, self._is_nginx, lambda key: {}, set())
         others = {
             annotation
             for annotation in self.annotations
@@ -114,6 +113,10 @@ class SourceIngress:
                 f"requests get status 500: add backendRefs once you have a replacement for {auth_annotations}"
             )
             del result["backendRefs"]
+            if self._is_nginx:
+                self.comments.append(
+                    f"class nginx may also protect paths that start with {path}, in any case; add them"
+                )
         if (cors := filters.cors) is not None:
             lists = {"allowOrigins": cors.origins, "allowMethods": cors.methods, "allowHeaders": cors.headers}
             cors_fields: Obj = {

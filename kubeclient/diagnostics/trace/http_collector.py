@@ -37,13 +37,14 @@ async def trace_object(context: Context, obj: Obj) -> list[Hop]:
 async def trace_url(context: Context, url: Destination) -> list[Hop] | None:
     """Traces a request by its host and path. Returns None if no visible Ingress or HTTPRoute is meant for the host."""
     host = url.name.rstrip(".")
-    found, problems = list[Route](), list[Hop]()
+    found, other_hosts, problems = list[Route](), list[Route](), list[Hop]()
     ingresses, is_complete = await context.visible("Ingress")
     for obj in [*ingresses, *(await context.visible("HTTPRoute"))[0]]:
         hostnames = obj["spec"].get("hostnames")
         if not hostnames or any(routes.host_matches(name, host) for name in hostnames):
             own, hops = await _routes_of(context, obj)
             found += [route for route in own if route.serves_host(host)]
+            other_hosts += [route for route in own if route.nginx and not route.serves_host(host)]
             problems += hops if hostnames else ()
     port = url.port or DEFAULT_PORTS["http"]
     if is_ip(host):
@@ -52,8 +53,11 @@ async def trace_url(context: Context, url: Destination) -> list[Hop] | None:
         found = []  # a rule without a host does not capture a pod's requests to the internet
     listening = [route for route in found if route.port == port and url.scheme in ("", route.scheme)]
     served = [route for route in listening if _addresses(route)]
-    if route := routes.best_route(served, host, url.path) or routes.best_route(listening, host, url.path):
-        return await _trace_route(context, route, host, url.path, by_name=True)
+    aliased = {(route.nginx.host, route.port) for route in listening if route.nginx}
+    originals = [route for route in other_hosts if (route.host, route.port) in aliased]
+    for candidates in (served, listening):
+        if route := routes.best_route([*candidates, *originals], host, url.path):
+            return await _trace_route(context, route, host, url.path, by_name=True)
     if problems or not found or (not listening and port not in DEFAULT_PORTS.values()):
         return problems or None
     offered = join_names(f"{route.url} ({route.path_type}, {title(route.obj)})" for route in listening or found)
@@ -88,11 +92,6 @@ async def _routes_of(context: Context, obj: Obj) -> tuple[list[Route], list[Hop]
     return found, hops
 
 
-def _class_of(obj: Obj) -> str:
-    legacy = (obj["metadata"].get("annotations") or {}).get("kubernetes.io/ingress.class", "")
-    return str(obj["spec"].get("gatewayClassName") or obj["spec"].get("ingressClassName") or legacy)
-
-
 def _addresses(route: Route) -> list[str]:
     if route.gateway is None:
         return services.external_addresses(route.obj)
@@ -104,15 +103,15 @@ async def _missing_class(context: Context, obj: Obj) -> Hop | None:
     kind = f"{obj['kind']}Class"
     with contextlib.suppress(UnavailableError):
         names = [ref(item).name for item in await context.reader.list(kind)]
-        if _class_of(obj) not in names:
-            message = f'no controller serves {title(obj)}: {kind} "{_class_of(obj)}" does not exist'
+        if routes.class_of(obj) not in names:
+            message = f'no controller serves {title(obj)}: {kind} "{routes.class_of(obj)}" does not exist'
             return blocked("route", "observed", message, f"use an existing class: {join_names(names)}", obj)
     return None
 
 
 async def _proxies(context: Context, entry: Obj, address: str) -> list[Peer]:
     """Returns the clients that the backends of an Ingress or Gateway see."""
-    spec = (await context.find(f"{entry['kind']}Class", "", _class_of(entry)) or {}).get("spec") or {}
+    spec = (await context.find(f"{entry['kind']}Class", "", routes.class_of(entry)) or {}).get("spec") or {}
     controller = spec.get("controller") or spec.get("controllerName")
     if controller in (INGRESS_CONTROLLER, GATEWAY_CONTROLLER) or (not controller and context.settings):
         return context.entry_nodes(address)

@@ -1,13 +1,19 @@
 """Flattens Ingresses and HTTPRoutes into one form, and finds the rule that serves a plain GET request. Pure."""
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
+from urllib.parse import unquote
 
 import re2
 from msgspec import Struct
 from msgspec.structs import replace
 
 from apimachinery import Obj
+from kubeclient.contracts import nginx
+from kubeclient.contracts.hostname_ownership import EVERY_NAMESPACE, SHARE_HOSTS, listed_namespaces
+from kubeclient.contracts.nginx_locations import location_lists, protecting_rule
+from kubeclient.contracts.routes import MISSING_BACKEND, NginxPath, RouteBackend, RouteRule, WeightedBackend
 from kubeclient.diagnostics.trace.arguments import DEFAULT_PORTS
 from kubeclient.diagnostics.trace.model import Hop, blocked, not_checked, ref, title
 
@@ -51,6 +57,8 @@ class Route(Struct, frozen=True):
     #: It matches only requests with certain headers, query parameters or another method.
     is_conditional: bool = False
     redirects: bool = False
+    is_protected: bool = False
+    nginx: NginxPath | None = None
 
     @property
     def url(self) -> str:
@@ -67,27 +75,36 @@ def host_matches(pattern: str, host: str, one_label: bool = False) -> bool:
     return host.partition(".")[2] == pattern[2:] if one_label else host.endswith(pattern[1:])
 
 
+def class_of(obj: Obj) -> str:
+    """Returns the class name of an Ingress or Gateway."""
+    legacy = (obj["metadata"].get("annotations") or {}).get("kubernetes.io/ingress.class", "")
+    return str(obj["spec"].get("gatewayClassName") or obj["spec"].get("ingressClassName") or legacy)
+
+
 def ingress_routes(ingress: Obj) -> Iterator[Route]:
     """Yields each path of an Ingress for HTTP and for HTTPS."""
     spec, namespace = ingress["spec"], ref(ingress).namespace
     annotations = ingress["metadata"].get("annotations") or {}
-    uses_regex = annotations.get(f"{NGINX}use-regex") == "true" or f"{NGINX}rewrite-target" in annotations
-    is_canary = annotations.get(f"{NGINX}canary") == "true"
+    is_nginx = class_of(ingress) == nginx.CLASS
+    options = nginx.NginxAnnotations(f"{namespace}/{ref(ingress).name}", annotations, is_nginx, lambda key: {}, set())
     rules = spec.get("rules") or ()
     paths = [(rule.get("host", ""), path) for rule in rules for path in (rule.get("http") or {}).get("paths") or ()]
     if default := spec.get("defaultBackend"):
         hosts = dict.fromkeys([*(rule.get("host", "") for rule in rules), ""])
         paths += [(host, {"pathType": "Default", "backend": default}) for host in hosts]
-    aliases = annotations.get(f"{NGINX}server-alias", "").replace(",", " ").split()[:20]
-    paths += [(alias, path) for host, path in paths if host for alias in aliases]
-    for host, path in paths:
+    aliased = [(alias, host, path) for host, path in paths if host for alias in options.aliases]
+    for host, rule_host, path in [*((host, host, path) for host, path in paths), *aliased]:
         service = path["backend"].get("service") or {}
         port = service.get("port") or {}
         backend = Backend(namespace, service.get("name", ""), port.get("number") or port.get("name", ""))
-        path_type = path["pathType"]
-        if path_type not in ("Exact", "Default"):
-            path_type = "RegularExpression" if uses_regex else "Prefix"
-        route = Route(ingress, host, path.get("path") or "/", path_type, (backend,), is_conditional=is_canary)
+        path_type, text = path["pathType"], path.get("path") or "/"
+        source = options.describe_path(rule_host, "" if path_type == "Default" else text, path_type, _created(ingress))
+        if path_type != "Default" and source.is_regex:
+            path_type = "RegularExpression"
+        elif path_type == "ImplementationSpecific":
+            path_type = "Prefix"
+        route = Route(ingress, host, text, path_type, (backend,), is_conditional=options.canary is not None)
+        route = replace(route, is_protected=options.is_protected, nginx=source if is_nginx else None)
         secrets = tuple(
             (namespace, entry["secretName"])
             for entry in spec.get("tls") or ()
@@ -142,23 +159,55 @@ def _intersect(left: str, right: str) -> str | None:
     return left if host_matches(right, left) else None
 
 
+def _created(obj: Obj) -> str:
+    return str(obj["metadata"].get("creationTimestamp", ""))
+
+
 def best_route(routes: Sequence[Route], host: str, path: str) -> Route | None:
-    """Returns the best matching route: by the most specific host, then exact path, longest path and oldest object."""
+    """Returns the best matching route: by the most specific host, then exact path, longest path and oldest object.
 
-    def rank(route: Route) -> tuple[object, ...]:
-        by_host = (route.host != host, -len(route.host))
-        by_path = (route.path_type == "Default", route.path_type != "Exact", -len(route.path))
-        return *by_host, *by_path, route.obj["metadata"].get("creationTimestamp", "")
+    Protected paths of class nginx cover more. For a `server-alias`, `routes` must include those of its original host.
+    """
+    path = re.sub(r"/(\.?/)+", "/", unquote(path))
+    by_host: dict[str, list[Route]] = {}
+    for route in sorted((route for route in routes if not route.is_conditional), key=lambda route: _created(route.obj)):
+        by_host.setdefault(route.host, []).append(route)
+    rules = {name: [_proxy_rule(route) for route in _permitted(group)] for name, group in by_host.items()}
+    for name in sorted(by_host, key=lambda name: (name != host, -len(name))):
+        if not (candidates := [route for route in by_host[name] if route.serves_host(host)]):
+            continue
+        matching = (route for route in candidates if _matches_path(route, path))
+        best = min(matching, key=lambda route: (route.path_type == "Default", _proxy_rule(route).rank), default=None)
+        rule = _proxy_rule(best) if best else None
+        found = protecting_rule(location_lists(name, rules), re.sub(r"/\.\Z", "/", path), rule)
+        if found is not None and found != rule:
+            return next(route for route in (*candidates, *routes) if route.nginx is found.nginx)
+        if best:
+            return best
+    return None
 
-    candidates = [route for route in routes if route.serves_host(host) and not route.is_conditional]
-    return min((route for route in candidates if _matches_path(route, path)), key=rank, default=None)
+
+def _permitted(routes: Sequence[Route]) -> Sequence[Route]:
+    """Returns the routes of one host whose namespaces may use it, assuming that the first route's namespace owns it."""
+    owner = ref(routes[0].obj).namespace
+    own = (route.obj["metadata"].get("annotations") or {} for route in routes if ref(route.obj).namespace == owner)
+    allowed = {owner}.union(*(listed_namespaces(annotations, SHARE_HOSTS) for annotations in own))
+    return [route for route in routes if not route.host or allowed & {ref(route.obj).namespace, EVERY_NAMESPACE}]
+
+
+def _proxy_rule(route: Route) -> RouteRule:
+    """Returns a rule with the rank and protection that a route has in the proxy."""
+    kind = {"Exact": "exact", "RegularExpression": "regex"}.get(route.path_type, "prefix")
+    backends = [MISSING_BACKEND if route.is_protected else RouteBackend(*backend[:2]) for backend in route.backends]
+    path = route.path.rstrip("/") if kind == "prefix" else route.path
+    return RouteRule(path, kind, shares=tuple(map(WeightedBackend, backends)), nginx=route.nginx)
 
 
 def _matches_path(route: Route, path: str) -> bool:
     if route.path_type == "Exact":
-        return path == route.path
+        return path == unquote(route.path)
     if route.path_type != "RegularExpression":
-        return f"{path}/".startswith(route.path.rstrip("/") + "/")
+        return f"{path}/".startswith(unquote(route.path).rstrip("/") + "/")
     options = re2.Options()
     options.log_errors = False
     options.case_sensitive = route.gateway is not None

@@ -1,0 +1,43 @@
+"""Finds the backend behind an `auth-url` that names a host of this cluster's Ingresses. Pure."""
+
+import re
+from collections.abc import Mapping, Sequence
+
+from kubeclient.contracts.routes import MISSING_BACKEND, RouteBackend, RouteFilters, RouteRule
+
+#: Matches the part of a regular expression after its literal prefix.
+_NON_LITERAL_SUFFIX = re.compile(r"([^\w/-]|.[?*{|]).*")
+
+
+def find_public_backend(
+    all_rules: Mapping[str, Sequence[RouteRule]], name: str, path: str, namespace: str
+) -> RouteBackend:
+    """Returns the backend that serves a host and path to everybody, or MISSING_BACKEND.
+
+    A protected rule is never its own authentication server, and neither is another namespace's catch-all.
+    """
+    for host in (name, f"*.{name.partition('.')[2]}", ""):
+        rules = list(all_rules.get(host, ()))
+        for original in sorted({rule.nginx.host for rule in rules if rule.nginx} - {host}):  # of a `server-alias`
+            rules += [rule for rule in all_rules.get(original, ()) if rule.nginx]
+        has_regex = any(rule.nginx.is_regex for rule in rules if rule.nginx)
+        # As expressions, exact paths have no precedence over longer ones.
+        rules.sort(key=lambda rule: (rule.kind != "exact" or rule.path != path, -len(rule.path)))
+        # Rules with header matches belong to canaries.
+        for rule in (r for r in rules if not r.headers):
+            filters = rule.filters or RouteFilters()
+            if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
+                is_public = filters.admission is None and filters.path is None
+                is_public &= filters.redirect is None or filters.redirect.only_plain
+                backend = rule.shares[0].backend if is_public and rule.shares else MISSING_BACKEND
+                return backend if host == name or backend.namespace == namespace else MISSING_BACKEND
+            if _may_match(rule, path, has_regex):
+                return MISSING_BACKEND  # the host's fallback backend might allow every request
+    return MISSING_BACKEND
+
+
+def _may_match(rule: RouteRule, path: str, has_regex: bool) -> bool:
+    """Returns whether a rule may match as a regular expression or a string prefix, without evaluating expressions."""
+    if rule.kind == "start" or (rule.nginx and has_regex):
+        return path.lower().startswith(_NON_LITERAL_SUFFIX.sub("", rule.path.lower()))
+    return rule.nginx is not None and rule.nginx.is_string_prefix and path.startswith(rule.nginx.path)

@@ -1,0 +1,129 @@
+"""Extends the protected paths of class nginx to the requests that they cover in ingress-nginx. Pure.
+
+A request is first routed as the Ingress specification says. Then it is looked up in the `location` blocks that
+ingress-nginx would generate for its host. If that leads to a protected rule, this rule serves the request. An
+unprotected rule never gains a request in this way.
+
+Upstream: `getBackendServers`, `updateServerLocations` and `buildLocation` in internal/ingress/controller.
+"""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from kubeclient.contracts.routes import MISSING_BACKEND, NginxPath, RouteRule, WeightedBackend
+
+_ESCAPES_AND_CLASSES = re.compile(r"\\.|\[\^?\]?(?:\\.|[^]\\])*\]?", re.DOTALL)
+
+
+class Location(Struct, frozen=True):
+    """An nginx location. `kind` is `exact`, `prefix` (of the string) or `regex` (matches the whole path)."""
+
+    kind: str
+    path: str
+    rule: RouteRule
+
+
+class LocationList(Struct, frozen=True):
+    """Locations of which the first match counts."""
+
+    locations: tuple[Location, ...]
+    #: They only take requests from shorter paths with less protection.
+    is_fallback: bool = False
+
+
+def location_lists(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) -> list[LocationList]:
+    """Returns the lists to apply in turn to a host's requests; none if it has no protected rule of class nginx."""
+    paths = list(_server_paths(host, rules_by_host))
+    protected = sorted(((source, rule) for source, rule in paths if source.protection), key=lambda pair: pair[1].rank)
+    if not protected:
+        return []
+    prefixes = tuple(Location("prefix", source.path, rule) for source, rule in protected if source.is_string_prefix)
+    by_namespace: dict[str, list[tuple[NginxPath, RouteRule]]] = {}
+    for source, rule in paths:
+        by_namespace.setdefault(source.namespace, []).append((source, rule))
+    # Each namespace also counts alone, so that the annotations of another one cannot reduce its protection.
+    servers = [by_namespace[name] for name in sorted({source.namespace for source, _ in protected})]
+    if host and len(by_namespace) > 1:  # rules without a host meet without anybody's consent
+        servers.append(paths)
+    lists = [LocationList(prefixes, is_fallback=True)] if prefixes else []
+    return lists + [LocationList(_locations(server)) for server in servers]
+
+
+def _server_paths(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) -> Iterator[tuple[NginxPath, RouteRule]]:
+    """Yields a host's rules of class nginx. A `server-alias` of one Ingress has those of all Ingresses of its host."""
+    own = {rule: rule.nginx for rule in rules_by_host.get(host, ()) if rule.nginx}
+    yield from ((source, rule) for rule, source in own.items())
+    namespaces = {source.namespace for source in own.values()}
+    for original in sorted({source.host for source in own.values()} - {host}):
+        for rule in rules_by_host.get(original, ()):
+            if (source := rule.nginx) is None or rule in own:
+                continue
+            if source.namespace not in namespaces:  # it must not receive the alias's requests
+                rule = RouteRule(rule.path, rule.kind, shares=(WeightedBackend(MISSING_BACKEND),), nginx=source)
+            yield source, rule
+
+
+def _locations(paths: Sequence[tuple[NginxPath, RouteRule]]) -> tuple[Location, ...]:
+    """Returns the locations of one nginx server, by precedence."""
+    exact = {source.path for source, _ in paths if source.path_type == "Exact"}
+    by_age = sorted(paths, key=lambda pair: (-pair[0].protection, pair[0].created))
+    locations = []
+    for source, rule in sorted(by_age, key=lambda pair: (len(pair[0].path.encode()), pair[0].path), reverse=True):
+        if source.path_type == "Exact":
+            locations.append(Location("exact", source.path, rule))
+        elif source.is_regex or source.path in ("", "/"):
+            locations.append(Location("prefix", source.path, rule))
+        else:
+            locations.append(Location("prefix", source.path.removesuffix("/") + "/", rule))
+            if source.path not in exact:
+                locations.append(Location("exact", source.path, rule))
+    if any(source.is_regex for source, _ in paths):
+        return tuple(Location("regex", _whole_path_regex(entry.path), entry.rule) for entry in locations)
+    # nginx redirects /a to /a/, instead of giving it to a shorter prefix.
+    redirects = [Location("exact", entry.path[:-1], entry.rule) for entry in locations if entry.path[1:].endswith("/")]
+    return tuple(sorted(locations + redirects, key=lambda entry: (entry.kind != "exact", -len(entry.path))))
+
+
+def _whole_path_regex(path: str) -> str:
+    """Translates `~* "^PATH"`, in which only the first alternative is anchored."""
+    depth = 0
+    for character in _ESCAPES_AND_CLASSES.sub("", path):
+        depth += (character == "(") - (character == ")")
+        if character == "|" and not depth:
+            return f"(?s).*?(?i-s:^{path}).*"
+    return f"(?s)(?i-s:{path}).*"
+
+
+def protecting_rule(lists: Iterable[LocationList], path: str, rule: RouteRule | None) -> RouteRule | None:
+    """Returns the rule that serves a request for which the specification chooses `rule`, as `routes.lua` does.
+
+    `path` is normalized. Conditions on headers, and expressions that RE2 does not support, do not match.
+    """
+    for entry in lists:
+        found = next((item.rule for item in entry.locations if not item.rule.headers and _matches(item, path)), None)
+        if found and found.protection and (rule is None or _replaces(found, rule, entry.is_fallback)):
+            rule = found
+    return rule
+
+
+def _replaces(found: RouteRule, rule: RouteRule, is_fallback: bool) -> bool:
+    if found.protection < rule.protection + is_fallback:
+        return False
+    is_same_tenant = found.nginx and rule.nginx and found.nginx.namespace == rule.nginx.namespace
+    # Other namespaces and classes only lose requests to a longer path, as they always can.
+    return bool(is_same_tenant and not is_fallback) or (rule.kind != "exact" and len(found.path) > len(rule.path))
+
+
+def _matches(location: Location, path: str) -> bool:
+    if location.kind != "regex":
+        return path == location.path if location.kind == "exact" else path.startswith(location.path)
+    import re2  # most clusters never need its memory
+
+    options = re2.Options()
+    options.log_errors = False
+    try:
+        return bool(re2.fullmatch(location.path, path, options))
+    except re2.error:
+        return False

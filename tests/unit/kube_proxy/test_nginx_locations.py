@@ -1,0 +1,213 @@
+"""Protected paths of class nginx: from manifests to the responses of a real HAProxy, and what `trace` predicts."""
+
+import shutil
+
+import pytest
+
+from controller_manager.ingress.views import INGRESSES
+from kubeclient.contracts.hostname_ownership import SHARE_HOSTS
+from kubeclient.diagnostics.trace.routes import best_route, ingress_routes
+from tests.unit.kube_proxy.tenants import Annotations, Tenants, listener, nginx
+from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT
+
+pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
+PRIVATE = nginx(allowlist_source_range="10.0.0.0/8")
+LOGIN = nginx(auth_type="basic", auth_secret="users")
+CLOSED = nginx(configuration_snippet="deny all;")
+REGEX = nginx(use_regex="true")
+SHARED = {SHARE_HOSTS: "b"}
+CHALLENGE = ".well-known/acme-challenge/token"
+
+
+class Sites:
+    def __init__(self, tenants: Tenants) -> None:
+        self.tenants = tenants
+        tenants.secret("a/users", {"auth": f"ann:{BCRYPT}".encode()})
+
+    def add(
+        self,
+        url: str,
+        annotations: Annotations = None,
+        path_type: str = "ImplementationSpecific",
+        namespace: str = "a",
+        ingress_class: str = "nginx",
+    ) -> None:
+        host, _, path = url.partition("/")
+        backend = {"service": {"name": namespace, "port": {"number": 80}}}
+        rule = {"host": host, "http": {"paths": [{"path": f"/{path}", "pathType": path_type, "backend": backend}]}}
+        spec = {"rules": [{"host": host}], "defaultBackend": backend} if path_type == "Default" else {"rules": [rule]}
+        key = f"{namespace}/i{len(self.tenants.all(INGRESSES))}"
+        self.tenants.apply(
+            INGRESSES, key, annotations, kind="Ingress", spec={"ingressClassName": ingress_class, **spec}
+        )
+
+    def trace(self, url: str) -> str:
+        host, _, path = url.partition("/")
+        routes = [route for ingress in self.tenants.all(INGRESSES).values() for route in ingress_routes(ingress)]
+        if (route := best_route([route for route in routes if route.port == 80], host, f"/{path}")) is None:
+            return "404"
+        metadata = route.obj["metadata"]
+        statuses = {"403": PRIVATE, "401": LOGIN, "503": CLOSED}
+        denials = (status for status, marker in statuses.items() if marker.items() <= metadata["annotations"].items())
+        return next(denials, metadata["namespace"])
+
+    async def expect(self, expected: dict[str, str]) -> None:
+        """Checks the status, or the namespace that responds, for each `HOST/PATH`."""
+        assert dict(zip(expected, await self.tenants.who(*expected), strict=True)) == expected
+        assert {url: self.trace(url) for url in expected} == expected
+
+
+@pytest.fixture
+def sites(tenants: Tenants) -> Sites:
+    return Sites(tenants)
+
+
+@pytest.mark.parametrize("cause", [REGEX, nginx(rewrite_target="/new"), nginx(rewrite_target="/?unsupported")])
+async def test_one_ingress_makes_expressions_of_all_protected_paths(sites: Sites, cause: Annotations) -> None:
+    sites.add("h/", cause)
+    sites.add("h/admin/.*", LOGIN)
+    sites.add("h/admin/public")
+    sites.add("h/admin/a", path_type="Exact")
+    sites.add("h/exact", PRIVATE, "Exact")
+    sites.add("h/prefix", CLOSED, "Prefix")
+    sites.add("h/one|/two", PRIVATE)
+    sites.add("h/literal(", PRIVATE)
+    sites.add("h/slash")
+    sites.add("h/slash/", PRIVATE)
+    await sites.expect(
+        dict.fromkeys(("h/admin/users", "h/ADMIN/", "h//%61dmin/x", "h/admin/a"), "401")
+        | dict.fromkeys(("h/Exact/ly", "h/x/two", "h/literal(", "h/slash/x"), "403")
+        | dict.fromkeys(("h/", "h/admin", "h/admin/public/x", "h/x/one"), "a")
+        | {"h/PREFIXES": "503"}
+    )
+
+
+async def test_path_types_without_expressions(sites: Sites) -> None:
+    sites.add("h/")
+    sites.add("h/wp-login", PRIVATE)
+    sites.add("h/wp-login-help")
+    sites.add("h/prefix", PRIVATE, "Prefix")
+    sites.add("h/exact/", PRIVATE, "Exact")
+    await sites.expect(
+        dict.fromkeys(("h/wp-login.php", "h/wp-login-helper", "h/exact/%2e"), "403")
+        | dict.fromkeys(("h/wp-login-help", "h/WP-LOGIN", "h/prefixes", "h/exact/x"), "a")
+    )
+
+
+async def test_no_request_loses_protection(sites: Sites) -> None:
+    for host, mode in (("plain", {}), ("regex", REGEX)):
+        sites.add(f"{host}/", LOGIN | mode)
+        sites.add(f"{host}/public")
+        sites.add(f"{host}/limited", nginx(limit_rps="100"))
+        sites.add(f"{host}/lan", PRIVATE)
+    sites.add("plain/static/")
+    await sites.expect(
+        dict.fromkeys(("plain/publicity", "regex/publicity", "regex/limited2", "plain/land"), "401")
+        | dict.fromkeys(("plain/public", "regex/public/x", "plain/static"), "a")
+        | {"regex/land": "403"}
+    )
+
+
+async def test_aliases_wildcards_default_backends_and_canaries(sites: Sites) -> None:
+    sites.add("h/", nginx(server_alias="alias"))
+    sites.add("*.wild/", REGEX)
+    sites.add("default/", REGEX, "Default")
+    for host in ("h", "*.wild", "default", "alone.wild"):
+        sites.add(f"{host}/admin", LOGIN if host == "alone.wild" else PRIVATE)
+    sites.add("h/closed", CLOSED)
+    for path in ("admin", "closed"):
+        sites.add(f"h/{path}", nginx(canary="true", canary_weight="100", canary_by_header="x-new"))
+    await sites.expect(
+        dict.fromkeys(("alias/admin", "h/admins", "x.wild/Admin", "default/Admin"), "403")
+        | dict.fromkeys(("alias/", "x.wild/", "default/"), "a")
+        | {"alone.wild/admins": "401", "h/closed": "503", "alias/closed": "503"}
+    )
+    assert (await sites.tenants.outside.get("h", "/admins", **{"x-new": "always"})).status_code == 403
+
+
+async def test_other_classes_keep_their_matching(sites: Sites) -> None:
+    sites.add("h/", REGEX)
+    sites.add("h/admin", PRIVATE, ingress_class="skiff")
+    sites.add("h/files/.*", PRIVATE)
+    sites.add("h/files/a", path_type="Exact", ingress_class="skiff")
+    sites.tenants.gateway("a/front", listener())
+    sites.tenants.route("a/route", "a/front", "h/files/gateway")
+    await sites.expect({"h/admin": "403", "h/admins": "a", "h/Admin": "a", "h/files/a": "a", "h/files/b": "403"})
+    assert await sites.tenants.outside.who("h", "/files/gateway") == "a"
+
+
+async def test_tenants_neither_open_nor_close_each_others_routes(sites: Sites) -> None:
+    for host in ("own", "", "shared"):
+        sites.add(f"{host}/", SHARED if host == "shared" else None)
+        sites.add(f"{host}/admin", PRIVATE)
+        sites.add(f"{host}/login", path_type="Exact")
+        sites.add(f"{host}/(login|other)", REGEX | CLOSED, namespace="b")
+        sites.add(f"{host}/admin.*", namespace="b")
+    sites.add(f"own/{CHALLENGE}", REGEX, namespace="cert-manager")
+    await sites.expect(
+        {f"{host}/admins": "403" for host in ("own", "any", "shared")}
+        | {f"{host}/login": "a" for host in ("own", "any", "shared")}
+        | {"own/Admin": "a", "any/Admin": "a"}
+    )
+
+
+async def test_a_shared_host_is_one_server(sites: Sites) -> None:
+    sites.add("h/", REGEX | SHARED | nginx(server_alias="alias"))
+    sites.add("h/admin/.*", PRIVATE, namespace="b")
+    await sites.expect({"h/admin/users": "403", "alias/": "a"})
+    assert await sites.tenants.outside.who("alias", "/admin/users") == "503"
+
+
+@pytest.mark.parametrize("restriction", [nginx(auth_tls_secret="a/ca"), nginx(server_snippet="deny all;")])
+async def test_a_restriction_of_the_server_closes_the_host(sites: Sites, restriction: Annotations) -> None:
+    sites.add("h/", SHARED | nginx(server_alias="alias"))
+    sites.add("h/api", restriction)
+    sites.add("h/b", namespace="b")
+    sites.add(f"h/{CHALLENGE}")
+    sites.add("other/")
+    assert await sites.tenants.who("h/", "alias/", "h/b", f"h/{CHALLENGE}", "other/") == ["503", "503", "b", "a", "a"]
+    assert "UnsupportedAccessControl" in sites.tenants.reasons
+
+
+async def test_external_authentication_and_rate_limits(sites: Sites) -> None:
+    sites.add("h/")
+    sites.add("h/admin", nginx(auth_url="http://h/check?id=1&fails=9&status=401"))
+    sites.add("h/login", nginx(limit_rps="1"))
+    sites.add("b/", nginx(auth_url="http://h/admins"), namespace="b")
+    assert await sites.tenants.who("h/admins", "b/") == ["401", "503"]
+    assert "429" in {await sites.tenants.outside.who("h", "/login.php") for _ in range(30)}
+
+
+async def test_request_headers_that_ingress_nginx_removes(sites: Sites) -> None:
+    sites.add("map/")
+    sites.add("lua/", REGEX)
+    sites.add("login/", LOGIN)
+    sites.add("skiff/", ingress_class="skiff")
+    await sites.tenants.sync()
+    sent = dict.fromkeys(("Proxy", "X_User", "x.user", "X-Scheme", "X-Kept"), "marker")
+    sent["Authorization"] = "Basic YW5uOnNlY3JldA=="
+
+    async def received(host: str, path: str = "/", method: str = "GET") -> set[str]:
+        headers = (await sites.tenants.outside.get(host, path, method, **sent)).json()["headers"]
+        return {name for name in sent if name.lower() in headers}
+
+    for request in (("map",), ("map", "/%61"), ("map", "/", "POST"), ("lua",)):
+        assert await received(*request) == {"X-Kept", "Authorization"}
+    assert await received("login") == {"X-Kept"}
+    assert await received("skiff") == sent.keys() - {"Proxy"}
+
+
+async def test_a_catch_all_does_not_stand_in_for_the_authentication_server(sites: Sites) -> None:
+    sites.add("h/")
+    sites.add("h/oauth2/.*")
+    sites.add("h/admin", REGEX | nginx(auth_url="http://$host/oauth2/auth"))
+    sites.add("works/", path_type="Exact")
+    sites.add("works/oauth2")
+    sites.add("works/admin", REGEX | nginx(auth_url="http://$host/oauth2/auth"))
+    assert await sites.tenants.who("h/admin", "works/admin") == ["503", "a"]
+
+
+async def test_the_aliases_of_a_host_are_limited(sites: Sites) -> None:
+    sites.add("h/", nginx(server_alias=",".join(f"a{number}" for number in range(20))))
+    sites.add("h/more", nginx(server_alias="a19,a20"))
+    assert await sites.tenants.who("a19/more", "a20/more") == ["a", "503"]

@@ -22,7 +22,7 @@ from kube_proxy.apiserver_endpoints import ApiServersFile
 from kube_proxy.health import ServiceHealthServer, create_healthz_app, create_metrics_app
 from kube_proxy.http.service import create_http_proxy
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
-from kube_proxy.nft import NftablesClient
+from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import options as pod_network
 from kube_proxy.policies import new_pod_notifications
 from kube_proxy.policies.service import NetworkPolicyController
@@ -30,6 +30,7 @@ from kube_proxy.policies.table import TABLE as POLICY_TABLE
 from kube_proxy.policies.views import PodAddress
 from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.listener_guard import SOCKET_MATCH_PROBE
 from kube_proxy.views import EndpointSlice
 from kubeclient.informer import InformerFactory
 from serving import component_flags, config_file
@@ -66,6 +67,8 @@ def flags() -> FlagSet:
     )
     flag_set.string("apiservers-file", "", "File to write all apiserver addresses to, for this node's components.")
     flag_set.string("http-proxy-dir", "", "Directory of the Ingress and Gateway proxy, which runs while routes exist.")
+    help_text = "PORT=UID pairs. On these ports of the host, only that user and root may respond to the cluster."
+    flag_set.add(Flag("host-port-owners", (), help_text, "strings", parse_port_owners, repeated=True))
     flag_set.boolean("cleanup", False, "Remove kube-proxy's nftables rules and routes, and exit.")
     pod_network.add_pod_network_flags(flag_set)
     component_flags.add_flags(flag_set)
@@ -81,7 +84,24 @@ def parse_node_port_addresses(text: str) -> tuple[str, ...]:
     return ranges if ranges == ("primary",) else tuple(str(ip_network(cidr, strict=False)) for cidr in ranges)
 
 
-def network_configs(values: FlagValues) -> list[NetworkConfig]:
+def parse_port_owners(text: str) -> tuple[tuple[int, int], ...]:
+    """Parses --host-port-owners into (port, UID) pairs. Raises ValueError."""
+    pairs = tuple((int(port), int(uid)) for port, _, uid in (item.partition("=") for item in text.split(",") if item))
+    if not all(0 < port < 2**16 and 0 <= uid < 2**32 - 1 for port, uid in pairs):
+        raise ValueError("a port or UID is out of range")
+    return pairs
+
+
+async def probe_socket_match() -> bool:
+    """Returns whether nftables can inspect the socket that receives a packet."""
+    try:
+        await NftablesClient().apply(SOCKET_MATCH_PROBE)
+    except NftError:
+        return False
+    return True
+
+
+def network_configs(values: FlagValues, has_socket_match: bool = False) -> list[NetworkConfig]:
     """Returns the network configuration of each IP family, the primary family first."""
     return [
         NetworkConfig(
@@ -94,6 +114,8 @@ def network_configs(values: FlagValues) -> list[NetworkConfig]:
             ),
             masquerade_all=values["masquerade-all"],
             v6=":" in cidr,
+            has_socket_match=has_socket_match,
+            port_owners=tuple(values["host-port-owners"]),
         )
         for cidr in values["cluster-cidr"].split(",")
     ]
@@ -148,7 +170,7 @@ async def serve(values: FlagValues, stop: asyncio.Event) -> int:
         return await cleanup.remove_all(values)
     clock = SystemClock()
     client = load_client(PROGRAM, values, "kube-proxy")
-    networks = network_configs(values)
+    networks = network_configs(values, await probe_socket_match())
     await cleanup.remove_disabled(values, networks)
     informers = InformerFactory(client, clock)
     min_sync_period = values["nftables-min-sync-period"]

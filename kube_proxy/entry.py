@@ -13,6 +13,8 @@ ROUTE_PROTOCOL = 157
 HTTP_PROXY_PID = "pid"
 #: HAProxy's Runtime API socket, in the same directory.
 ADMIN_SOCKET = "admin.sock"
+#: Lists the ports that HAProxy needs but cannot bind, while there are any.
+PORTS_IN_USE_FILE = "ports-in-use"
 
 
 def http_proxy_pid(directory: Path) -> int:

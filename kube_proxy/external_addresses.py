@@ -3,9 +3,10 @@
 Users choose `externalIPs` freely, and so could hijack other traffic. Therefore this node skips
 - addresses in the Service and pod CIDRs,
 - ports on which a local process listens,
+- the ports of Ingresses and Gateways, also while this node is not ready to serve them,
 - the addresses of other nodes, which know their own ports.
 
-The same holds for the secondary addresses of a node, such as that of a VPN, on which it also serves load balancers.
+A node also serves load balancers on its secondary addresses, such as that of a VPN, unless a local process listens.
 """
 
 import socket
@@ -32,12 +33,16 @@ class ReservedAddresses:
     cidrs: tuple[str, ...]
     #: The addresses of all other nodes.
     other_node_ips: frozenset[str]
+    #: The protocols and ports that Ingresses and Gateways have on the nodes' addresses.
+    ingress_ports: frozenset[tuple[str, int]] = frozenset()
 
     def filter_port(self, port: ServicePort) -> ServicePort:
         """Returns the Service port without its reserved external and load balancer IPs."""
         if not (port.external_ips or port.load_balancer_ips):
             return port
         unreserved = (ip for ip in self._outside_cidrs(port.external_ips) if ip not in self.other_node_ips)
+        if (port.protocol, port.port) in self.ingress_ports:
+            unreserved = (ip for ip in unreserved if not is_local_ip(ip))
         allowed = tuple(ip for ip in unreserved if not self._has_local_listener(port.protocol, ip, port.port))
         return replace(port, external_ips=allowed, load_balancer_ips=tuple(self._outside_cidrs(port.load_balancer_ips)))
 

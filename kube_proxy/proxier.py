@@ -26,6 +26,7 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import service_ports
 from kube_proxy.rules.services import ServiceRules
 from kube_proxy.views import Node, ServiceCIDR
+from kubeclient.contracts import routes
 from kubeclient.informer import InformerFactory
 
 log = logging.getLogger(__name__)
@@ -88,6 +89,10 @@ class ServiceChangeTracker:
         for service in self._services.by_index(_EXTERNAL_IPS_INDEX, ""):
             self.mark_changed(service.metadata.key)
 
+    def ingress_services(self) -> list[views.Service]:
+        """Returns the Services that lead to the nodes' proxies for Ingresses and Gateways."""
+        return list(self._services.in_namespace(routes.NAMESPACE))
+
     def pop_changes(self) -> list[ServiceChange]:
         """Returns the Services changed since the last call. Deleted Services come first, since others may have reused
         their IPs and ports.
@@ -139,6 +144,8 @@ class Proxier:
         self._nodes_dirty = True
         #: The addresses of all nodes, and of all other nodes.
         self._node_addresses = self._other_node_ips = frozenset[str]()
+        #: As in `ReservedAddresses`.
+        self._ingress_ports = frozenset[tuple[str, int]]()
         #: The UDP frontends whose conntrack entries must be checked after the next sync.
         self._stale_frontends: dict[conntrack.AddressPort, frozenset[conntrack.AddressPort]] = {}
         #: When the first change was seen that the kernel does not have yet.
@@ -239,7 +246,10 @@ class Proxier:
             await self._sync_nodes()
         cidrs = {cidr for service_cidr in self._service_cidrs.values() for cidr in service_cidr.spec.cidrs}
         service_cidrs = tuple(sorted(cidr for cidr in cidrs if (":" in cidr) == self._network.v6))
-        reserved = ReservedAddresses((*service_cidrs, self._network.cluster_cidr), self._other_node_ips)
+        self._sync_ingress_ports()
+        reserved = ReservedAddresses(
+            (*service_cidrs, self._network.cluster_cidr), self._other_node_ips, self._ingress_ports
+        )
         changed_at = self._tracker.changed_at
         self._tracker.changed_at = {}
         # On another thread, since a Service may have thousands of ports, each with all endpoints.
@@ -264,6 +274,21 @@ class Proxier:
         health_ports = (port for name in self._health_checked for port in self._rules.ports[name])
         await self.health.update(health_ports, self._network.v6)
         self._pending_since = started if self._dirty.is_set() else None
+
+    def _sync_ingress_ports(self) -> None:
+        """Reserves the ports of Ingresses and Gateways, in the same transaction that redirects them."""
+        services = self._tracker.ingress_services()
+        targets = (port.targetPort for service in services for port in service.spec.ports if port.protocol == "TCP")
+        self._rules.set_ingress_ports(port for port in targets if isinstance(port, int) and port in routes.ALL_PORTS)
+        ports = frozenset(
+            (port.protocol.lower(), port.port)
+            for service in services
+            if any(entry.ip in self._node_addresses for entry in service.status.loadBalancer.ingress)
+            for port in service.spec.ports
+        )
+        if ports != self._ingress_ports:
+            self._ingress_ports = ports
+            self._tracker.requeue_external_ips()
 
     def _apply_changes(
         self, changed: list[ServiceChange], service_cidrs: tuple[str, ...], reserved: ReservedAddresses

@@ -14,7 +14,12 @@ from kubeclient.views import TRIGGER_TIME, BriefMeta
 LABEL_OTHER_PROXY = "service.kubernetes.io/service-proxy-name"
 
 
+class ServicePort(views.ServicePort, frozen=True):
+    targetPort: int | str = 0
+
+
 class ServiceSpec(views.ServiceSpec, frozen=True):
+    ports: list[ServicePort] = []  # type: ignore[assignment]
     externalIPs: list[str] = []
     sessionAffinity: str = "None"
     sessionAffinityConfig: dict[str, dict[str, int] | None] | None = None

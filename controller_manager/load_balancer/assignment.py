@@ -2,7 +2,7 @@
 
 Without a pool these are the nodes' own addresses, as in k3s: the Service's ports then lead to the Service on each node.
 A port that something else uses there is never taken. With a pool each Service has an address of its own, unless it asks
-to share one, and one node announces it.
+to share one, and one node announces it. `externalIPs`, which any user may set, never block an assignment.
 """
 
 import hashlib
@@ -79,14 +79,15 @@ class PortOwners:
     conflicts.
     """
 
-    external_ips: dict[tuple[str, Port], str] = field(default_factory=dict)
     node_ports: dict[Port, str] = field(default_factory=dict)
     #: Ports that load balancers hold according to their status, or are assigned in this sync.
     assigned: dict[tuple[str, Port], str] = field(default_factory=dict)
+    #: For each port of Ingresses and Gateways: their Service, then the others that have the port on some node.
+    ingress_ports: dict[Port, list[str]] = field(default_factory=dict)
 
-    def other_owner(self, address: str, port: Port, key: str) -> str:
-        """Returns the key of another Service that uses the port as a nodePort or on an external IP, or ""."""
-        owner = self.external_ips.get((address, port)) or self.node_ports.get(port, "")
+    def other_owner(self, port: Port, key: str) -> str:
+        """Returns the key of another Service that uses the port as a nodePort, or ""."""
+        owner = self.node_ports.get(port, "")
         return "" if owner == key else owner
 
 
@@ -149,7 +150,10 @@ def _port_user(request: AddressRequest, host: CandidateNode, port: Port, port_ow
     """Returns what else uses a port of the host, or "". A load balancer that already has the address keeps it."""
     other = port_owners.assigned.get((host.address, port), "")
     if not other and host.address not in request.current_ips:
-        other = port_owners.other_owner(host.address, port, request.key)
+        other = port_owners.other_owner(port, request.key)
+    # A node that joins or returns is ready before its proxy's endpoint is, so a waiting Service would be first.
+    if not other and (holders := port_owners.ingress_ports.get(port)) and request.key not in holders:
+        other = holders[0]
     return (
         f"Service {other}"
         if other not in ("", request.key)
@@ -167,7 +171,7 @@ def assign_pool_ips(
     """Assigns each Service one pool address per IP family.
 
     `reserved` maps reserved addresses to their owners. `external_ips` maps `externalIPs` to the keys of their Services;
-    a load balancer that already has such an address keeps it.
+    other Services get such an address only if they request it or no other is free.
     """
     holders: dict[str, list[AddressRequest]] = {}
     for request in requests:
@@ -178,23 +182,23 @@ def assign_pool_ips(
     group_announcers: dict[tuple[str, ...], str] = {}
     assignments: dict[str, AddressAssignment] = {}
     # All Services share one iterator over the pool: an address that was skipped once is still in use.
-    remaining = {family: pool.addresses_in_family(family) for family in pool.sizes}
-    with_external_ips = {key for address, keys in external_ips.items() if address for key in keys}
+    remaining = {family: _in_allocation_order(pool, family, external_ips.keys()) for family in pool.sizes}
+    listed: dict[str, list[str]] = {}
+    for address, keys in external_ips.items():
+        for key in keys if address else ():
+            listed.setdefault(key, []).append(address)
     requested = {pool.find(address) for request in requests for address in request.requested_ips}
     nodes = {host.name: host.is_ready for host in hosts}
     ready = [name for name, is_ready in nodes.items() if is_ready]
     for request in requests:
-        owner_of = partial(
-            _conflicting_owner, request=request, holders=holders, reserved=reserved, external_ips=external_ips
-        )
+        owner_of = partial(_conflicting_owner, request=request, holders=holders, reserved=reserved)
         families = [family for family in request.families if family in pool.sizes]
-        # Exception: an address in `externalIPs` is free for the Service that lists it.
-        candidates = pool.addresses_in_family if request.key in with_external_ips else remaining.__getitem__
         shared = group_addresses.setdefault(request.sharing_group, set()) if request.sharing_group else set()
-        chosen = [
-            _choose_pool_ip(request, family, pool, owner_of, chain(_in_family(shared, family), candidates(family)))
-            for family in families
-        ]
+        own = listed.get(request.key, ())
+        candidates = {
+            family: chain(_in_family(shared, family), _in_family(own, family), remaining[family]) for family in families
+        }
+        chosen = [_choose_pool_ip(request, family, pool, owner_of, candidates[family]) for family in families]
         if _keeps_address_on_error(request, pool, requested):
             chosen = [
                 (address or _current_pool_ip(request, family, pool, owner_of), message)
@@ -223,7 +227,6 @@ def _conflicting_owner(
     request: AddressRequest,
     holders: Mapping[str, Sequence[AddressRequest]],
     reserved: Mapping[str, str],
-    external_ips: Mapping[str, Set[str]],
 ) -> str:
     """Returns the node or other Service that holds the address and does not share it, or ""."""
     if address in reserved:
@@ -231,8 +234,12 @@ def _conflicting_owner(
     for holder in holders.get(address, ()):
         if not request.can_share_with(holder):
             return f"Service {holder.key}"
-    others = external_ips.get(address, set()) - {request.key} if address not in request.current_ips else set()
-    return f"Service {min(others)}" if others else ""
+    return ""
+
+
+def _in_allocation_order(pool: LoadBalancerIPPool, family: str, last: Set[str]) -> Iterator[str]:
+    yield from (address for address in pool.addresses_in_family(family) if address not in last)
+    yield from _in_family(filter(None, last), family)
 
 
 def _in_family(addresses: Iterable[str], family: str) -> list[str]:
@@ -305,6 +312,6 @@ def port_annotation_changes(
         port
         for request in requests
         for port in request.ports
-        if (host.address, port) in port_owners.assigned or not port_owners.other_owner(host.address, port, request.key)
+        if (host.address, port) in port_owners.assigned or not port_owners.other_owner(port, request.key)
     }
     return {port: CHECK_REQUEST if port in desired else None for port in sorted(desired ^ host.port_annotations.keys())}

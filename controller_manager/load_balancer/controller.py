@@ -5,7 +5,6 @@ All Services are decided on together, since they compete for ports and addresses
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from ipaddress import ip_address
 
 import msgspec
 
@@ -17,7 +16,7 @@ from controller_manager.endpointslice.slices import service_keys
 from controller_manager.load_balancer import assignment
 from controller_manager.load_balancer.assignment import AddressAssignment, AddressRequest, CandidateNode, PortOwners
 from controller_manager.views import Condition, EndpointSlice, Node, Service, find_condition
-from kubeclient.contracts import host_ports
+from kubeclient.contracts import host_ports, routes
 from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, LoadBalancerIPPool
 from kubeclient.controller_runner import Controller
 from kubeclient.events import build_object_reference
@@ -49,7 +48,7 @@ class LoadBalancerController(Controller):
             lambda service: [SYNC_KEY] if _is_managed(service) and load_balancer_failure_message(service) else [],
         )
         self._services.add_index("former", lambda service: [SYNC_KEY] if _needs_cleanup(service) else [])
-        self._services.add_index("outside", _node_ports_and_external_ips)
+        self._services.add_index("node port", _node_ports)
         self._services.add_index("external", lambda service: [SYNC_KEY] if service.spec.externalIPs else [])
         self._slices.add_index("service", service_keys)
         self._pool = pool
@@ -58,7 +57,7 @@ class LoadBalancerController(Controller):
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def keys_for_service(service: Service) -> list[str]:
             # Services keep the ports they have, so changes of other Services only matter if one waits for a port.
-            may_block = _node_ports_and_external_ips(service) and self._services.by_index("waiting", SYNC_KEY)
+            may_block = _node_ports(service) and self._services.by_index("waiting", SYNC_KEY)
             return [SYNC_KEY] if _is_managed(service) or _needs_cleanup(service) or may_block else []
 
         def keys_for_node(node: Node) -> list[str]:
@@ -95,7 +94,7 @@ class LoadBalancerController(Controller):
         hosts = [host for node_hosts in hosts_by_node.values() for host in node_hosts]
         if self._pool is None:
             requests, results = assignment.apply_port_limit(requests)
-            port_owners = self._port_owners(ordered, requests, hosts)
+            port_owners = self._port_owners(ordered, requests)
             results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
         else:
             results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))
@@ -152,24 +151,21 @@ class LoadBalancerController(Controller):
                 external_ips.setdefault(pool.find(address), set()).add(service.metadata.key)
         return node_ips, external_ips
 
-    def _port_owners(
-        self, managed: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[CandidateNode]
-    ) -> PortOwners:
-        """Returns the ports that Services hold as load balancers, as nodePorts and on external IPs."""
+    def _port_owners(self, managed: list[Service], requests: Iterable[AddressRequest]) -> PortOwners:
+        """Returns the ports that Services hold as load balancers and as nodePorts."""
         port_owners = PortOwners()
         for service in reversed(managed):
             ingress = service.status.loadBalancer.ingress
             ports = [(port.protocol.lower(), port.port) for entry in ingress for port in entry.ports or ()]
             port_owners.assigned |= {(entry.ip, port): service.metadata.key for entry in ingress for port in ports}
         for port in {port for request in requests for port in request.ports}:
-            for service in self._services.by_index("outside", f"{port[0]}-{port[1]}"):
+            for service in self._services.by_index("node port", f"{port[0]}-{port[1]}"):
                 port_owners.node_ports[port] = service.metadata.key
-        for host in hosts:
-            for service in self._services.by_index("outside", host.address):
-                for service_port in service.spec.ports:
-                    port_owners.external_ips[host.address, (service_port.protocol.lower(), service_port.port)] = (
-                        service.metadata.key
-                    )
+        held = sorted({(port, key) for (_, port), key in port_owners.assigned.items()})
+        port_owners.ingress_ports = {port: [key] for port, key in held if key.startswith(f"{routes.NAMESPACE}/")}
+        for port, key in held:
+            if (holders := port_owners.ingress_ports.get(port)) and key != holders[0]:
+                holders.append(key)
         return port_owners
 
     def _plan_status_update(self, service: Service, result: AddressAssignment, now: float) -> Batches:
@@ -268,10 +264,8 @@ def _cleanup_status(service: Service) -> Action:
     return Patch(path, {"metadata": metadata, "status": {"conditions": to_json(others) or None}}, MERGE_PATCH)
 
 
-def _node_ports_and_external_ips(service: Service) -> list[str]:
-    """The node ports and external addresses of a Service."""
-    ports = [f"{port.protocol.lower()}-{port.nodePort}" for port in service.spec.ports if port.nodePort]
-    return [*ports, *(str(ip_address(ip)) for ip in service.spec.externalIPs)]
+def _node_ports(service: Service) -> list[str]:
+    return [f"{port.protocol.lower()}-{port.nodePort}" for port in service.spec.ports if port.nodePort]
 
 
 def _ingress_ips(service: Service) -> frozenset[str]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from string import Template
 
-from kube_proxy.entry import ADMIN_SOCKET
+from kube_proxy.entry import ADMIN_SOCKET, PORTS_IN_USE_FILE
 from kube_proxy.http.routing_tables import (
     EXACT_PATH_SUFFIX,
     PATH_MAP_FILE,
@@ -92,7 +92,8 @@ class HaproxySetup:
     trusted_proxies: tuple[str, ...] = ()
 
     def public_bind(self, port: int) -> str:
-        return f":{port},:::{port} v6only" if self.v6 else f":{port}"
+        """Returns the `bind` argument of a port. `rules/listener_guard.py` recognizes the socket by `transparent`."""
+        return f":{port},:::{port} v6only transparent" if self.v6 else f":{port} transparent"
 
     def internal_bind(self, name: str) -> str:
         """Returns the `bind` argument of a Unix socket over which HAProxy connects to itself."""
@@ -148,6 +149,8 @@ def build_config(
         LUA_FILE: Path(__file__).with_name(LUA_FILE).read_text(),
         ERROR_503_FILE: _RESPONSE_503,
     }
+    if setup.ports_in_use:
+        contents[PORTS_IN_USE_FILE] = " ".join(map(str, sorted(setup.ports_in_use)))
     frontends = [
         _render_frontends(port, routing, contents, setup) for port in sorted(routing.ports.keys() - setup.ports_in_use)
     ]

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from component_base import subprocesses
 from component_base.durability import write_file, write_private
+from component_base.listening.listener import listen
 from component_base.processes import start_ticks, wait_for_pid
 from kube_proxy.entry import ADMIN_SOCKET, HTTP_PROXY_PID, http_proxy_pid
 from kube_proxy.http.haproxy import CHROOT_DIR, CONFIG_FILE
@@ -191,6 +192,16 @@ class HaproxyProcess:
                 os.kill(pid, signal.SIGTERM)
             await self.wait_for_exit()
         self._pid_file.unlink(missing_ok=True)
+
+
+def can_bind(port: int, v6: bool) -> bool:
+    """Returns whether a TCP port is free on all addresses of IPv4, and with `v6` also of IPv6."""
+    try:
+        for address in ("0.0.0.0", "::") if v6 else ("0.0.0.0",):
+            listen(address, port).close()
+    except OSError:
+        return False
+    return True
 
 
 def worker_identity() -> tuple[str, str]:

@@ -22,7 +22,14 @@ from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.tasks import spawn, wait_at_most
 from kube_proxy.http import haproxy
 from kube_proxy.http.haproxy import CONFIG_FILE, DEFAULT_CERT_FILE, HaproxyConfig, HaproxySetup
-from kube_proxy.http.process import HaproxyError, HaproxyProcess, InvalidConfigError, PortsInUseError, worker_identity
+from kube_proxy.http.process import (
+    HaproxyError,
+    HaproxyProcess,
+    InvalidConfigError,
+    PortsInUseError,
+    can_bind,
+    worker_identity,
+)
 from kube_proxy.http.tls import BackendTlsProxy
 from kube_proxy.rules.service_map import endpoints_by_port, usable_endpoints
 from kube_proxy.views import EndpointSlice, index_slice_by_service
@@ -42,6 +49,8 @@ log = logging.getLogger(__name__)
 #: Changes within this time are applied together.
 DEBOUNCE_SECONDS = 0.02
 RETRY_SECONDS = 10.0
+#: How often ports that other processes hold are checked.
+PORT_POLL_SECONDS = 2.0
 #: After an upgrade, the permission to read the settings may come later than the routes.
 SETTINGS_WAIT_SECONDS = 5.0
 
@@ -143,7 +152,7 @@ class HttpProxy:
         monitor: asyncio.Task[None] | None = None
         self._dirty.set()
         while True:
-            await self._dirty.wait()
+            await self._wait_for_change()
             self._dirty.clear()
             try:
                 await self.sync()
@@ -158,6 +167,17 @@ class HttpProxy:
             if self._is_needed and (monitor is None or monitor.done()):
                 monitor = spawn(self._restart_on_exit(), "monitor haproxy")
             await self._clock.sleep(DEBOUNCE_SECONDS)
+
+    async def _wait_for_change(self) -> None:
+        """Waits for new routes or endpoints, or until a skipped port is free. A failed reload would pause all ports."""
+        while self._applied is not None and (ports := self._applied.setup.ports_in_use):
+            await wait_at_most(PORT_POLL_SECONDS, self._dirty, self._clock)
+            if any(can_bind(port, self._setup.v6) for port in ports):
+                self._has_new_routes = True
+                self._dirty.set()
+            if self._dirty.is_set():
+                return
+        await self._dirty.wait()
 
     async def _restart_on_exit(self) -> None:
         await self._process.wait_for_exit()
@@ -209,7 +229,7 @@ class HttpProxy:
     async def _apply_documents(
         self, documents: Sequence[RoutesDocument], ports_in_use: frozenset[int] = frozenset()
     ) -> None:
-        """Applies route documents. Listeners on `ports_in_use` are skipped until the next route change."""
+        """Applies route documents. Listeners on `ports_in_use` are skipped until their port is free."""
         desired = haproxy.build_config(
             documents,
             self._direct_endpoints,
@@ -233,7 +253,7 @@ class HttpProxy:
         except PortsInUseError as error:
             if error.ports <= ports_in_use:
                 raise
-            log.error("skipping some listeners until the next route change: %s", error)
+            log.error("skipping some listeners until their ports are free: %s", error)
             await self._apply_documents(documents, ports_in_use | error.ports)
 
     async def _find_rejected(self, documents: Sequence[RoutesDocument]) -> set[RoutesDocument]:

@@ -6,6 +6,7 @@ A packet for a Service passes these chains (KEP-3866 describes the same design):
     prerouting -100  services: cluster and load-balancer addresses by one map, node ports by another -> dnat
     prerouting -99  external addresses -> dnat
     input -110  what comes from other interfaces to 127.0.0.0/8 is dropped
+    input -109, output -110  only HAProxy and the DNS server may serve their ports; see `listener_guard.py`
     input, forward, output -110  connections to Services without endpoints are rejected or dropped by two maps
     forward -110, output -90  a Service's address with a port that nobody serves: refused; one without Service: dropped
     postrouting 100  masquerade what was marked, what a pod sends to itself, and what pods send out of the cluster
@@ -37,6 +38,8 @@ NO_ENDPOINT_NODE_PORTS = "no-endpoint-nodeports"
 FIREWALL_IPS = "firewall-ips"
 CLUSTER_IPS = "cluster-ips"
 NODE_IPS = "node-ips"
+#: The TCP ports of the nodes to which traffic for Ingresses and Gateways is redirected.
+INGRESS_PORTS = "ingress-ports"
 #: Addresses of local endpoints, each twice: a pod that reaches itself through a Service.
 HAIRPIN = "hairpin"
 PROTOCOLS = ("tcp", "udp", "sctp")
@@ -60,6 +63,8 @@ class NetworkConfig:
     service_cidrs: tuple[str, ...] = ()  # of this IP family
     v6: bool = False
     proxy_services: bool = True
+    has_socket_match: bool = False  # the kernel has nft_socket
+    port_owners: tuple[tuple[int, int], ...] = ()  # a host port, and the UID other than root that may serve it
 
     @property
     def table(self) -> str:
@@ -88,6 +93,7 @@ def set_declarations(network: NetworkConfig) -> dict[str, str]:
         FIREWALL_IPS: f"map {FIREWALL_IPS} {{ {by_address} }}",
         CLUSTER_IPS: f"set {CLUSTER_IPS} {{ type {network.address_type} ; }}",
         NODE_IPS: f"set {NODE_IPS} {{ type {network.address_type} ; }}",
+        INGRESS_PORTS: f"set {INGRESS_PORTS} {{ type inet_service ; }}",
         HAIRPIN: f"set {HAIRPIN} {{ type {network.address_type} . {network.address_type} ; }}",
         **{
             name: f"map {name} {{ typeof {key} . numgen random mod 65536 : {ip} daddr . {protocol} dport ; }}"

@@ -67,7 +67,7 @@ class ServicePort:
     health_check_node_port: int = 0
     endpoints: tuple[Endpoint, ...] = ()
     created: str = ""  # the Service's creationTimestamp
-    #: Other addresses of this node, if its node IP is a load balancer IP. Any explicit use of them takes precedence.
+    #: Other addresses of this node, if its node IP is a load balancer IP.
     secondary_ips: tuple[str, ...] = ()
 
     @property

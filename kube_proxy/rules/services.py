@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address
 
-from kube_proxy.rules import base, ruleset
+from kube_proxy.rules import base, listener_guard, ruleset
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.desired_table import DesiredTable
 from kube_proxy.rules.ruleset import Ruleset
@@ -15,7 +15,7 @@ from kube_proxy.rules.service_map import ServicePort
 #: The keys of these maps contain the cluster IP, so no other Service can claim them.
 _EXCLUSIVE_MAPS = frozenset(base.CLUSTER_IP_MAP_PREFIX + protocol for protocol in base.PROTOCOLS)
 
-#: The precedence of a claim: load balancer IPs, externalIPs, secondary IPs; then the older Service, then by name.
+#: The precedence of a claim: load balancer IPs, secondary IPs, externalIPs; then the older Service, then by name.
 ExternalIPClaim = tuple[int, str, str]
 
 
@@ -25,7 +25,7 @@ class ServiceRules:
         self.desired = DesiredTable()
         for name, declaration in base.set_declarations(network).items():
             self.desired.put_set(name, declaration)
-        for name, rules in base.base_chains(network).items():
+        for name, rules in (base.base_chains(network) | listener_guard.guard_chains(network)).items():
             self.desired.put_chain(name, rules)
         #: By `namespace/name` of the Service.
         self.ports: dict[str, tuple[ServicePort, ...]] = {}
@@ -53,10 +53,18 @@ class ServiceRules:
             with suppress(ValueError):
                 if (":" in address) == self.network.v6 and "%" not in address:
                     desired.add(str(ip_address(address)))
-        for address in self.desired.rules.elements[base.NODE_IPS].keys() - desired:
-            self.desired.drop_element(base.NODE_IPS, address)
-        for address in sorted(desired):
-            self.desired.put_element(base.NODE_IPS, address)
+        self._replace_elements(base.NODE_IPS, desired)
+
+    def set_ingress_ports(self, ports: Iterable[int]) -> None:
+        """Sets the host ports on which only HAProxy may receive the cluster's connections."""
+        self._replace_elements(base.INGRESS_PORTS, set(map(str, ports)))
+
+    def _replace_elements(self, set_name: str, elements: set[str]) -> None:
+        current = set(self.desired.rules.elements[set_name])
+        for element in current - elements:
+            self.desired.drop_element(set_name, element)
+        for element in sorted(elements - current):
+            self.desired.put_element(set_name, element)
 
     def set_service_cidrs(self, service_cidrs: tuple[str, ...]) -> None:
         """Sets the Service CIDRs, in which traffic to unallocated IPs is dropped."""
@@ -91,7 +99,7 @@ class ServiceRules:
         affected: set[str] = set()
         for ports, change in ((before, set[ExternalIPClaim].discard), (after, set[ExternalIPClaim].add)):
             for port in ports:
-                for precedence, addresses in enumerate((port.load_balancer_ips, port.external_ips, port.secondary_ips)):
+                for precedence, addresses in enumerate((port.load_balancer_ips, port.secondary_ips, port.external_ips)):
                     for address in addresses:
                         key = (address, port.protocol, port.port)
                         claimants = self._external_ip_claims.setdefault(key, set())

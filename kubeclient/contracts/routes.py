@@ -29,6 +29,7 @@ SECRET_TYPE = "skiff.dev/routes"
 HTTP_PORT, HTTPS_PORT = 10280, 10281
 #: Those for other ports of Gateways, and for all ports of a Gateway that has an address of its own.
 OTHER_PORTS = range(10282, 10800)
+ALL_PORTS = range(HTTP_PORT, OTHER_PORTS.stop)
 #: An annotation of EndpointSlices for UDP: the weight of each endpoint, up to `MAX_WEIGHT`.
 WEIGHT_ANNOTATION = "skiff.dev/shares"
 MAX_WEIGHT = 1000

@@ -21,9 +21,9 @@ from component_base.clock import SystemClock
 from component_base.durability import write_private
 from component_base.processes import read_text_or_empty
 from component_base.subprocesses import supervised_python_command
-from skiff.cluster.config.component_processes import ComponentProcess, Probe
+from skiff.cluster.config.component_processes import ComponentProcess, Probe, component_uid
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.sandbox import access, installation, ownership
+from skiff.cluster.sandbox import installation, ownership
 from skiff.cluster.sandbox.manager import AUDIT_SOCKET, SandboxManager
 from skiff.cluster.supervisor import status
 from tests.e2e.cluster import need
@@ -87,7 +87,7 @@ async def test_a_component_has_no_privileges_and_only_its_own_current_keys(layou
         write_private(file, b"1")
     async with running(layout, "scheduler", f"--tls-sni-cert-key={keys[0]},{keys[1]}:host") as pid:
         process_attributes = attributes(pid)
-        assert process_attributes["Uid"] == process_attributes["Gid"] == [str(access.component_uid("scheduler"))] * 4
+        assert process_attributes["Uid"] == process_attributes["Gid"] == [str(component_uid("scheduler"))] * 4
         assert (process_attributes["NoNewPrivs"], process_attributes["Groups"]) == (["1"], [])
         assert {int(process_attributes[name][0], 16) for name in ("CapPrm", "CapBnd", "CapAmb")} == {0}
         assert "Max core file size 0 0" in " ".join(read_text_or_empty(Path(f"/proc/{pid}/limits")).split())

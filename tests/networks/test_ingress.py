@@ -1,12 +1,16 @@
-"""Automatic HTTPS with several control-plane nodes, an ExternalName backend, and a node's second address."""
+"""Ingress on several nodes: automatic HTTPS, an ExternalName backend, a second address, and contested ports."""
 
 import os
 import shutil
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.phases.teardown import stop_http_proxy
 from tests.e2e.cluster import TIMEOUT, eventually, need
 from tests.networks.topology import Topology
 from tests.pebble import Pebble
@@ -73,3 +77,55 @@ def test_home_server(net: Topology, tmp_path: Path) -> None:
     assert "automatic HTTPS is off" in second.skiff("up", "--no-kubeconfig", "--acme-email=").stdout
     assert "automatic HTTPS" not in first.skiff("up", "--no-kubeconfig").stdout
     assert "automatic HTTPS uses" in first.skiff("up", "--no-kubeconfig", ca.flags[0]).stdout
+
+
+def test_neither_a_local_user_nor_external_ips_receive_ingress_traffic(net: Topology, tmp_path: Path) -> None:
+    client = net.host("nas", lan="192.168.1.1/24", vpn="100.64.0.1/24")
+    first = net.host("cp1", "192.168.1.1", lan="192.168.1.10/24", vpn="100.64.0.10/24")
+    worker = net.host("w1", "192.168.1.1", lan="192.168.1.11/24")
+    (tmp_path / "index.html").write_text("files")
+    net.callback(net.enter_context(client.popen("busybox", "httpd", "-f", "-p", "5000", "-h", tmp_path)).kill)
+
+    def get(address: str = "192.168.1.10") -> str:
+        return client.run("curl", "-s", "-m2", "--noproxy", "*", f"http://{address}", check=False).stdout
+
+    @contextmanager
+    def occupied() -> Iterator[None]:
+        """Runs a local user's server on HAProxy's port. It responds with 404, to its own clients only."""
+        user = "setpriv", "--reuid=4711", "--regid=4711", "--clear-groups"
+        with first.popen(*user, "busybox", "httpd", "-f", "-p", "10280", "-h", "/usr") as server:
+            try:
+                eventually(lambda: "404" in get("192.168.1.10:10280"), "the local user's server")
+                yield
+            finally:
+                server.kill()
+
+    def is_reported() -> bool:
+        assert get() == ""
+        result = first.skiff("status", check=False)
+        return result.returncode != 0 and "cannot bind port 10280" in result.stdout + result.stderr
+
+    net.up(first)
+    net.kubectl("create", "service", "clusterip", "tenant", "--tcp=80")
+    net.kubectl("patch", "service", "tenant", "-p", '{"spec": {"externalIPs": ["192.168.1.11", "100.64.0.10"]}}')
+    with occupied():
+        net.kubectl("create", "service", "externalname", "nas", "--external-name=192.168.1.1")
+        net.kubectl("create", "ingress", "nas", "--rule=/*=nas:5000")
+        eventually(lambda: "192.168.1.10" in net.kubectl("get", "ingress").stdout, "the redirection")
+        eventually(is_reported, "a failing status")
+        assert get() == ""
+    eventually(lambda: get() == "files", "the recovery")
+
+    os.kill(kube_proxy := first.pids()["kube_proxy"], signal.SIGSTOP)
+    assert get() == "files"
+    stop_http_proxy(Layout.of(first.directory))
+    with occupied():
+        assert get() == ""
+        os.kill(kube_proxy, signal.SIGKILL)
+        eventually(is_reported, "a failing status after both have restarted")
+    net.join(worker)
+    eventually(lambda: {get(), get("192.168.1.11"), get("100.64.0.10")} == {"files"}, "Ingress on all addresses")
+    first.skiff("status")
+    first.skiff("down")
+    with occupied():
+        assert get() == ""

@@ -4,6 +4,7 @@ Flags match upstream's where they exist, as in kubeadm's static pod manifests. A
 ready; readiness checks match upstream's probes.
 """
 
+import pwd
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,6 +24,8 @@ SIGNERS = {"kubelet-serving": "kubelet-ca", "kubelet-client": "ca", "kube-apiser
 DYNAMIC_ADMISSION = "MutatingAdmissionWebhook", "ValidatingAdmissionWebhook", "ValidatingAdmissionPolicy"
 #: The components that need no root. The order determines their UIDs.
 UNPRIVILEGED = ("etcd", "apiserver", "controller_manager", "scheduler", "cluster_dns")
+#: Above the range of useradd, below systemd's dynamic users, and within the 65,536 IDs that containers usually have.
+FIRST_UID, LAST_UID, UID_STEP = 60901, 61180, 10
 #: Upstream's oom_score_adj for node daemons, and for node-critical pods such as kubeadm's control plane
 #: (pkg/kubelet/qos/policy.go).
 DAEMON_OOM_SCORE_ADJ, CRITICAL_OOM_SCORE_ADJ = -999, -997
@@ -59,6 +62,19 @@ class ComponentProcess:
 
 #: List flags that are ordered or cannot be extended: the user's value replaces the default.
 NON_ADDITIVE_FLAGS = {"authorization-mode", "cluster-dns", "etcd-servers", "kubelet-preferred-address-types"}
+
+
+def component_uid(component: str) -> int:
+    """Returns the component's UID, which is also its GID. Raises OSError if none is free.
+
+    No account is created. UIDs of existing accounts are skipped, since their owners could read the component's keys.
+    """
+    for uid in range(FIRST_UID + UNPRIVILEGED.index(component), LAST_UID, UID_STEP):
+        try:
+            pwd.getpwuid(uid)
+        except KeyError:
+            return uid
+    raise OSError(f"no UID from {FIRST_UID} to {LAST_UID} is free for {component}")
 
 
 def processes(settings: ClusterSettings, layout: Layout) -> list[ComponentProcess]:
@@ -337,6 +353,7 @@ def kube_proxy(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
     if settings.role == "worker":
         serving = layout.kubelet / "pki" / "kubelet"
     secure = (f"--secure-metrics-address={join_host_port(settings.node_ip, port)}", *_tls_flags(serving))
+    dns_owner = f"--host-port-owners={settings.ports.dns}={component_uid('cluster_dns')}"
     flags = [
         f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
         f"--hostname-override={settings.node_name}",
@@ -348,7 +365,7 @@ def kube_proxy(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         f"--metrics-bind-address=127.0.0.1:{port}",
         *(secure if settings.metrics == "pods" else ()),
         f"--healthz-bind-address={join_host_port(health_address, settings.proxy_health_port)}",
-        *([f"--http-proxy-dir={layout.http_proxy}"] if settings.pods else []),
+        *([f"--http-proxy-dir={layout.http_proxy}", dns_owner] if settings.pods else []),
         f"--node-ip={settings.node_ip}",
         f"--wireguard-device={layout.wireguard_device}",
         f"--wireguard-key-file={layout.wireguard_key}",

@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 
 from component_base.clock import Clock
-from component_base.processes import child_pids
-from kube_proxy.entry import HTTP_PROXY_PID, http_proxy_pid
+from component_base.port_owners import find_listening_process
+from component_base.processes import child_pids, read_text_or_empty
+from kube_proxy.entry import HTTP_PROXY_PID, PORTS_IN_USE_FILE, http_proxy_pid
 from skiff.cluster.config import settings
 from skiff.cluster.config.component_processes import UNPRIVILEGED, Probe, processes
 from skiff.cluster.config.settings import ClusterSettings, Layout
@@ -50,6 +51,14 @@ async def check_supervisor(node: ClusterSettings, layout: Layout, clock: Clock) 
         yield result
 
 
+def _port_conflict(ports: list[str], node: ClusterSettings) -> Finding:
+    holder = find_listening_process("tcp", int(ports[0]), (node.node_ip, node.second_ip, "127.0.0.1", "::1"))
+    # The holder chooses its own name.
+    detail = f"cannot bind port {', '.join(ports)}; {repr(holder) if holder else 'another process'} uses {ports[0]}"
+    hint = "stop that process; until then, this node does not serve the Ingresses or Gateways on these ports"
+    return Finding("haproxy", False, detail, hint)
+
+
 async def check_haproxy(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Result]:
     """Checks HAProxy, which runs only while there are Ingresses or routes."""
 
@@ -57,6 +66,8 @@ async def check_haproxy(node: ClusterSettings, layout: Layout, clock: Clock) -> 
         hint = "Ingresses and Gateways on this node depend on it; see `skiff logs kube_proxy`"
         if pid := http_proxy_pid(layout.http_proxy):
             responds = await liveness.haproxy_responds(pid, layout)
+            if responds and (ports := read_text_or_empty(layout.http_proxy / PORTS_IN_USE_FILE).split()):
+                return [await asyncio.to_thread(_port_conflict, ports, node)]
             return [Finding("haproxy", responds, "responds" if responds else _no_response(pid, *child_pids(pid)), hint)]
         return [Finding("haproxy", False, "has exited", hint)] if (layout.http_proxy / HTTP_PROXY_PID).exists() else []
 

@@ -1,7 +1,6 @@
-"""Derives from a component's command line which user it runs as and which paths it needs."""
+"""Derives from a component's command line which paths it needs."""
 
 import os
-import pwd
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -10,10 +9,7 @@ from pathlib import Path
 import yaml
 
 from kubeclient.kubeconfig import APISERVERS_FILE
-from skiff.cluster.config.component_processes import UNPRIVILEGED
 
-#: Above the range of useradd, below systemd's dynamic users, and within the 65,536 IDs that containers usually have.
-FIRST_UID, LAST_UID, UID_STEP = 60901, 61180, 10
 #: What the C library, OpenSSL and Python read in /etc. These are copied, since hosts replace them at any time.
 HOST_FILES = (
     *("resolv.conf", "hosts", "host.conf", "gai.conf", "nsswitch.conf", "services", "protocols"),
@@ -46,19 +42,6 @@ class ComponentInputPaths:
     directories: set[Path]
     #: Unix sockets of KMS plugins.
     sockets: set[Path]
-
-
-def component_uid(component: str) -> int:
-    """Returns the component's UID, which is also its GID. Raises OSError if none is free.
-
-    No account is created. UIDs of existing accounts are skipped, since their owners could read the component's keys.
-    """
-    for uid in range(FIRST_UID + UNPRIVILEGED.index(component), LAST_UID, UID_STEP):
-        try:
-            pwd.getpwuid(uid)
-        except KeyError:
-            return uid
-    raise OSError(f"no UID from {FIRST_UID} to {LAST_UID} is free for {component}")
 
 
 def parse_flag_pairs(argv: Sequence[str]) -> list[tuple[str, str]]:

@@ -17,7 +17,7 @@ from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.linux import watch_directories
 from component_base.tasks import spawn, wait_at_most
-from skiff.cluster.config.component_processes import ComponentProcess
+from skiff.cluster.config.component_processes import ComponentProcess, component_uid
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.sandbox import LAUNCHER, SANDBOX_VARIABLE, access, brokers, ownership
 from skiff.cluster.sandbox.launcher import SandboxSpec
@@ -130,7 +130,7 @@ class SandboxManager:
                 for directory in access.writable_directories(process.argv):
                     ownership.reject_planted_links(directory)
                 return process.argv, {}, 0
-            uid = access.component_uid(process.name)
+            uid = component_uid(process.name)
             sandbox = self._sandboxes[process.name] = Sandbox(process, self._layout, uid, self._clock)
             sandbox.clear()
             await sandbox.refresh()

@@ -38,8 +38,8 @@ class LoadBalancerHarness(ControllerHarness):
         meta = {"name": name, "labels": labels, "annotations": known}
         self.put(NODES, {"metadata": meta, "spec": {}, "status": status})
 
-    def service(self, name: str, port: int = 80, **spec: Any) -> None:
-        meta = {"name": name, "namespace": "x"}
+    def service(self, name: str, port: int = 80, namespace: str = "x", **spec: Any) -> None:
+        meta = {"name": name, "namespace": namespace}
         ports = [{"port": port, "protocol": "TCP"}]
         self.put(SERVICES, {"metadata": meta, "spec": {"type": "LoadBalancer", "ports": ports, **spec}})
 
@@ -153,19 +153,19 @@ def test_type_change_clears_error_status() -> None:
     assert world.addresses("old") == ["192.0.2.1"]
 
 
-def test_node_ports_and_external_addresses_of_others_are_theirs() -> None:
+def test_node_ports_block_a_load_balancer_but_external_ips_do_not() -> None:
     world = LoadBalancerHarness(nodes="a")
     world.service("open", type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
     world.service("outside", port=81, type="ClusterIP", externalIPs=["192.0.2.1"])
     world.service("web", port=30080)
     world.service("more", port=81)
-    assert (world.addresses("web"), world.addresses("more")) == ([], [])
-    assert {text.rpartition(" ")[2] for _, text in world.events} == {"x/open", "x/outside"}
+    assert (world.addresses("web"), world.addresses("more")) == ([], ["192.0.2.1"])
+    assert {text.rpartition(" ")[2] for reason, text in world.events if "Failed" in reason} == {"x/open"}
     world = LoadBalancerHarness(nodes="")
     world.node("six", "2001:db8::1")
     world.service("outside", type="ClusterIP", externalIPs=["2001:DB8::1"])
     world.service("web", ipFamilies=["IPv6"])
-    assert world.addresses("web") == []
+    assert world.addresses("web") == ["2001:db8::1"]
 
 
 def test_a_service_with_too_many_ports_keeps_no_other_waiting() -> None:
@@ -330,8 +330,7 @@ def test_addresses_in_use_are_not_given_out() -> None:
     assert world.addresses("web") == ["192.0.2.4"]
     world.service("later", type="ClusterIP", externalIPs=["192.0.2.4"])
     world.service("asks", loadBalancerIP="192.0.2.3")
-    assert world.addresses("asks") == []
-    assert world.events[-1][1].endswith("spec.loadBalancerIP: 192.0.2.3 belongs to Service x/outside")
+    assert world.addresses("asks") == ["192.0.2.3"], "externalIPs reserve nothing"
     assert world.addresses("web") == ["192.0.2.4"], "who has it keeps it"
     world = LoadBalancerHarness("2001:db8::/126")
     world.service("outside", type="ClusterIP", externalIPs=["2001:DB8:0::1"])
@@ -460,3 +459,31 @@ def test_an_unusable_annotation_keeps_the_working_address(address: str) -> None:
     request_address(world, "first", "192.0.2.101")
     request_address(world, "second", "192.0.2.100")
     assert (world.addresses("first"), world.addresses("second")) == (["192.0.2.101"], ["192.0.2.100"])
+
+
+def test_external_ips_cannot_exhaust_the_pool() -> None:
+    world = LoadBalancerHarness("198.51.100.7")
+    world.service("tenant", type="ClusterIP", externalIPs=["198.51.100.7"])
+    world.service("web")
+    assert world.addresses("web") == ["198.51.100.7"]
+
+
+@pytest.mark.parametrize("spec", [{"type": "ClusterIP", "externalIPs": ["192.0.2.2", "192.0.2.3"]}, {}])
+def test_ingress_gets_its_port_on_nodes_that_join_or_return(spec: dict[str, Any]) -> None:
+    world = LoadBalancerHarness()
+
+    def ingress_addresses(ready_proxies: str) -> list[str]:
+        metadata = {"name": "s", "namespace": "skiff-ingress", "labels": {"kubernetes.io/service-name": "ingress"}}
+        endpoints = [{"addresses": ["192.0.2.9"], "nodeName": node} for node in ready_proxies]
+        world.put(SLICES, {"metadata": metadata, "addressType": "IPv4", "endpoints": endpoints})
+        return world.addresses("ingress")
+
+    world.service("ingress", namespace="skiff-ingress", externalTrafficPolicy="Local")
+    assert len(ingress_addresses("ab")) == 2
+    world.service("tenant", **spec)
+    world.node("b", "192.0.2.2", ready="False")
+    assert ingress_addresses("a") == ["192.0.2.1"]
+    world.node("b", "192.0.2.2")
+    world.node("c", "192.0.2.3")
+    assert world.addresses("tenant") == []
+    assert ingress_addresses("abc") == ["192.0.2.1", "192.0.2.2", "192.0.2.3"]

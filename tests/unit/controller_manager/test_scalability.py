@@ -171,9 +171,9 @@ def test_an_address_that_others_have_passed_over_is_free_for_the_service_that_na
 
 
 def test_a_load_balancer_that_waits_is_only_woken_by_services_that_can_be_in_its_way() -> None:
-    world = LoadBalancerHarness("10.0.0.1")
-    world.service("holder", type="ClusterIP", externalIPs=["10.0.0.1"])
-    world.service("waits")
+    world = LoadBalancerHarness()
+    world.service("holder", type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
+    world.service("waits", port=30080)
     assert not world.addresses("waits")
     world.service("plain", type="ClusterIP")
     assert not world.keys

@@ -7,13 +7,17 @@ import errno
 import os
 import shutil
 import signal
+import socket
 from unittest.mock import Mock
 
 import pytest
 
+from component_base.clock import SystemClock
 from component_base.processes import start_ticks
 from kube_proxy.entry import HTTP_PROXY_PID
 from kube_proxy.http.process import HaproxyProcess
+from skiff.cluster.health.components import check_haproxy
+from skiff.cluster.host.preflight import Finding
 from skiff.cluster.phases import teardown
 from tests.unit.kube_proxy.outside import WEB, Outside
 from tests.waiting import until
@@ -64,3 +68,26 @@ async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_i
     finally:
         child.terminate()
         await following.stop()
+
+
+async def test_an_occupied_port_is_reported_and_bound_once_it_is_free(
+    outside: Outside, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("skiff.cluster.health.components.settle", lambda attempt, clock: attempt())
+
+    async def problems() -> str:
+        results = check_haproxy(Mock(), Mock(http_proxy=outside.directory), SystemClock())
+        return "".join([result.detail async for result in results if isinstance(result, Finding) and not result.ok])
+
+    outside.serve("web", "web")
+    outside.publish(WEB)
+    with socket.create_server(("127.0.0.1", outside.http)):
+        await outside.proxy.sync()
+        assert f"(pid {os.getpid()})' uses {outside.http}" in await problems()
+    loop = asyncio.create_task(outside.proxy._sync_loop())
+    try:
+        assert await outside.who("a.test") == "web"
+        await until(lambda: not (outside.directory / "ports-in-use").exists())
+        assert not await problems()
+    finally:
+        loop.cancel()

@@ -383,6 +383,6 @@ def test_load_balancers_use_the_free_private_addresses_of_their_node(
         rules.put("x/other", [younger])
         return set(rules.effective_ports["x/web"][0].load_balancer_ips) - {NODE}
 
-    assert served() == {"100.64.0.1"}
+    assert served() == {"100.64.0.1", "100.64.0.3"}, "externalIPs have the lowest precedence"
     assert served("11.0.0.0/8") == {"11.0.0.1"}
     assert served("primary") == set()

@@ -254,3 +254,22 @@ async def test_only_the_place_of_a_node_is_work(world: World, spec: dict[str, An
     world.put(NODES, {"metadata": {"name": "n2"}, "spec": spec})
     world.clock.advance(3600)
     assert world.service.is_healthy is not is_work  # no change waits
+
+
+async def test_ingress_ports_are_reserved_on_a_node_that_does_not_serve_them(world: World) -> None:
+    world.put(
+        NODES, {"metadata": {"name": "n2"}, "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}
+    )
+    ports = [{"port": 81, "protocol": "TCP", "targetPort": 10282}]
+    spec = {"clusterIP": "10.96.0.5", "externalIPs": ["127.0.0.2", "198.51.100.7"], "ports": ports}
+    world.put(SERVICES, {"metadata": {"name": "tenant", "namespace": "x"}, "spec": spec})
+    gateway = {
+        "metadata": {"name": "gateway", "namespace": "skiff-ingress"},
+        "spec": {"type": "LoadBalancer", "clusterIP": "10.96.0.6", "ports": ports},
+    }
+    for address, is_reserved in (("192.0.2.240", False), ("192.0.2.2", True)):  # of a pool, and of a node
+        world.put(SERVICES, {**gateway, "status": {"loadBalancer": {"ingress": [{"ip": address}]}}})
+        await world.service.sync()
+        (port,) = world.service._rules.effective_ports["x/tenant"]
+        assert port.external_ips == ("127.0.0.2", "198.51.100.7")[is_reserved:]
+    assert "ingress-ports { 10282 }" in world.kernel.texts[0]

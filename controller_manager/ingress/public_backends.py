@@ -21,7 +21,7 @@ def find_public_backend(
         for original in sorted({rule.nginx.host for rule in rules if rule.nginx} - {host}):  # of a `server-alias`
             rules += [rule for rule in all_rules.get(original, ()) if rule.nginx]
         has_regex = any(rule.nginx.is_regex for rule in rules if rule.nginx)
-        # As expressions, exact paths have no precedence over longer ones.
+        # An exact path that could only match as an expression ranks by its length.
         rules.sort(key=lambda rule: (rule.kind != "exact" or rule.path != path, -len(rule.path)))
         # Rules with header matches belong to canaries.
         for rule in (r for r in rules if not r.headers):

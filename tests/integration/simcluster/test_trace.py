@@ -174,3 +174,19 @@ def test_http_routes(cluster: Cluster) -> None:
         external http://foreign.test/ route RefNotPermitted
     """
     expect(cluster, table)
+
+
+def test_a_protected_nginx_path_is_found_through_the_alias_of_another_ingress(cluster: Cluster) -> None:
+    backend = {"service": {"name": "web", "port": {"number": 80}}}
+    for name, path, annotations in (
+        ("open", "/", {"use-regex": "true", "server-alias": "alias.example.com"}),
+        ("admin", "/admin/.*", {"allowlist-source-range": "10.0.0.0/8"}),
+    ):
+        paths = [{"path": path, "pathType": "ImplementationSpecific", "backend": backend}]
+        rules = [{"host": "example.com", "http": {"paths": paths}}]
+        ingress = manifest("Ingress", name, ingressClassName="nginx", rules=rules)
+        ingress["metadata"]["annotations"] = {f"nginx.ingress.kubernetes.io/{k}": v for k, v in annotations.items()}
+        cluster.apply(ingress)
+    cluster.wait_until_idle()
+    for path, name in (("/Admin/users", "admin"), ("/other", "open")):
+        assert f"Ingress {name} routes" in str(cluster.trace("client", f"http://alias.example.com{path}").hops)

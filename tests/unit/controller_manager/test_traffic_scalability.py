@@ -35,7 +35,7 @@ def new_balancers_and_nodes(count: int, **spec: object) -> Work:
     world = LoadBalancerHarness("10.0.0.0/16")
     for number, address in enumerate(ips(count)):
         world.node(f"n{number}", address)
-        world.service(f"s{number}", 80, **spec)
+        world.service(f"s{number}", 80, "x", **spec)
     return lambda: world.controller.reconcile("", NOW)
 
 

@@ -6,11 +6,18 @@ from contextlib import suppress
 from pathlib import Path
 
 from etcd_raft.backup import snapshot_file
-from etcd_raft.backup.snapshot_file import is_snapshot, write_snapshot
+from etcd_raft.backup.snapshot_file import edit_snapshot, is_snapshot, write_snapshot
 from etcd_raft.wal import records
 from skiff_pb.etcd import rpc_pb2
 
-__all__ = ["is_snapshot", "reports_unusable_data", "snapshot_items", "stored_member_id", "write_snapshot"]
+__all__ = [
+    "edit_snapshot",
+    "is_snapshot",
+    "reports_unusable_data",
+    "snapshot_items",
+    "stored_member_id",
+    "write_snapshot",
+]
 
 #: The first frame of a WAL segment, which has the member's identity, is smaller than this.
 _FIRST_FRAME_BYTES = 4096

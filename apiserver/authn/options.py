@@ -1,5 +1,6 @@
 """The flags of authentication, and the chain they configure."""
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from apiserver.authn.chain import (
     TokenAuthenticator,
     UnionTokenAuthenticator,
 )
+from apiserver.authn.inherited import InheritedX509Authenticator
 from apiserver.authn.opaque_tokens import VERSIONS, BootstrapTokenAuthenticator, TokenFileAuthenticator, TokenWebhook
 from apiserver.authn.service_account import ServiceAccountTokens
 from apiserver.interfaces import Authenticator, InternalObjectClient
@@ -19,6 +21,7 @@ from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.flags import FlagSet, FlagValues
+from component_base.processes import read_text_or_empty
 from serving.client_certificates import ClientCaPool, RequestHeaderConfig
 
 if TYPE_CHECKING:
@@ -29,6 +32,8 @@ def add_flags(flags: FlagSet) -> None:
     anonymous_help = "treat requests without credentials as system:anonymous; disabled in AlwaysAllow mode"
     flags.boolean("anonymous-auth", True, anonymous_help)
     flags.string("client-ca-file", "", "CA bundle that verifies client certificates; the common name is the user")
+    flags.string("inherited-client-ca-file", "", "client CAs from before a restore, if any: for users, not components")
+    flags.string("inherited-service-account-key-file", "", "token keys from before a restore, if any: not for pods")
     flags.string("requestheader-client-ca-file", "", "CA bundle that verifies front-proxy client certificates")
     flags.strings("requestheader-allowed-names", (), "allowed front-proxy common names; empty allows any")
     flags.strings("requestheader-username-headers", ("X-Remote-User",), "headers that hold the user's name")
@@ -83,6 +88,8 @@ def build(
         authenticators.append(RequestHeaderAuthenticator(pool, request_header_config(values)))
     if values["client-ca-file"]:
         authenticators.append(X509Authenticator(ClientCaPool(values["client-ca-file"], clock)))
+    if path := _unless_empty(values["inherited-client-ca-file"]):
+        authenticators.append(InheritedX509Authenticator(ClientCaPool(path, clock)))
     tokens = UnionTokenAuthenticator(build_token_authenticators(values, objects, clock, oidc))
     authenticators.append(BearerTokenAuthenticator(tokens))
     authenticators += [
@@ -107,9 +114,11 @@ def build_token_authenticators(
         )
     if values["service-account-key-file"]:
         public_keys = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
+        inherited_file = _unless_empty(values["inherited-service-account-key-file"])
+        inherited = jwt.load_public_keys(inherited_file) if inherited_file else []
         accepted = values["service-account-issuer"], audiences(values)
         authenticators.append(
-            ServiceAccountTokens(public_keys, *accepted, objects, clock, values["service-account-lookup"])
+            ServiceAccountTokens(public_keys, *accepted, objects, clock, values["service-account-lookup"], inherited)
         )
     if values["enable-bootstrap-token-auth"]:
         authenticators.append(
@@ -141,4 +150,10 @@ def request_header_config(values: FlagValues) -> RequestHeaderConfig:
 
 def client_ca_files(values: FlagValues) -> tuple[str, ...]:
     """Returns the paths of the CA bundles that TLS accepts for client certificates."""
-    return tuple(filter(None, (values["client-ca-file"], values["requestheader-client-ca-file"])))
+    inherited = _unless_empty(values["inherited-client-ca-file"])
+    return tuple(filter(None, (values["client-ca-file"], values["requestheader-client-ca-file"], inherited)))
+
+
+def _unless_empty(path: str) -> str:
+    """Returns the path of an optional file; "" if it is missing or empty."""
+    return path if path and read_text_or_empty(Path(path)) else ""

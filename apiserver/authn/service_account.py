@@ -67,13 +67,20 @@ class ServiceAccountTokens:
     objects: InternalObjectClient
     clock: Clock
     lookup: bool
+    #: The keys of the cluster of which this one is a restored copy. Its pods may still run, and must stay with it.
+    inherited_keys: Sequence[jwt.VerificationKey] = ()
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
         parsed = jwt.parse(token)
         if parsed is None or parsed.claims.get("iss") not in (*self.issuers, LEGACY_ISSUER):
             return None
         if not jwt.is_signed_by_any(parsed, self.public_keys):
-            raise InvalidTokenError("invalid signature")
+            if not jwt.is_signed_by_any(parsed, self.inherited_keys):
+                raise InvalidTokenError("invalid signature")
+            if isinstance(bound := parsed.claims.get("kubernetes.io"), dict) and bound.keys() & {"pod", "node"}:
+                raise InvalidTokenError(
+                    "the token belongs to a pod or node of the cluster that this one was restored from"
+                )
         claims = parsed.claims
         token_audiences = claim_strings(claims.get("aud")) or tuple(self.audiences)
         requested = tuple(audiences) or tuple(self.audiences)

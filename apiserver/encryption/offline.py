@@ -10,7 +10,7 @@ from apimachinery import Obj
 from apiserver.encryption.ciphers import TransformError
 from apiserver.encryption.key_manager import EncryptionManager, add_flags
 from apiserver.encryption.providers import PLAIN
-from apiserver.encryption.store import UNDECODABLE, decrypt_to_json, resource_for_etcd_key
+from apiserver.encryption.store import UNDECODABLE, decrypt_fetching_dek, decrypt_to_json, resource_for_etcd_key
 from component_base.clock import SystemClock
 from component_base.flags import FlagSet
 
@@ -37,6 +37,21 @@ class OfflineCodec:
     async def __aexit__(self, *_: object) -> None:
         await self._encryption.close()
 
+    async def connect(self) -> None:
+        """Obtains the current keys of KMS plugins, which encrypting needs. A failure is raised at their first use."""
+        await self._encryption.check()
+
+    async def reencrypt(self, key: bytes, value: bytes) -> bytes | None:
+        """Returns the value encrypted with the current key, or None if it already is. Raises ValueError."""
+        providers = self._encryption.rules.for_resource(*resource_for_etcd_key(key.decode()))
+        if providers is None:
+            return None
+        try:
+            plaintext, is_stale = await decrypt_fetching_dek(self._encryption, providers, key, value)
+            return providers.seal(plaintext, key) if is_stale else None
+        except TransformError as error:
+            raise ValueError(str(error)) from error
+
     async def decode(self, key: bytes, value: bytes) -> Obj:
         """Returns the object in its storage version. Raises DecryptionError or another ValueError."""
         try:
@@ -46,10 +61,13 @@ class OfflineCodec:
             raise error_type(str(error)) from error
 
     def encode(self, key: bytes, obj: Obj) -> bytes:
-        """Returns the value that the apiserver would store for an object without a resourceVersion."""
+        """Returns what the apiserver would store for an object without a resourceVersion. Raises ValueError."""
         value = orjson.dumps({name: obj[name] for name in ("kind", "apiVersion", "metadata")} | obj)
         providers = self._encryption.rules.for_resource(*resource_for_etcd_key(key.decode())) or PLAIN
-        return providers.seal(value, key)
+        try:
+            return providers.seal(value, key)
+        except TransformError as error:
+            raise ValueError(str(error)) from error
 
 
 async def decode_stored(items: Iterable[tuple[bytes, bytes]], encryption_config: Path | None) -> dict[str, Obj]:

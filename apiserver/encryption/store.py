@@ -151,7 +151,7 @@ class EncryptedStore(EtcdClient):
             return PLAIN.open(kv.value, kv.key)
         status = "Unknown"
         try:
-            result = await _decrypt_fetching_dek(self._encryption, providers, kv.key, kv.value)
+            result = await decrypt_fetching_dek(self._encryption, providers, kv.key, kv.value)
             status = "OK"
             return result
         finally:
@@ -161,13 +161,14 @@ class EncryptedStore(EtcdClient):
 async def decrypt_to_json(key: bytes, value: bytes, encryption: ActiveEncryption) -> bytes:
     """Returns a value from a snapshot of the datastore as JSON. Raises TransformError."""
     providers = encryption.rules.for_resource(*resource_for_etcd_key(key.decode())) or PLAIN
-    plaintext, _ = await _decrypt_fetching_dek(encryption, providers, key, value)
+    plaintext, _ = await decrypt_fetching_dek(encryption, providers, key, value)
     return _to_json(key, plaintext)
 
 
-async def _decrypt_fetching_dek(
+async def decrypt_fetching_dek(
     encryption: ActiveEncryption, providers: EncryptionProviderChain, key: bytes, value: bytes
 ) -> tuple[bytes, bool]:
+    """Returns the plaintext, and whether it should be rewritten with the current key. Raises TransformError."""
     try:
         return providers.open(value, key)
     except DekNotCachedError as missing:

@@ -15,9 +15,11 @@ from controller_manager.endpointslice.controller import COLLECTION
 from controller_manager.endpointslice.slices import service_keys
 from controller_manager.load_balancer import assignment
 from controller_manager.load_balancer.assignment import AddressAssignment, AddressRequest, CandidateNode, PortOwners
-from controller_manager.views import Condition, EndpointSlice, Node, Service, find_condition
+from controller_manager.views import Condition, ConfigMap, EndpointSlice, Node, Service, find_condition
 from kubeclient.contracts import host_ports, routes
+from kubeclient.contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
 from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, LoadBalancerIPPool
+from kubeclient.contracts.pod_network import SETTINGS
 from kubeclient.controller_runner import Controller
 from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory
@@ -42,6 +44,7 @@ class LoadBalancerController(Controller):
         self._services = informers.informer_for("/api/v1/services", Service)
         self._nodes = informers.informer_for("/api/v1/nodes", Node)
         self._slices = informers.informer_for(COLLECTION, EndpointSlice)
+        self._settings = informers.informer_for("/api/v1/namespaces/kube-system/configmaps", ConfigMap, SETTINGS)
         self._services.add_index("load balancer", lambda service: [SYNC_KEY] if _is_managed(service) else [])
         self._services.add_index(
             "waiting",
@@ -76,6 +79,7 @@ class LoadBalancerController(Controller):
         self._nodes.add_key_handler(
             enqueue, keys_for_node, lambda node: (_to_host(node), _is_eligible_node(node), node.status.addresses)
         )
+        self._settings.add_key_handler(enqueue, lambda _: [SYNC_KEY])
         self._slices.add_key_handler(on_slice, service_keys)
 
     def reconcile(self, key: str, now: float) -> Plan:
@@ -98,6 +102,12 @@ class LoadBalancerController(Controller):
             results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
         else:
             results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))
+            if (settings := self._settings.get(f"kube-system/{SETTINGS}")) and SUSPENDED_KEY in settings.data:
+                # The cluster that this one was restored from may still announce the same addresses.
+                results = {
+                    name: replace(result, announcing_node="", waits_for=RESUME_COMMAND)
+                    for name, result in results.items()
+                }
             requests, port_owners = [], PortOwners()  # pool addresses have no port conflicts
         # Services belong to many users: a rejected write for one Service or node must not stop the others.
         independent: list[Batches] = []

@@ -12,10 +12,12 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 
 from component_base import flags
-from etcd_raft.backup.bolt import BoltDatabaseError, BoltReader, has_magic
-from etcd_raft.backup.etcd_buckets import database_from_values, load_store_from_database
+from etcd_raft.backup.bolt import BoltDatabaseError, BoltReader, BoltWriter, has_magic
+from etcd_raft.backup.etcd_buckets import EtcdDatabaseExport, database_from_values, load_store_from_database
 from etcd_raft.store.machine import StoreMachine
+from etcd_raft.store.mvcc import transaction
 from etcd_raft.store.mvcc.hashing import hash_steps
+from skiff_pb.etcd import rpc_pb2
 
 _DIGEST_BYTES = hashlib.sha256().digest_size
 #: Databases consist of whole pages, so the remaining bytes are the checksum. etcd's tools use the same rule.
@@ -64,7 +66,31 @@ def is_snapshot(path: Path) -> bool:
 
 def write_snapshot(path: Path, values: Mapping[bytes, bytes]) -> None:
     """Writes a new snapshot file with these keys and values, for `etcd_raft restore`. Raises OSError."""
-    writer = database_from_values(values)
+    _write_database(path, database_from_values(values))
+
+
+def edit_snapshot(path: Path, changes: Mapping[bytes, bytes | None]) -> None:
+    """Sets keys in a scratch copy of a snapshot, and deletes those whose value is None. Keys keep their leases.
+
+    Raises SnapshotFileError or OSError.
+    """
+    if not changes:
+        return
+    store = read_snapshot_file(path, 0)
+    for key, value in changes.items():
+        if value is None:
+            transaction.delete_range(store.keyspace, store.leases, rpc_pb2.DeleteRangeRequest(key=key))
+        else:
+            request = rpc_pb2.PutRequest(key=key, value=value, ignore_lease=key in store.keyspace.live)
+            transaction.put(store.keyspace, store.leases, request)
+    export = EtcdDatabaseExport(store)
+    for _ in export.prepare():
+        pass
+    path.unlink()
+    _write_database(path, export)
+
+
+def _write_database(path: Path, writer: BoltWriter) -> None:
     digest = hashlib.sha256()
     with path.open("xb") as file:
         for chunk in writer.chunks():

@@ -1,7 +1,7 @@
 """`skiff join`: make this host a worker, or an additional control-plane node, of a cluster that runs elsewhere."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -75,13 +75,14 @@ def join(
     """Make this host a worker, or an additional control-plane node with --control-plane.
 
     Once it has joined, the command (or `skiff up`) starts it again without a token. On a control-plane node whose
-    datastore is lost, damaged or outdated, it replaces the etcd member and keeps the volumes.
+    datastore is lost, damaged or outdated, it replaces the etcd member and keeps the volumes. On a worker, --server
+    alone follows the control plane to a new address, or to the host on which it was restored.
     """
     clock = SystemClock()
     progress = ProgressPrinter(clock)
     layout = Layout.of(state_dir)
     try:
-        options = _parse_options(flags, layout)
+        options = _parse_options(flags, layout, config.keys if config else ())
         preflight.require_root("joining a cluster needs root, for containers and network")
         existing = settings.load(layout.settings)
         preflight.require_tools(existing.pods if existing else options.pods)
@@ -111,7 +112,7 @@ def join(
         click.echo(f"\nThis host is control-plane node {node.node_name}; its apiserver is {node.server}.")
 
 
-def _parse_options(flags: Mapping[str, Any], layout: Layout) -> JoinOptions:
+def _parse_options(flags: Mapping[str, Any], layout: Layout, file_keys: Collection[str]) -> JoinOptions:
     """Validates the flags before the cluster knows of this host. Raises SettingsError."""
     control_plane = flags["control_plane"]
     token = read_token(flags["token"], flags["token_file"])
@@ -137,6 +138,7 @@ def _parse_options(flags: Mapping[str, Any], layout: Layout) -> JoinOptions:
     profiles.check(provisional)
     if provisional.extra_config:
         up.check_extra_flags(provisional.extra_config, component_processes.processes(provisional, layout))
+    on_command_line = {key for key in ("server", "token", "token-file") if flags[key.replace("-", "_")]} - {*file_keys}
     return JoinOptions(
         server=flags["server"],
         token=token,
@@ -146,6 +148,7 @@ def _parse_options(flags: Mapping[str, Any], layout: Layout) -> JoinOptions:
         certificate_key=key,
         pods=flags["pods"] is not False,
         ca_data=flags["ca_data"],
+        adopt=on_command_line == {"server"},
         behind_nat=flags["behind_nat"],
         overrides=overrides,
     )

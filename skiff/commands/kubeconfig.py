@@ -10,10 +10,11 @@ from click.core import ParameterSource
 from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.pki import CA_DAYS
+from component_base.processes import read_text_or_empty
 from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN
 from kubeclient.rest import RestClient
 from skiff.cluster.config import user_kubeconfig
-from skiff.cluster.config.settings import SettingsError
+from skiff.cluster.config.settings import INHERITED_CAS, SettingsError
 from skiff.cluster.pki import certificates, revocation, user_credentials
 from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
@@ -79,7 +80,7 @@ def kubeconfig_list(state_dir: Path) -> None:
     """List the kubeconfigs that were issued with --user."""
     layout, _ = require_control_plane(state_dir)
     revoked = call_api(layout, lambda client: revocation.synchronize(client, layout))
-    ca_bundle = (layout.pki / "ca.crt").read_bytes()
+    ca_bundle = (layout.pki / "ca.crt").read_bytes() + read_text_or_empty(layout.pki / INHERITED_CAS).encode()
     now = SystemClock().now()
     rows = [("ID", "USER", "ROLE", "NAMESPACE", "EXPIRES", "STATUS")]
     for entry in call_api(layout, user_credentials.records):

@@ -14,10 +14,12 @@ from skiff.cluster.backup.restic import RepositoryAccess
 from skiff.cluster.backup.schedules import backup_lock
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
 from skiff.cluster.host import preflight
+from skiff.cluster.membership import cluster_identity
 from skiff.cluster.phases import restore as phases
 from skiff.cluster.supervisor import launch
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from skiff.commands.token import call_api, require_control_plane
 
 
 @dataclass(frozen=True)
@@ -79,6 +81,11 @@ def confirm_or_exit(question: str, flags: str) -> bool:
     type=click.Path(path_type=Path, file_okay=False, resolve_path=True),
     help="Directory for `standard` volumes on a new host. Default: as in the backup.",
 )
+@click.option(
+    "--resume",
+    is_flag=True,
+    help="After a restore on a new host, once the original is gone: announce the load balancer addresses.",
+)
 @click.option("--yes", "-y", is_flag=True, help="Replace the datastore without a prompt. Does not cover volumes.")
 def restore(
     state_dir: Path,
@@ -87,6 +94,7 @@ def restore(
     namespace: str | None,
     overwrite: bool | None,
     yes: bool,
+    resume: bool,
     **flags: Any,
 ) -> None:
     """Restore from FILE or a repository, in place or on a new host; then run `skiff up`.
@@ -94,9 +102,16 @@ def restore(
     FILE is from `skiff backup`, or from `etcdctl snapshot save` on this cluster.
     The current datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
     command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
+    On a new host, the cluster leaves the original's nodes alone until `skiff join --server` on each adopts it.
     """
     layout = Layout.of(state_dir)
     report = ProgressPrinter(SystemClock()).report
+    if resume:
+        if repository or namespace is not None or any(flags.values()):
+            fail("--resume takes no backup; run it after the restore and `skiff up`", 2)
+        require_control_plane(state_dir)
+        report("resumed" if call_api(layout, cluster_identity.resume) else "nothing is suspended")
+        return
     if namespace == "":  # an unset shell variable must not restore the whole cluster
         fail("--namespace: the name is empty", 2)
     if flags["accept_namespace_labels"] and not namespace:

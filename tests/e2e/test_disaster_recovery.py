@@ -192,7 +192,7 @@ def deploy(control_plane: Host, node: Host) -> None:
 
 def join(control_plane: Host, node: Host, *token_flags: str) -> None:
     output = control_plane.skiff("token", "create", *token_flags).stdout
-    skiff(node, *output[output.index("join --") :].splitlines()[0].split(), own_cgroup(node))
+    skiff(node, *output[output.index("join --") :].splitlines()[0].split(), "--no-kubeconfig", own_cgroup(node))
 
 
 def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[Host]) -> None:
@@ -231,6 +231,48 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     skiff(worker, "restore", *as_worker, "--overwrite-volumes")
     skiff(worker, "up")
     assert shell(first, "cat /data/file", worker.name) == "saved"
+
+
+def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts: list[Host]) -> None:
+    first, second, new, worker = hosts
+    backup, pool = str(first.directory.parent / "backup.tar"), "10.89.95.200"
+    skiff(first, "up", "--no-kubeconfig", own_cgroup(first), f"--load-balancer-pool={pool}")
+    join(first, second, "--control-plane")
+    join(first, worker)
+    for host in (second, worker):
+        deploy(first, host)
+    kubectl(first, "create", "service", "loadbalancer", "web", "--tcp=80")
+    skiff(first, "kubeconfig", "--user=guest", "--role=view")
+    skiff(first, "backup", backup)
+    skiff(second, "kubeconfig", "revoke", "--user=guest")
+    read_token = "cat /var/run/secrets/kubernetes.io/serviceaccount/token"
+    old_token = shell(first, read_token, worker.name)
+
+    assert "until they are adopted: b, d" in skiff(new, "restore", backup)
+    skiff(new, "up", "--no-kubeconfig", own_cgroup(new))
+    assert "`skiff restore --resume`" in skiff(new, "status", code=1)
+    assert "Active" in skiff(new, "kubeconfig", "list")
+    assert pool not in new.run("ip", "address")
+    command = new.skiff("token", "create", "--control-plane").stdout.split()[1:]
+    assert "another host is node a" in skiff(first, *command, code=1)
+
+    first.lose_power()
+    skiff(worker, "join", f"--server=https://{new.address}:6443")
+    join(new, second, "--control-plane")
+    assert [shell(new, "cat /data/file", host.name) for host in (second, worker)] == ["saved", "saved"]
+    eventually(lambda: shell(new, read_token, worker.name) != old_token, "the pod has a token of the copy")
+    assert "Revoked" in skiff(new, "kubeconfig", "list"), "the second node knew of it"
+    skiff(new, "restore", "--resume")
+    eventually(lambda: any(pool in host.run("ip", "address") for host in (new, second, worker)), "an announcement")
+    skiff(new, "certs", "rotate-ca", "--yes", "--grace-period=1s")
+
+    skiff(second, "down")
+    skiff(new, "restore", backup, "--yes")
+    skiff(new, "up", "--no-kubeconfig")
+    assert shell(new, "cat /data/file", worker.name) == "saved", "an adopted worker stays through a second restore"
+    eventually(
+        lambda: kubectl(new, "get", "pod/app-0", "-n", worker.name, "-ojsonpath={.status.podIP}"), "its pod's IP"
+    )
 
 
 def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list[Host]) -> None:

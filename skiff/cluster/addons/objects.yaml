@@ -262,6 +262,7 @@ nodes:
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: 'kubeadm:bootstrap-signer-clusterinfo'}
   subjects:
   - {kind: User, name: 'system:anonymous', apiGroup: rbac.authorization.k8s.io}
+  - {kind: Group, name: 'system:nodes', apiGroup: rbac.authorization.k8s.io}  # for their adoption by a restored copy
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: Role
   metadata: {name: 'skiff:node-settings', namespace: kube-system}

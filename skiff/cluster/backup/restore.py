@@ -5,7 +5,7 @@ rather than the directories, since each may be a mount point. `file_move_journal
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -19,8 +19,9 @@ from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.durability import make_directories, write_private
 from component_base.pki import CertificateAuthority, spki_hash
+from kubeclient.contracts.revocations import RevocationList
 from kubeclient.kubeconfig import APISERVERS_FILE
-from skiff.cluster.backup import archive, datastore, file_move_journal, volume_data
+from skiff.cluster.backup import archive, datastore, file_move_journal, snapshot_rewrite, volume_data
 from skiff.cluster.backup.archive import (
     CUSTOM_ENCRYPTION_CONFIG,
     KEYS,
@@ -36,9 +37,18 @@ from skiff.cluster.host import storage_checks
 from skiff.cluster.host.node_ip import for_restore
 from skiff.cluster.host.probe import accepts_connections
 from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import ca_rotation, certificates, encryption, file_transaction, revocation
+from skiff.cluster.pki import ca_rotation, certificates, encryption, file_transaction, incarnation, revocation
 
 _DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
+_REVOKE_AGAIN = (
+    "warning: this host does not know what was revoked after the backup. After the start, repeat every later "
+    "`skiff kubeconfig revoke` (see `skiff kubeconfig list`), `skiff node remove`, `skiff certs rotate-ca` and "
+    "`skiff certs rotate-encryption-key`, and delete revoked ServiceAccounts, token Secrets and role bindings again"
+)
+_EXTERNAL_DATASTORE = (
+    "warning: the external datastore is unchanged, so this host controls the cluster in it, with all its nodes. "
+    "If you have restored that datastore, check `skiff token list` for revoked join tokens"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +77,10 @@ class RestorePlan:
     keeps_keys: bool
     #: Where the replaced files go.
     replaced_directory: Path
+    #: Whether the cluster gets new CAs, since its original may still be running elsewhere.
+    is_new_incarnation: bool = False
+    #: What the user must know about changes to the backup's contents.
+    messages: Sequence[str] = ()
 
 
 @contextmanager
@@ -130,8 +144,42 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
     is_same_cluster = _is_same_cluster(backup, layout)
     # Another control-plane node may have written the backup, while volumes are bound to this node's name.
     config = current if current is not None and is_same_cluster else backup.config
-    config = for_restore(config, node_ip)
-    config = msgspec.structs.replace(
+    config = _restored_settings(for_restore(config, node_ip), current, backup)
+    keeps_keys = is_same_cluster and not restore_keys and _has_intact_keys(layout)
+    revoked = revocation.read_local(layout) if is_same_cluster else RevocationList()
+    config = _stage_encryption(backup, config, layout, is_same_cluster and not restore_keys)
+    staged = Layout.of(backup.directory)
+    staged.pending_token.unlink(missing_ok=True)
+    incarnation_id = incarnation.read_id(layout)
+    is_in_place = keeps_keys or (is_same_cluster and incarnation.read_id(staged) == incarnation_id)
+    # With an external datastore, the new host is one more control-plane node of the same cluster.
+    is_new_incarnation = not is_in_place and not config.etcd_servers
+    if is_new_incarnation:
+        incarnation_id = incarnation.create(config, staged, SystemClock())
+    messages = [] if is_same_cluster else [_REVOKE_AGAIN]
+    if is_new_incarnation and not is_same_cluster and config.node_external_ip:
+        messages.append(
+            f"if {config.node_external_ip} leads to this host now, pass it to `skiff up --node-external-ip`"
+        )
+        config = msgspec.structs.replace(config, node_external_ip="")
+    if config.etcd_servers:
+        messages.append(_EXTERNAL_DATASTORE)
+    else:
+        keys = Path(config.extra_config.get(encryption.FLAG) or staged.pki / ENCRYPTION)
+        tokens = asyncio.run(snapshot_rewrite.read_join_tokens(current, layout)) if current and keeps_keys else {}
+        target = snapshot_rewrite.RestoreTarget(
+            config, incarnation_id, keys if keys.exists() else None, revoked, tokens
+        )
+        messages += asyncio.run(snapshot_rewrite.rewrite(backup.directory / STORE, target, SystemClock().now()))
+        datastore.build_data_directory(config, backup.directory / STORE, backup.directory / "etcd")
+    replaced_directory = layout.before_restore / f"{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%dT%H%M%S.%fZ}"
+    return RestorePlan(backup, config, is_same_cluster, keeps_keys, replaced_directory, is_new_incarnation, messages)
+
+
+def _restored_settings(
+    config: ClusterSettings, current: ClusterSettings | None, backup: UnpackedBackup
+) -> ClusterSettings:
+    return msgspec.structs.replace(
         config,
         server=config.url(config.ports.apiserver),
         store_peers={},
@@ -148,14 +196,6 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
         # What this node has changed since its backup is published again.
         published_ingress=(backup.config if backup.config.node_name == config.node_name else config).published_ingress,
     )
-    keeps_keys = is_same_cluster and not restore_keys and _has_intact_keys(layout)
-    if is_same_cluster and not keeps_keys:
-        revocation.read_local(layout)  # `plan_file_moves` needs it, and must not fail after the node has stopped
-    config = _stage_encryption(backup, config, layout, keeps_keys)
-    if not config.etcd_servers:
-        datastore.build_data_directory(config, backup.directory / STORE, backup.directory / "etcd")
-    replaced_directory = layout.before_restore / f"{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%dT%H%M%S.%fZ}"
-    return RestorePlan(backup, config, is_same_cluster, keeps_keys, replaced_directory)
 
 
 def plan_file_moves(plan: RestorePlan, layout: Layout) -> list[Move]:

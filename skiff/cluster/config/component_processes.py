@@ -15,7 +15,14 @@ from component_base.subprocesses import supervised_python_command
 from kubeclient.contracts import addons
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config import profiles, standard_paths
-from skiff.cluster.config.settings import ENCRYPTION, EXTERNAL_ETCD_FILES, ClusterSettings, Layout
+from skiff.cluster.config.settings import (
+    ENCRYPTION,
+    EXTERNAL_ETCD_FILES,
+    INHERITED_CAS,
+    INHERITED_TOKEN_KEYS,
+    ClusterSettings,
+    Layout,
+)
 from skiff.cluster.config.standard_paths import CNI_BIN, CNI_CONF
 
 #: The CA for each signer. Serving certificates never get the one that all clients trust.
@@ -170,6 +177,8 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         "--encryption-provider-config-automatic-reload=true",
         *_tls_flags(pki / "apiserver"),
         f"--client-ca-file={pki / 'ca.crt'}",
+        f"--inherited-client-ca-file={pki / INHERITED_CAS}",
+        f"--inherited-service-account-key-file={pki / INHERITED_TOKEN_KEYS}",
         f"--service-cluster-ip-range={settings.service_cidr}",
         f"--service-account-issuer=https://kubernetes.default.svc.{settings.cluster_domain}",
         f"--service-account-key-file={pki / 'sa.pub'}",

@@ -24,6 +24,10 @@ class NodeState(msgspec.Struct, frozen=True, kw_only=True):
     stage: Stage = "new"
     #: The UID of namespace kube-system, which survives a restore and a CA rotation. Empty until the first start.
     cluster_id: str = ""
+    #: On a control-plane node: see `pki/incarnation.py`.
+    incarnation: str = ""
+    #: The IDs of the preset tokens that this node has seen activated, which a restored datastore may have forgotten.
+    preset_tokens: tuple[str, ...] = ()
     #: In hexadecimal; a restore changes it. Empty unless an etcd member has run here.
     etcd_cluster_id: str = ""
     #: Identifies this node's etcd member while there is no WAL: before its first start, and after the data are lost.

@@ -35,6 +35,7 @@ PROTECTIONS = (
     Protection("encryption at rest", f"pki/{ENCRYPTION}"),
     Protection("WireGuard", "network-backend", "wireguard"),
     Protection("the hardened profile", "cluster.json", r'"profile":\s*"hardened"'),
+    Protection("separation of a restored copy from its original", "pki/incarnation.txt", "."),
 )
 
 

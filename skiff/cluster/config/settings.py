@@ -34,6 +34,8 @@ EXTERNAL_ETCD_FILES = ("outside-etcd/ca.crt", "outside-etcd/client.crt", "outsid
 
 #: Below `pki`: the EncryptionConfiguration for encryption at rest.
 ENCRYPTION = "encryption.yaml"
+#: Below `pki`: the cluster CAs and public ServiceAccount keys of earlier incarnations; see `pki/incarnation.py`.
+INHERITED_CAS, INHERITED_TOKEN_KEYS = "inherited-ca.pem", "inherited-sa.pem"
 
 
 class Layout:

@@ -9,6 +9,7 @@ from functools import partial
 
 from apimachinery import Obj
 from component_base.clock import Clock
+from kubeclient.contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
@@ -66,6 +67,22 @@ async def _inspect(config: KubeConfig, node: ClusterSettings, expected: str) -> 
         detail = f"{config.server} serves cluster {actual}, but this node belongs to {expected}"
         return Finding("split cluster", False, detail, SPLIT_HINT)
     return Finding("API", True, f"{config.server} is ready")
+
+
+async def check_suspension(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Finding]:
+    """Warns if a restored copy does not announce its load balancer addresses yet."""
+    if not node.load_balancer_pool:
+        return
+    try:
+        config = KubeConfig.load(layout.own_kubeconfig(node.role))
+        async with asyncio.timeout(REQUEST_SECONDS), RestClient(config, "skiff") as client:
+            data = (await client.get(cluster_identity.CONFIG_MAP)).get("data") or {}
+    except failures(KubeConfigError) as error:
+        yield not_checked("restored copy", describe_error(error))
+        return
+    if SUSPENDED_KEY in data:
+        hint = f"once the original cluster is gone, run {RESUME_COMMAND} on a control-plane node"
+        yield Finding("restored copy", False, "load balancer addresses are not announced", hint, False)
 
 
 async def check_leaders(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Result]:

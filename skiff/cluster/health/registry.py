@@ -53,6 +53,7 @@ CHECKS = [
     Check("nodes", api.check_nodes),
     Check("version skew", version_skew.check_versions),
     Check("revocations", version_skew.check_revocations),
+    Check("restored copy", api.check_suspension),
     Check("configuration", lambda node, _layout, _clock: check_config_file(node), offline=True),
     Check("manifests", check_manifests),
     Check("CNI and standard paths", lambda node, layout, _clock: interoperability.inspect(node, layout)),

@@ -9,6 +9,7 @@ import httpx
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.rpc import RpcError
+from kubeclient.contracts.incarnation import ID_KEY, SUSPENDED_KEY
 from kubeclient.etcd3 import Member
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
@@ -18,6 +19,7 @@ from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import storage_checks
 from skiff.cluster.membership import etcd_members
+from skiff.cluster.pki import config_maps, incarnation
 
 CONFIG_MAP = f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}"
 KEY = "clusterID"
@@ -50,12 +52,23 @@ async def record(node: ClusterSettings, layout: Layout) -> None:
                     f"mount the right disk, or run `skiff restore`. To keep this datastore, "
                     f"run {storage_checks.ACCEPT_HINT}"
                 )
-            await patch_if_changed(client, CONFIG_MAP, {"data": {KEY: cluster_id}})
+            # A node that joined with an earlier version has not received the ID with its keys.
+            incarnation_id = incarnation.read_id(layout) or (await config_maps.read(client, CLUSTER_SETTINGS)).get(
+                ID_KEY
+            )
+            await patch_if_changed(client, CONFIG_MAP, {"data": {KEY: cluster_id, ID_KEY: incarnation_id}})
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"cannot read the cluster's identity: {error}; run `skiff up` again") from error
-    node_state.update(layout, cluster_id=cluster_id)
+    node_state.update(layout, cluster_id=cluster_id, incarnation=incarnation_id or "")
     if not node.etcd_servers and (etcd_id := await _etcd_cluster_id(layout, etcd_members.client_url(node))):
         node_state.update(layout, etcd_cluster_id=etcd_id, etcd_member_id=f"{etcd_members.own_id(layout):x}")
+
+
+async def resume(client: RestClient) -> bool:
+    """Lets a restored copy take the place of its original. Returns whether it was suspended."""
+    was_suspended = SUSPENDED_KEY in await config_maps.read(client, CLUSTER_SETTINGS)
+    await patch_if_changed(client, CONFIG_MAP, {"data": {SUSPENDED_KEY: None}})
+    return was_suspended
 
 
 async def _record_on_worker(layout: Layout) -> None:

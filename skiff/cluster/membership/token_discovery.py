@@ -36,6 +36,7 @@ from skiff.cluster.addons.bootstrap_manifests import CLUSTER_INFO, CLUSTER_SETTI
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError, validate
 from skiff.cluster.pki.certificates import AGENT_FILES
+from skiff.cluster.pki.worker_certificates import rejoin_hint
 
 DEFAULT_PORT = 6443
 #: controller_manager adds the signature a moment after a token was created.
@@ -280,7 +281,8 @@ async def switch_server(node: ClusterSettings, layout: Layout, server: str, cloc
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(
             f"--server: this host belongs to {node.server}, and {server} is not that cluster "
-            f"({error}); run {DELETE_HINT} to leave it"
+            f"({error}). If it was restored from a backup of it, {rejoin_hint(node.node_name)}, which keeps the "
+            f"volumes. Otherwise run {DELETE_HINT} to leave it"
         ) from error
     for name in WORKER_KUBECONFIGS:
         set_server(layout.kubeconfigs / name, server)
@@ -291,7 +293,12 @@ async def switch_server(node: ClusterSettings, layout: Layout, server: str, cloc
 
 def set_server(kubeconfig: Path, server: str) -> None:
     """Sets the server URL of every cluster in a kubeconfig file, and keeps all other fields."""
+    write_private(kubeconfig, with_server(kubeconfig, server))
+
+
+def with_server(kubeconfig: Path, server: str) -> bytes:
+    """Returns the content of a kubeconfig file with another server URL."""
     content = yaml.safe_load(kubeconfig.read_text())
     for entry in content["clusters"]:
         entry["cluster"]["server"] = server
-    write_private(kubeconfig, yaml.safe_dump(content, sort_keys=False).encode())
+    return yaml.safe_dump(content, sort_keys=False).encode()

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Any
@@ -31,6 +32,7 @@ from skiff.cluster.host import (
     storage_checks,
 )
 from skiff.cluster.membership import (
+    adoption,
     cluster_identity,
     control_plane_join,
     etcd_members,
@@ -43,6 +45,7 @@ from skiff.cluster.phases import legacy_node_adoption, startup, teardown
 from skiff.cluster.pki import (
     certificates,
     config_maps,
+    incarnation,
     preset_tokens,
     rotation_record,
     shared_keys,
@@ -72,6 +75,8 @@ class JoinOptions:
     certificate_key: str = field(repr=False)
     pods: bool
     ca_data: str = ""
+    #: Whether a worker may move to a restored copy without a new token. Repeating its first command must not do that.
+    adopt: bool = False
     #: None: detect it.
     behind_nat: bool | None = None
     #: Other settings, by field. Those that contradict the cluster's are rejected before anything is changed.
@@ -242,6 +247,7 @@ async def _discover(context: JoinContext) -> None:
         context.cluster_id = await cluster_identity.fetch_cluster_id(client)
         if options.certificate_key:
             context.keys = await control_plane_join.fetch_shared_keys(client, target, options.certificate_key)
+            await _check_not_replaced(context, client, name)
     recorded_id = node_state.load(context.layout).cluster_id
     is_same = recorded_id == context.cluster_id if recorded_id and context.cluster_id else False
     if (context.existing or node_state.has_datastore(context.layout)) and not (is_same or _has_same_ca(context)):
@@ -268,6 +274,17 @@ async def _discover(context: JoinContext) -> None:
     context.node = await pod_network.prepare_join(context.node, config, behind_nat, context.report)
 
 
+async def _check_not_replaced(context: JoinContext, client: RestClient, name: str) -> None:
+    """Raises SettingsError if another host runs under this node's name, because it has restored this node's backup."""
+    if not context.existing or context.keys.files.get(incarnation.ID_FILE, "") == incarnation.read_id(context.layout):
+        return
+    if not _has_same_ca(context) and await token_discovery.is_ready(client, name):
+        raise SettingsError(
+            f"--server: another host is node {name} there, since one of the two was restored from the other's backup; "
+            f"to join under another name, back up this host's volumes and run {DELETE_HINT} first"
+        )
+
+
 def _stop(context: JoinContext) -> None:
     if context.existing or created_resources.exists(context.layout):
         teardown.stop_node(context.layout, context.report)
@@ -278,7 +295,9 @@ def _mark_joining(context: JoinContext) -> None:
     """Keeps `skiff up` from creating a second cluster with the keys of this one."""
     directories.check_path(context.layout)
     node_file_removal.record_preexisting(context.layout)
-    node_state.update(context.layout, stage="joining", cluster_id=context.cluster_id, etcd_cluster_id="")
+    node_state.update(
+        context.layout, stage="joining", incarnation="", cluster_id=context.cluster_id, etcd_cluster_id=""
+    )
 
 
 async def _request_certificates(context: JoinContext) -> None:
@@ -345,9 +364,14 @@ async def _rejoin_worker(existing: ClusterSettings, context: JoinContext) -> Clu
     """Handles a worker that has joined before: replaces invalid credentials, or follows the control plane's new URL."""
     layout = context.layout
     options = context.options
+    if options.adopt and (adopted := await _adopt(existing, context)):
+        return adopted
     if not _has_same_ca(context):
         if not options.token or not await _is_same_cluster(context):
             raise SettingsError(f"--ca-hash: this host belongs to another cluster; run {DELETE_HINT} to leave it")
+        with suppress(SettingsError):  # the token may allow more than the old certificate does
+            if adopted := await _adopt(existing, context):
+                return adopted
         return await _renew_credentials(existing, context)
     if options.token:
         if (
@@ -367,6 +391,16 @@ async def _rejoin_worker(existing: ClusterSettings, context: JoinContext) -> Clu
         launch.restart_kubeconfig_users(layout, token_discovery.WORKER_KUBECONFIGS)
         context.report(f"the control plane is at {server} now")
     return existing
+
+
+async def _adopt(existing: ClusterSettings, context: JoinContext) -> ClusterSettings | None:
+    """Moves this worker to the restored copy at --server. Returns None if that is not a copy."""
+    server = server_url(context.options.server)
+    if not await adoption.is_needed(context.layout, server):
+        return None
+    node = await adoption.adopt(existing, context.layout, server, context.clock)
+    context.report(f"the restored cluster at {server} has adopted this node with its volumes")
+    return node
 
 
 async def _is_same_cluster(context: JoinContext) -> bool:

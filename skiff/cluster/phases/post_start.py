@@ -22,7 +22,7 @@ from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import node_versions, pod_network
 from skiff.cluster.phases import addon_changes
-from skiff.cluster.pki import trust_publishing, worker_certificates
+from skiff.cluster.pki import file_transaction, trust_publishing, worker_certificates
 from skiff.cluster.workflow import Reporter
 
 NODE_READY_TIMEOUT_SECONDS = 60.0
@@ -71,6 +71,8 @@ async def renew_worker(node: ClusterSettings, layout: Layout, clock: Clock) -> l
 
     Keeps the current ones if the control plane is unreachable. Raises SettingsError.
     """
+    with file_transaction.locked(layout):
+        pass  # completes an interrupted adoption
     bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
     hint = worker_certificates.rejoin_hint(node.node_name)
     if worker_certificates.has_expired(layout, clock) and not bootstrap.exists():

@@ -11,6 +11,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.bootstrap_manifests import BOOTSTRAPPERS
+from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import control_plane_join
 from skiff.cluster.pki import bootstrap_tokens, certificates, config_maps, preset_tokens, rotation_record, shared_keys
@@ -80,7 +81,7 @@ async def reconcile_tokens(
     token = preset_tokens.parse_server_token(request.token)
     workers = _bootstrap_token(token.worker.bootstrap_token, "workers", bootstrap_tokens.DEFAULT_TTL, request, now)
     servers = _bootstrap_token(token.bootstrap_token, "control-plane nodes", shared_keys.DEFAULT_TTL, request, now)
-    used = await config_maps.read(client, RECORD)
+    used = {*await config_maps.read(client, RECORD), *node_state.load(layout).preset_tokens}
     obsolete = set() if workers.identifier in used else set(used)
     if not request.control_plane:
         obsolete.add(servers.identifier)
@@ -104,6 +105,7 @@ async def reconcile_tokens(
         created[desired.identifier] = timestamps.format(now)
         report(f"{name} is valid until {timestamps.format(desired.expires) if desired.expires else 'it is deleted'}")
     await config_maps.update(client, RECORD, lambda data: created | data)
+    node_state.update(layout, preset_tokens=tuple(sorted({*used, *created})))
 
 
 def _bootstrap_token(text: str, users: str, default_ttl: str, request: TokenRequest, now: float) -> BootstrapToken:

@@ -16,6 +16,7 @@ import msgspec
 
 from apimachinery import timestamps
 from component_base.clock import SystemClock
+from component_base.processes import read_text_or_empty
 from component_base.rpc import RpcError
 from etcd_raft.entry import is_snapshot
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
@@ -40,6 +41,7 @@ from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import node_file_removal, storage_checks
 from skiff.cluster.manifests.lock import lock_manifests
 from skiff.cluster.phases import teardown
+from skiff.cluster.pki import incarnation
 from skiff.cluster.supervisor import launch
 from skiff.cluster.workflow import Phase, Reporter
 
@@ -190,6 +192,7 @@ def _prepare_datastore(context: RestoreContext) -> None:
         directory = Path(plan.config.volumes_dir)
         if not (directory / storage_checks.VOLUMES_MARKER).exists():
             volume_data.check_dedicated_volumes_dir(directory)
+        storage_checks.check_not_shared(directory)  # as on a NAS, where the copy would use the original's data
     context.plan = plan
     if restore.replaces_data(layout):
         replaced = "datastore" if plan.keeps_keys else "datastore, keys and settings"
@@ -269,6 +272,11 @@ def _apply(context: RestoreContext) -> None:
     layout = context.layout
     plan = context.plan
     moves = [*context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
+    if plan is not None:  # now, since the command that completes an interrupted restore has no plan
+        if plan.is_new_incarnation:
+            context.report("this is a new incarnation of the cluster, with its own CAs; users' kubeconfigs stay valid")
+        for message in plan.messages:
+            context.report(message)
     if moves:
         summary = plan.backup.summary if plan else None
         _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary))
@@ -281,7 +289,8 @@ def _complete(layout: Layout, move_journal: FileMoveJournal) -> None:
         volumes = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
         if move_journal.restored is not None:
             storage_checks.record_restore(layout)
-            node_state.update(layout, cluster_id=move_journal.restored.cluster_id)
+            incarnation_id = read_text_or_empty(layout.pki / incarnation.ID_FILE)
+            node_state.update(layout, cluster_id=move_journal.restored.cluster_id, incarnation=incarnation_id)
             for name in move_journal.restored.volumes:
                 volumes.locate(name)
         storage_checks.accept_current_storage(layout)

@@ -4,6 +4,7 @@ A `.crt` file of a CA is a bundle. Its first certificate belongs to the `.key` f
 `sa.pub` and `sa.key`. A rotation takes each bundle through [old], [old, new], [new, old] and [new].
 """
 
+import secrets
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -12,7 +13,8 @@ import msgspec
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.pki import CA_DAYS, CertificateAuthority, days_until_expiry, generate_signing_key_pair, spki_hash
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from component_base.processes import read_text_or_empty
+from skiff.cluster.config.settings import INHERITED_CAS, INHERITED_TOKEN_KEYS, ClusterSettings, Layout, SettingsError
 from skiff.cluster.pki import certificates, encryption, file_transaction
 from skiff.cluster.pki.certificates import CAS, CROSS_CERTIFICATES, pem_blocks
 from skiff.cluster.pki.rotation_record import RotationPhase
@@ -37,13 +39,15 @@ def generate(settings: ClusterSettings, layout: Layout, clock: Clock) -> dict[st
         if name == "etcd/ca" and settings.etcd_servers:
             continue  # an external etcd may trust it, and only its owner can change that
         # Clients look issuers up by name, so two CAs in one bundle need different names.
-        new = CertificateAuthority.create(f"{common_name}@{int(clock.now())}", clock=clock)
+        new = CertificateAuthority.create(f"{common_name}@{int(clock.now())}-{secrets.token_hex(3)}", clock=clock)
         keys[f"{name}.crt"], keys[f"{name}.key"] = new.certificate_pem, new.key_pair().key
         if name == "ca":
             cross = certificates.load_ca(layout.pki, name, clock).sign_ca(new.certificate, CA_DAYS)
             chain = [cross, *certificates.cross_certificates(layout.pki, clock)]
             keys[CROSS_CERTIFICATES] = b"".join(chain[:MAX_CROSS_CERTIFICATES])
     replaced = load_retired_key_ids(layout) | {key.key_id for key in jwt.load_public_keys(layout.pki / "sa.pub")}
+    if read_text_or_empty(layout.pki / INHERITED_TOKEN_KEYS):
+        replaced.update(key.key_id for key in jwt.load_public_keys(layout.pki / INHERITED_TOKEN_KEYS))
     for name in keys:
         if name.endswith(".crt"):
             replaced.update(map(spki_hash, pem_blocks((layout.pki / name).read_bytes())))
@@ -73,6 +77,8 @@ def control_plane_files(layout: Layout, keys: Mapping[str, bytes], phase: Rotati
             files[path] = ca_bundle_for_phase(path.read_bytes(), content, phase)
         elif phase is not RotationPhase.TRUST:
             files[path] = content
+    if phase is RotationPhase.RETIRE:
+        files |= {path: b"" for name in (INHERITED_CAS, INHERITED_TOKEN_KEYS) if (path := layout.pki / name).exists()}
     return files
 
 

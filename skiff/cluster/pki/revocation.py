@@ -49,6 +49,12 @@ def merge_into(directory: Path, layout: Layout) -> None:
         write_private(directory / FILE, msgspec.json.encode(merged.entries))
 
 
+def with_local_entries(content: bytes, layout: Layout) -> bytes:
+    """Returns the content of another node's FILE with this node's entries added. Raises SettingsError."""
+    entries = msgspec.json.decode(content, type=list[Revocation])
+    return msgspec.json.encode(RevocationList((*entries, *read_local(layout).entries)).entries)
+
+
 def _read(path: Path) -> RevocationList:
     try:
         return RevocationList(msgspec.json.decode(path.read_bytes(), type=list[Revocation]))

@@ -26,6 +26,7 @@ from skiff.cluster.pki import (
     certificates,
     encryption,
     file_transaction,
+    incarnation,
     revocation,
     rotation_record,
 )
@@ -50,6 +51,7 @@ OPTIONAL_FILES = (
     certificates.CROSS_CERTIFICATES,
     certificates.CA_ENDORSEMENT,
     ca_rotation.RETIRED,
+    *incarnation.FILES,
 )
 PREFIX, KEY = "control-plane-keys-", "sealed"
 NONCE_BYTES = 12
@@ -89,6 +91,11 @@ def write_files(layout: Layout, keys: SharedKeys) -> None:
     """
     files = {layout.pki / name: keys.files[name].encode() for name in (*FILES, *OPTIONAL_FILES) if name in keys.files}
     with file_transaction.locked(layout):
+        # The node may come from another incarnation, and may know of revocations that a restored cluster does not.
+        stale = (layout.pki / name for name in (*incarnation.FILES, certificates.CROSS_CERTIFICATES))
+        files = {path: b"" for path in stale if path.exists()} | files
+        if shared := files.get(layout.pki / revocation.FILE):
+            files[layout.pki / revocation.FILE] = revocation.with_local_entries(shared, layout)
         file_transaction.commit(layout, files)
         (layout.pki / rotation_record.STATE_FILE).unlink(missing_ok=True)
 

@@ -26,7 +26,7 @@ from component_base.durability import write_file
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host.probe import accepts_connections
+from skiff.cluster.host.probe import CONNECT_SECONDS, accepts_connections
 
 log = logging.getLogger(__name__)
 
@@ -198,7 +198,12 @@ class ControlPlaneDiscovery:
                 port = self._node.ports.etcd_peer
             else:
                 tls = await asyncio.to_thread(ssl.create_default_context, cafile=str(pki / "ca.crt"))
-            return await accepts_connections(parts.hostname or "", port, tls)
+            async with asyncio.timeout(CONNECT_SECONDS):
+                _, writer = await asyncio.open_connection(parts.hostname or "", port, ssl=tls)
+            issuer = writer.get_extra_info("peercert")["issuer"]
+            writer.close()
+            # A restored copy passes the handshake too, by a cross-certificate, and must not end the search.
+            return any(issuer == ca["subject"] for ca in tls.get_ca_certs())
         except (OSError, ValueError):
             return False
 

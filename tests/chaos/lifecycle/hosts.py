@@ -7,11 +7,13 @@ with its default paths and changes nothing outside. The caller needs private mou
 import contextlib
 import fcntl
 import os
+import shutil
 import signal
 import struct
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -103,6 +105,17 @@ class Host:
         for disk in ("system", *self.data_disks):
             image = self._disks / disk
             shell(f"truncate -s {DISK_BYTES} {image}; mkfs.ext4 -q -J size=16 -N 100000 {image}")
+
+    @contextlib.contextmanager
+    def spare(self) -> Iterator["Host"]:
+        """Boots an empty host on the same bridge, and discards it afterwards. Its logs stay until the next one."""
+        number = self.number + 10
+        shutil.rmtree(self.logs.with_name(f"node-{number}"), ignore_errors=True)
+        host = Host(number, self._disks.parent, self.logs.parent, self.cgroup_root.rpartition("-")[0], one_disk=True)
+        host.boot()
+        yield host
+        host.power_off()
+        shutil.rmtree(host._disks)
 
     def path(self, inside: str) -> Path:
         """Returns the path by which this process reaches a file of the host."""

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 
 from tests.chaos.lifecycle.credentials import Credential
 from tests.chaos.lifecycle.hosts import TIMEOUT, Host, Result
+from tests.chaos.lifecycle.restored_copy import restored_copy
 from tests.chaos.lifecycle.steps import Step
 from tests.chaos.lifecycle.workload import ApiWriter, ViolationError, VolumeWriter, image_archive
 
@@ -211,6 +212,42 @@ class Scenario:
 
     def restore_volumes(self, node: Node) -> None:
         self.restore(node, REPOSITORY)
+
+    def restore_copy(self, node: Node) -> None:
+        """A rehearsal on a spare host deletes everything. Then the original fails, and the copy gets its address."""
+        self._start(*self._nodes)
+        _, token = self._need_credentials(node)
+        others = [other.host for other in self._nodes if other is not node]
+        with restored_copy(node.host, node.skiff, self._api) as copy:
+            copy.check_reaches_nothing(others)
+            for credential in (token, *self._revoked):
+                if credential.is_accepted(copy.host, self._api):
+                    raise ViolationError(f"the copy accepts the {credential}")
+            copy.delete_workloads()
+            self._power_off(node)
+            copy.check_stays_alone(others)
+            self._api.paused = node.host  # the copy would acknowledge an administrator's writes
+            copy.reboot_with_address(node.host.address)
+            copy.check_stays_alone(others)
+            self._verify()
+        self._api.paused = None
+        node.host.boot()
+        self._up(node)
+
+    def adopt(self, worker: Node) -> None:
+        """A worker moves to a copy, then to a copy of that in which its PVC was deleted, and back to the original."""
+        self._start(*self._nodes)
+        original = self._control_plane[0].host
+        with restored_copy(original, worker.skiff, self._api) as copy:
+            copy.adopt(worker.host)
+            worker.volume.verify()
+            worker.volume.verify_routes(self._api, copy.host)
+            with restored_copy(copy.host, worker.skiff, self._api) as second:
+                second.check_reaches_nothing([worker.host])
+                second.delete_workloads()
+                second.adopt(worker.host)
+        self._join(worker)
+        worker.volume.verify_routes(self._api, original)
 
     def upgrade(self, node: Node) -> None:
         self._start(node)

@@ -13,6 +13,7 @@ ROUND = (
     "backup-volumes",
     "upgrade",
     "restore",
+    "restore-copy",
     "rotate-ca",
     *["revoke"] * 2,
     "down up",
@@ -24,7 +25,7 @@ ROUND = (
 #: What a round also has with several control-plane nodes, with several hosts, and on a worker.
 HA_GROUPS = ("STOP node-remove join", "STOP node-remove up", "STOP join")
 MULTI_HOST_GROUPS = ("blackout", *["permute-addresses"] * 2)
-WORKER_GROUPS = ("down up", "power-loss up", "upgrade", "unmount-volumes")
+WORKER_GROUPS = ("down up", "power-loss up", "upgrade", "adopt", "unmount-volumes")
 #: The backup that a step restores from, if it has to.
 NEEDS = {
     "restore": "backup",
@@ -104,7 +105,7 @@ def generate(seed: int, count: int, nodes: int, workers: int = 0) -> list[Step]:
 
 def _draw_fault(kind: str, node: int, rng: Rng) -> Step:
     draw, at = rng.random(), round(0.2 + 0.75 * rng.random(), 2)
-    if kind in ("power-loss", "blackout") or kind.startswith("unmount") or draw < 0.55:
+    if kind in ("power-loss", "blackout", "restore-copy", "adopt") or kind.startswith("unmount") or draw < 0.55:
         return Step(kind, node)
     if draw < 0.9:
         return Step(kind, node, "kill", at)

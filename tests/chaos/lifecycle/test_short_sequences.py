@@ -32,3 +32,12 @@ def test_a_sequence_has_every_kind_of_step_and_can_be_replayed() -> None:
     assert {step.kind for step in steps if step.node == 4} == set(kinds(3, 1, host=4))
     assert {step.fault for step in steps} == {"", "kill", "power"}
     assert [parse(str(step), 3, 1) for step in steps[:80]] == generate(1, 80, 3, 1)
+
+
+@pytest.mark.root
+@pytest.mark.long
+@pytest.mark.timeout(1200)
+def test_a_worker_follows_a_restored_copy_only_by_adoption() -> None:
+    need(os.geteuid() == 0, "namespaces and loop devices need root")
+    command = [sys.executable, "-m", "tests.chaos.lifecycle", "--nodes=1", "--workers=1", "restore-copy", "adopt:2"]
+    subprocess.run(command, cwd=ROOT, check=True)

@@ -104,6 +104,8 @@ class ApiWriter:
         self.acknowledged: set[int] = set()
         #: Writes that a restore has to have undone.
         self.undone: set[int] = set()
+        #: A host that gets no writes in the background.
+        self.paused: Host | None = None
 
     def load_kubeconfig(self, host: Host) -> None:
         """Continues with the host's current admin.conf."""
@@ -124,7 +126,8 @@ class ApiWriter:
         def keep_writing(host: Host) -> None:
             while True:
                 with contextlib.suppress(OSError, http.client.HTTPException):
-                    self.write(host)
+                    if host is not self.paused:
+                        self.write(host)
                 time.sleep(WRITE_INTERVAL * len(hosts))
 
         for host in hosts:

@@ -183,7 +183,7 @@ def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
             "former members must be rejected"
         )
     for key in ("ca.key", "sa.key", "etcd/ca.key"):
-        assert (second.pki / key).read_bytes() == (first.pki / key).read_bytes()
+        assert (second.pki / key).read_bytes() != (first.pki / key).read_bytes(), "a new incarnation"
 
 
 def test_a_restore_imports_nothing_from_the_current_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -30,6 +30,8 @@ async def test_a_preset_token_is_created_only_once(cluster: Cluster, tmp_path: P
     assert await up(new, NOW) == await up(old, NOW) == {new.worker.bootstrap_token: NOW + 60}
     cluster.delete(f"secret/bootstrap-token-{new.worker.bootstrap_token[:6]}", "kube-system")
     assert await up(new, NOW) == {}
+    cluster.delete(f"configmap/{preset_token.RECORD}", "kube-system")  # as in a backup from before the token
+    assert await up(new, NOW) == {}
 
 
 async def test_only_our_own_labels_and_taints_are_replaced(cluster: Cluster) -> None:

@@ -487,3 +487,14 @@ def test_ingress_gets_its_port_on_nodes_that_join_or_return(spec: dict[str, Any]
     world.node("c", "192.0.2.3")
     assert world.addresses("tenant") == []
     assert ingress_addresses("abc") == ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
+
+
+def test_a_restored_copy_announces_no_pool_address_until_it_is_resumed() -> None:
+    world = LoadBalancerHarness("192.0.2.5", nodes="a")
+    world.service("web")
+    metadata = {"name": "skiff-settings", "namespace": "kube-system"}
+    for data, announcer in (({"suspended": "true"}, None), ({}, "a")):
+        world.put("/api/v1/namespaces/kube-system/configmaps", {"metadata": metadata, "data": data})
+        assert world.addresses("web") == ["192.0.2.5"]
+        annotations = world.objects[SERVICES, "web"]["metadata"].get("annotations") or {}
+        assert annotations.get(ANNOUNCING_NODE_ANNOTATION) == announcer

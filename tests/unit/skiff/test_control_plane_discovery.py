@@ -88,9 +88,12 @@ async def test_reassigned_control_plane_ip_triggers_discovery(tmp_path: Path) ->
     own = CertificateAuthority.create("kubernetes", clock=clock)
     own.key_pair().write(layout.pki / "ca.crt", layout.pki / "ca.key")
     collected = {}
-    for name, ca in (("ours", own), ("other", CertificateAuthority.create("kubernetes", clock=clock))):
+    copy = CertificateAuthority.create("kubernetes@1", clock=clock)
+    for name, ca in (("ours", own), ("copy", copy), ("other", CertificateAuthority.create("kubernetes", clock=clock))):
         shown = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
         ca.issue("master", (), (), ("127.0.0.1",), CertificateUsage.SERVER).write(*shown)
+        if ca is copy:
+            shown[0].write_bytes(shown[0].read_bytes() + own.sign_ca(copy.certificate, 1))
         tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         tls.load_cert_chain(*shown)
         async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, ssl=tls) as server:
@@ -99,4 +102,4 @@ async def test_reassigned_control_plane_ip_triggers_discovery(tmp_path: Path) ->
                 node_name="w", node_ip="127.0.0.1", role="worker", server=f"https://127.0.0.1:{port}"
             )
             collected[name] = await ControlPlaneDiscovery(expected, layout, clock)._needs_discovery()
-    assert collected == {"ours": False, "other": True}
+    assert collected == {"ours": False, "copy": True, "other": True}

@@ -14,7 +14,7 @@ from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import directories, preflight
 from skiff.cluster.phases import startup
 from skiff.cluster.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
-from skiff.cluster.pki import encryption, revocation
+from skiff.cluster.pki import encryption, incarnation, revocation
 from skiff.cluster.supervisor import addon_watch
 from skiff.commands.up import start
 from skiff.commands.upgrade import upgrade_node
@@ -42,6 +42,7 @@ async def test_each_protection_counts_from_its_first_use(downgraded: Layout, mon
     await revocation.synchronize(MemoryApi().client(), downgraded, [Revocation("certificate", "skiff:kubeconfig:a")])
     encryption.ensure(downgraded.pki)
     settings.save(downgraded.settings, ClusterSettings(node_name="cp", profile="hardened"))
+    (downgraded.pki / incarnation.ID_FILE).write_text("1f")
     with pytest.raises(SettingsError, match=", ".join(protection.name for protection in ALL)):
         protections.check(downgraded)
     monkeypatch.setattr(protections, "PROTECTIONS", ALL)

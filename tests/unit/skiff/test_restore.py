@@ -22,12 +22,20 @@ from component_base.durability import write_private
 from component_base.pki import spki_hash
 from skiff.__main__ import root
 from skiff.cluster import workflow
-from skiff.cluster.backup import archive, datastore, file_move_journal, inventory, namespace_restore, volume_data
+from skiff.cluster.backup import (
+    archive,
+    datastore,
+    file_move_journal,
+    inventory,
+    namespace_restore,
+    snapshot_rewrite,
+    volume_data,
+)
 from skiff.cluster.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
 from skiff.cluster.host import storage_checks
-from skiff.cluster.pki import certificates, file_transaction
+from skiff.cluster.pki import certificates, file_transaction, incarnation
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 WAL = "member/wal/0.wal"
@@ -40,6 +48,9 @@ def no_slow_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     def build(_: ClusterSettings, snapshot: Path, target: Path) -> None:
         write_private(target / WAL, snapshot.read_bytes())
 
+    monkeypatch.setattr(snapshot_rewrite, "snapshot_items", lambda _: ())
+    monkeypatch.setattr(snapshot_rewrite, "edit_snapshot", lambda *_: None)
+    monkeypatch.setattr(snapshot_rewrite, "READ_TIMEOUT_SECONDS", 0)
     monkeypatch.setattr(datastore, "build_data_directory", build)
     monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
     monkeypatch.setattr("os.fsync", lambda _: None)
@@ -59,7 +70,10 @@ def make_node(directory: Path, name: str) -> Layout:
 @pytest.fixture(scope="module")
 def saved(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A backup by node b, whose CAs and encryption key have since been rotated."""
-    node = make_node(tmp_path_factory.mktemp("b"), "b")
+    return back_up(make_node(tmp_path_factory.mktemp("b"), "b"))
+
+
+def back_up(node: Layout) -> Path:
     files = {str(path.relative_to(node.state)): path for path in (node.settings, *node.pki.rglob("*.*"))}
     summary = archive.BackupSummary(cluster_id="ours", volumes=("pvc-1",))
     archive.write_archive(node.state / "saved.tar", {**files, archive.STORE: node.etcd / WAL}, summary)
@@ -119,10 +133,16 @@ def test_a_retired_ca_does_not_come_back_if_the_cluster_id_is_unknown(node: Layo
 @pytest.mark.parametrize("damaged", ["pki/ca.key", "node.json"])
 def test_damaged_or_foreign_keys_are_moved_aside(node: Layout, saved: Path, damaged: str) -> None:
     (node.state / damaged).write_text("{}")
-    before = contents(node.pki)
+    before, own_keys = contents(node.pki), encryption_keys(node.state)
     skiff(node, "restore", saved, "--yes")
     assert_restored(node)
-    assert contents(node.pki) == contents(saved.parent / "pki")
+    if damaged == "node.json":  # the backup is of another cluster, which may be running
+        assert (saved.parent / "pki/ca.crt").read_text() == (node.pki / settings.INHERITED_CAS).read_text()
+        assert encryption_keys(node.state) == encryption_keys(saved.parent)
+    else:
+        merged = {Path(ENCRYPTION): b""}
+        assert contents(node.pki) | merged == contents(saved.parent / "pki") | merged
+        assert encryption_keys(node.state) == own_keys + encryption_keys(saved.parent)
     assert contents(min(node.before_restore.iterdir()) / "pki") == before
 
 
@@ -242,9 +262,41 @@ def test_an_interrupted_key_rotation_does_not_drop_the_backups_key(node: Layout,
 def test_a_new_host_keeps_its_own_directory_at_the_backups_volumes_path(node: Layout, tmp_path: Path) -> None:
     write_private(tmp_path / "disk/photo", b"")
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), volumes_dir=str(tmp_path / "disk")))
-    files = {archive.SETTINGS: node.settings, archive.STORE: node.etcd / WAL}
-    archive.write_archive(tmp_path / "saved.tar", files, archive.BackupSummary())
-    assert "has other files" in skiff(Layout.of(tmp_path / "new"), "restore", tmp_path / "saved.tar", code=1).output
+    assert "has other files" in skiff(Layout.of(tmp_path / "new"), "restore", back_up(node), code=1).output
+
+
+def test_a_copy_does_not_use_the_originals_volumes_on_a_nas(node: Layout, tmp_path: Path) -> None:
+    write_private(tmp_path / "nas" / storage_checks.VOLUMES_MARKER, b"host: original\n")
+    settings.save(node.settings, msgspec.structs.replace(settings.require(node), volumes_dir=str(tmp_path / "nas")))
+    assert "host original keeps volumes" in skiff(Layout.of(tmp_path / "new"), "restore", back_up(node), code=1).output
+
+
+def test_each_copy_has_its_own_keys(node: Layout, tmp_path: Path) -> None:
+    settings.save(node.settings, msgspec.structs.replace(settings.require(node), node_external_ip="192.0.2.1"))
+    first, second, nested = (Layout.of(tmp_path / name) for name in "123")
+    file = back_up(node)
+    assert "repeat every later `skiff kubeconfig revoke`" in skiff(first, "restore", file).output
+    skiff(second, "restore", file)
+    skiff(nested, "restore", back_up(first))
+    hosts = node, first, second, nested
+    for name in (*certificates.CAS, "sa"):
+        assert len({(host.pki / f"{name}.key").read_bytes() for host in hosts}) == 4
+    assert len(set(map(incarnation.read_id, hosts))) == 4
+    assert settings.require(first).node_external_ip == ""
+
+
+def test_a_copy_never_becomes_the_original_by_restoring_again(saved: Path, tmp_path: Path) -> None:
+    copy = Layout.of(tmp_path)
+    skiff(copy, "restore", saved)
+    key = copy.pki / "ca.key"
+    own, original = key.read_bytes(), (saved.parent / "pki/ca.key").read_bytes()
+    skiff(copy, "restore", saved, "--yes")
+    assert key.read_bytes() == own != original
+    skiff(copy, "restore", saved, "--yes", "--restore-keys")
+    assert key.read_bytes() != original
+    shutil.rmtree(copy.pki)
+    skiff(copy, "restore", saved, "--yes")
+    assert key.read_bytes() != original
 
 
 def test_volumes_are_not_moved_into_another_hosts_directory(node: Layout, tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import re
 
 import msgspec
 
-from component_base.durability import write_file
+from component_base.durability import write_private
 from skiff.cluster.config.settings import ENCRYPTION, Layout, SettingsError
 
 
@@ -41,12 +41,12 @@ PROTECTIONS = (
 
 def record(layout: Layout) -> None:
     """Records this version's protections. Call it once all components run this version."""
-    write_file(layout.protections, msgspec.json.format(msgspec.json.encode(PROTECTIONS)) + b"\n", 0o644)
+    write_private(layout.protections, msgspec.json.format(msgspec.json.encode(PROTECTIONS)) + b"\n")
 
 
 def record_network_backend(layout: Layout, backend: str) -> None:
     """Keeps a copy of the cluster's network backend, for checks while no apiserver runs."""
-    write_file(layout.network_backend, backend.encode(), 0o644)
+    write_private(layout.network_backend, backend.encode())
 
 
 def check(layout: Layout) -> None:

@@ -10,6 +10,7 @@ from component_base.clock import Clock, SystemClock
 from component_base.durability import write_private
 from component_base.hosts import is_local_ip
 from component_base.processes import terminate_pid
+from component_base.tasks import wait_for_first
 from etcd_raft.entry import reports_unusable_data
 from skiff.cluster import workflow
 from skiff.cluster.config import image_pull_environment, node_state, profiles, protections, settings
@@ -45,6 +46,7 @@ from skiff.cluster.workflow import Phase, Reporter
 
 START_TIMEOUT_SECONDS = 120.0
 SERVING_CERT_TIMEOUT_SECONDS = 30.0
+MEMBERSHIP_POLL_SECONDS = 5.0
 MAX_CRASHES = 5
 
 
@@ -279,7 +281,9 @@ async def _complete_control_plane(
     if node.store_peers:
         tasks.append(asyncio.ensure_future(etcd_members.promote(node, layout, clock)))
     try:
-        await report_startup_progress(layout, clock, report, ready)
+        await wait_for_first(
+            report_startup_progress(layout, clock, report, ready), _watch_membership(node, layout, clock, ready["etcd"])
+        )
         await asyncio.gather(*tasks)
     finally:
         for task in tasks:
@@ -289,6 +293,17 @@ async def _complete_control_plane(
     await post_start.record_version(node, layout)
     if runs_kubelet and wait:
         await post_start.wait_for_node(node, layout, clock, report)
+
+
+async def _watch_membership(node: ClusterSettings, layout: Layout, clock: Clock, etcd_is_ready: asyncio.Event) -> None:
+    """Repeats the membership check while etcd has no quorum, until cancelled. Raises SettingsError.
+
+    The nodes that have continued without this one may be at addresses that only the supervisor's discovery finds.
+    """
+    while True:
+        await clock.sleep(MEMBERSHIP_POLL_SECONDS)
+        if not node.etcd_servers and not etcd_is_ready.is_set():
+            await cluster_identity.check_member(node, layout)
 
 
 async def report_startup_progress(

@@ -17,8 +17,9 @@ from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch
 
 #: How long failed checks are repeated. After a join, tunnels and endpoints take a while to appear, and another
-#: node that has just gone down stays Ready for 50 s.
-JOIN_SECONDS, DOCTOR_SECONDS = 60.0, 6.0
+#: node that has just gone down stays Ready for 50 s. After a restore or a failover, these begin only once a
+#: controller manager has its Lease, up to 20 s later.
+JOIN_SECONDS, DOCTOR_SECONDS = 90.0, 6.0
 
 
 def inspect_network(

@@ -146,14 +146,16 @@ class CertificateAuthority:
     def sign_ca(self, ca: x509.Certificate, days: float) -> bytes:
         """Returns a PEM certificate for the name and key of a CA, valid until `days` from now.
 
-        For another CA this is a cross-certificate (RFC 5280, 3.2), which does not outlive this CA. For this CA itself
-        it is a renewal.
+        For another CA this is a cross-certificate (RFC 5280, 3.2), which does not outlive this CA and vouches only for
+        servers. For this CA itself it is a renewal.
         """
         end = datetime.datetime.fromtimestamp(int(self._clock.now() + days * 86400), datetime.UTC)
         if ca != self.certificate:
             end = min(end, self.certificate.not_valid_after_utc)
         builder = x509.CertificateBuilder().not_valid_before(ca.not_valid_before_utc).not_valid_after(end)
         builder = builder.subject_name(ca.subject).issuer_name(self.certificate.subject).public_key(ca.public_key())
+        if ca != self.certificate:
+            builder = builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         for extension in ca.extensions:
             if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
                 builder = builder.add_extension(extension.value, extension.critical)

@@ -91,7 +91,9 @@ class ClientCaPool:
             chain = self._build_chain(der, others)
             not_before = max(link.not_valid_before_utc for link in chain).timestamp()
             not_after = min(link.not_valid_after_utc for link in chain).timestamp()
-            self._verified[der] = chain[0], not_before, not_after, _allows_client_auth(chain[0])
+            # As in Go, an intermediate CA's extended key usage limits all that it issues.
+            is_for_clients = all(map(_allows_client_auth, (chain[0], *chain[1:-1])))
+            self._verified[der] = chain[0], not_before, not_after, is_for_clients
             if len(self._verified) > MAX_CACHED_CERTIFICATES:
                 self._verified.popitem(last=False)
         (certificate, not_before, not_after, is_for_clients), now = self._verified[der], self.clock.now()

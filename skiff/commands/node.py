@@ -98,8 +98,12 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
         if node_object and is_condition_true(node_object, "Ready") and not (was_member or force):
             raise SettingsError(f"{name} is Ready; {STILL_RUNNING}")
         # First, so that the node cannot register again, and a repeated command still finds it.
-        await revocation.revoke_node(client, layout, name, SystemClock())
-        click.echo(f"the node credentials of {name} are revoked")
+        unconfirmed = None
+        try:
+            await revocation.revoke_node(client, layout, name, SystemClock())
+            click.echo(f"the node credentials of {name} are revoked")
+        except revocation.UnconfirmedRevocationError as error:
+            unconfirmed = error  # that apiserver may be the node's own, which must not keep it in the pod network
         await node_versions.remove(client, name)
         await pod_network.withdraw(client, name)
         if finalizers := await force_delete(client, path, SystemClock(), FINALIZER_GRACE_SECONDS):
@@ -107,5 +111,7 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
         if node_object:
             click.echo(f"node {name} is deleted; its pods go to other nodes")
         click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
+        if unconfirmed:
+            raise SettingsError(f"{unconfirmed} with --force")
 
     call_api(layout, remove)

@@ -21,7 +21,7 @@ from kubeclient.contracts.revocations import ADMIN, Revocation
 from kubeclient.kubeconfig import KubeConfig
 from skiff.cluster.config import component_processes, settings
 from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout
-from skiff.cluster.pki import bootstrap_tokens, ca_rotation, encryption, file_transaction, revocation
+from skiff.cluster.pki import bootstrap_tokens, ca_rotation, certificates, encryption, file_transaction, revocation
 from skiff.cluster.pki.bootstrap_tokens import SECRETS
 from skiff.cluster.pki.rotation_record import RotationPhase
 from tests.integration.cluster_parts import launch
@@ -181,3 +181,32 @@ def test_a_stopped_node_drops_all_join_tokens_and_uses_its_current_key(original:
     data = b"".join(path.read_bytes() for path in node.etcd.rglob("*") if path.is_file())
     assert (data.count(b"aesgcm:v1:key1:"), data.count(b"aesgcm:v1:rotated:")) == (0, 1)
     assert "join tokens gone00, kept00" in output
+
+
+def test_a_node_that_was_removed_after_the_backup_stays_removed(original: Original, tmp_path: Path) -> None:
+    node = original.clone(tmp_path / "s")
+    # No UID is revoked if the node had no Node at its removal.
+    (node.pki / revocation.FILE).write_bytes(msgspec.json.encode([Revocation("user", "system:node:x", 1)]))
+    original.restore(node)
+    with control_plane(node) as api:
+        has_tunnel = "peer.x" in api.get(f"{SETTINGS}/skiff-settings").json().get("data", {})
+        codes = api.get("/api/v1/nodes/x").status_code, status(node, token=original.pod_token)
+        assert (has_tunnel, codes) == (False, (404, 401))
+        api.post("/api/v1/nodes", json={"metadata": {"name": "x"}}).raise_for_status()
+        rejoined = replace(original, backup=tmp_path / "rejoined.tar")
+        assert skiff("backup", rejoined.backup, "--state-dir", node.state).exit_code == 0
+    rejoined.restore(node)
+    with running(node):
+        assert b"/registry/minions/x" in {item.key for item in query_datastore(node, read).kvs}
+
+
+def test_the_original_rejects_the_clients_of_a_copy(original: Original, tmp_path: Path) -> None:
+    copy = Layout.of(tmp_path / "s")
+    original.restore(copy)
+    pair = certificates.load_ca(copy.pki, "ca", SystemClock()).issue("marker", ())
+    chain = pair.certificate + (copy.pki / certificates.CROSS_CERTIFICATES).read_bytes()
+    node = original.clone(tmp_path / "o")
+    config = replace(KubeConfig.load(node.admin_kubeconfig), client_certificate=chain, client_key=pair.key)
+    with control_plane(node):
+        response = httpx.get(f"{config.server}/api", verify=config.ssl_context(), trust_env=False, timeout=30)
+    assert response.status_code == 401

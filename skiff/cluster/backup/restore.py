@@ -41,7 +41,7 @@ from skiff.cluster.pki import ca_rotation, certificates, encryption, file_transa
 
 _DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
 _REVOKE_AGAIN = (
-    "warning: this host does not know what was revoked after the backup. After the start, repeat every later "
+    "warning: what was revoked or rotated after the backup may be valid. After the start, repeat every later "
     "`skiff kubeconfig revoke` (see `skiff kubeconfig list`), `skiff node remove`, `skiff certs rotate-ca` and "
     "`skiff certs rotate-encryption-key`, and delete revoked ServiceAccounts, token Secrets and role bindings again"
 )
@@ -156,7 +156,7 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
     is_new_incarnation = not is_in_place and not config.etcd_servers
     if is_new_incarnation:
         incarnation_id = incarnation.create(config, staged, SystemClock())
-    messages = [] if is_same_cluster else [_REVOKE_AGAIN]
+    messages = [] if keeps_keys else [_REVOKE_AGAIN]
     if is_new_incarnation and not is_same_cluster and config.node_external_ip:
         messages.append(
             f"if {config.node_external_ip} leads to this host now, pass it to `skiff up --node-external-ip`"

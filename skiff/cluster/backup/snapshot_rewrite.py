@@ -16,16 +16,19 @@ from component_base.rpc import RpcError
 from etcd_raft.entry import edit_snapshot, snapshot_items
 from kubeclient.contracts import bootstrap_tokens, revocations
 from kubeclient.contracts.incarnation import ID_KEY, RESUME_COMMAND
-from kubeclient.contracts.revocations import RevocationList
+from kubeclient.contracts.pod_network import PEER_PREFIX
+from kubeclient.contracts.revocations import Revocation, RevocationList
 from skiff.cluster.addons.bootstrap_manifests import config_map
 from skiff.cluster.backup import isolation
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.membership import etcd_members
+from skiff.cluster.membership import etcd_members, node_versions
 from skiff.cluster.pki import shared_keys
 
 READ_TIMEOUT_SECONDS = 10.0
 _TOKENS = f"/registry/secrets/kube-system/{bootstrap_tokens.PREFIX}"
 _SHARED_KEYS = f"/registry/secrets/kube-system/{shared_keys.PREFIX}"
+_NODES = "/registry/minions/"
+_NODE_USER = "system:node:"
 _REVOCATIONS = f"/registry/configmaps/{revocations.NAMESPACE}/{revocations.NAME}"
 
 
@@ -107,10 +110,31 @@ class _Editor:
         if not obj:
             obj = config_map(revocations.NAME, {})
             obj["metadata"] |= {"uid": str(uuid.uuid4()), "creationTimestamp": timestamps.format(self._now)}
-        obj["data"] = RevocationList(
-            (*RevocationList.parse(obj.get("data")).entries, *self._target.revoked.entries)
-        ).data()
+        saved = RevocationList.parse(obj.get("data"))
+        entries = [*saved.entries, *self._target.revoked.entries]
+        for entry in self._target.revoked.entries:
+            if entry.subject.startswith(_NODE_USER) and entry.generation > saved.generation(entry.subject):
+                entries += await self._remove_node(entry.subject.removeprefix(_NODE_USER))
+        obj["data"] = RevocationList(entries).data()
         self._write(_REVOCATIONS, obj)
+
+    async def _remove_node(self, name: str) -> list[Revocation]:
+        """Repeats a `skiff node remove` from after the backup, since tunnels and pods' tokens need no certificate.
+
+        Returns the revocation of the backup's Node, whose UID that command may not have seen.
+        """
+        settings = await self._read(isolation.SETTINGS_KEY)
+        if records := {PEER_PREFIX + name, node_versions.PREFIX + name} & set(settings.get("data") or ()):
+            settings["data"] = {key: value for key, value in settings["data"].items() if key not in records}
+            self._write(isolation.SETTINGS_KEY, settings)
+        if node := await self._read(_NODES + name):
+            del self.values[_NODES + name]
+        if node or records:
+            self.messages.append(
+                f"left out node {name}, which was removed after the backup; if it has joined again as a worker, "
+                "run `skiff down` and `skiff up` on it"
+            )
+        return [Revocation("node-uid", node["metadata"]["uid"])] if node else []
 
     async def isolate(self) -> None:
         """Detaches the snapshot from its nodes, if it is of another incarnation than the restoring node."""

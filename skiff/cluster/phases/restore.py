@@ -85,6 +85,8 @@ class RestoreContext:
     restic: Restic | None = None
     #: A backup file has no volumes.
     source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
+    #: The worker that wrote the repository, unless it is this node. It may have forged all of it.
+    other_worker: str = ""
     #: All backups in the repository.
     backups: Sequence[NodeBackup] = ()
     backup: restore.UnpackedBackup = field(init=False)
@@ -151,7 +153,14 @@ def _fetch(context: RestoreContext) -> None:
         context.report(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
         if defects := source.defects - {"no-volumes"}:
             context.report(f"warning: this backup is marked {', '.join(sorted(defects))}")
-        restic.restore(source.id, [IMAGES] if options.volumes_only else [IMAGES, CLUSTER_FILE], staging)
+        owner = worker_passwords.worker_name_from_password(options.repository.password)
+        current = restore.current_settings(context.layout)
+        if owner and (current is None or (current.role, current.node_name) != ("worker", owner)):
+            # A loaded image takes the place of the registry's, for the pods of every namespace.
+            context.other_worker = owner
+            context.report(f"the images of worker {owner} are not restored on another node; build or load them again")
+        else:
+            restic.restore(source.id, [IMAGES] if options.volumes_only else [IMAGES, CLUSTER_FILE], staging)
     if options.file and is_snapshot(options.file):
         context.backup = etcd_snapshot.as_backup(options.file, context.layout, staging / "backup")
         context.report("the etcd snapshot is undamaged, and of this cluster")
@@ -234,8 +243,15 @@ def _choose_volumes(context: RestoreContext) -> None:
     if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
     existing = [name for name in names if os.path.lexists(context.volumes_directory / name)]
-    claims = [source.volumes[name] for name in existing]
+    store = LocalPathVolumeStore(context.volumes_directory)
+    claims = [str(store.claim(name)) if context.other_worker else source.volumes[name] for name in existing]
     if existing and context.confirm.overwrite_volumes(claims):
+        outside = [claim for claim in claims if not claim.startswith(f"{options.namespace}/")]
+        if context.other_worker and outside:
+            raise SettingsError(
+                f"the backup of worker {context.other_worker} would overwrite this node's PVC {outside[0]}; pass "
+                "--keep-volumes, or --namespace with that PVC's namespace if its volume came from that worker"
+            )
         context.volumes = names
         context.overwritten = claims
     else:

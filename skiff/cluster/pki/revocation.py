@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import httpx
 import msgspec
@@ -16,18 +17,24 @@ import msgspec
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.durability import write_private
+from kubeclient.contracts.incarnation import NOT_ADOPTED
 from kubeclient.contracts.revocations import KUBECONFIG_GROUP_PREFIX, NAME, Revocation, RevocationList
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.bootstrap_manifests import NODE_AGENT_PREFIX, NODE_DNS_PREFIX
 from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.host.probe import accepts_connections
 from skiff.cluster.pki import config_maps, file_transaction
 
 #: Below `pki`.
 FILE = "revocations.json"
 #: How long an apiserver may take to respond, and to apply a new entry.
 RESPONSE_SECONDS, APPLY_SECONDS = 5.0, 15.0
+
+
+class UnconfirmedRevocationError(SettingsError):
+    """A revocation is recorded, but a running apiserver may not enforce it."""
 
 
 def read_local(layout: Layout) -> RevocationList:
@@ -122,8 +129,11 @@ async def revoke_node(client: RestClient, layout: Layout, name: str, clock: Cloc
             await synchronize(client, layout, [Revocation("node-uid", node["metadata"]["uid"])])
 
     await revoke_uid()
-    await revoke_users(client, layout, (f"system:node:{name}", NODE_AGENT_PREFIX + name, NODE_DNS_PREFIX + name), clock)
-    await revoke_uid()  # until now, the node could register
+    users = f"system:node:{name}", NODE_AGENT_PREFIX + name, NODE_DNS_PREFIX + name
+    try:
+        await revoke_users(client, layout, users, clock)
+    finally:
+        await revoke_uid()  # until now, the node could register
 
 
 async def remaining_nodes(client: RestClient, revoked: RevocationList) -> list[str]:
@@ -158,24 +168,29 @@ async def is_enforced(client: RestClient, entry: Revocation) -> bool:
 
 
 async def _verify(config: KubeConfig, layout: Layout, entry: Revocation, clock: Clock) -> None:
-    """Waits until each reachable apiserver enforces the entry. Raises SettingsError if one does not."""
+    """Waits until each reachable apiserver enforces the entry. Raises UnconfirmedRevocationError."""
 
-    async def still_accepts(server: KubeConfig) -> bool:
+    async def find_problem(server: KubeConfig) -> str:
         deadline = clock.monotonic() + APPLY_SECONDS
+        url = urlsplit(server.server)
         async with RestClient(server, "skiff", clock) as client:
-            while clock.monotonic() < deadline:
+            while True:
                 try:
                     if await is_enforced(client, entry):
-                        return False
-                except (StatusError, httpx.TransportError, OSError):
-                    return False  # an apiserver that is down reads the list before it serves again
+                        return ""
+                    problem = "does not apply it; run `skiff upgrade` there if it has an earlier version"
+                except StatusError as error:
+                    if error.reason == NOT_ADOPTED:
+                        return ""  # a restored copy has this address
+                    problem = f"responds with {error.code}; check `skiff status` there"
+                except (httpx.TransportError, OSError):
+                    if not await accepts_connections(url.hostname or "", url.port or 443, server.ssl_context()):
+                        return ""  # an apiserver that is down reads the list before it serves again
+                    problem = "does not confirm it; check `skiff status` there"
+                if clock.monotonic() >= deadline:
+                    return f"the apiserver at {server.server} {problem}"
                 await clock.sleep(0.1)
-        return True
 
-    servers = apiservers(config, layout)
-    for server, accepts in zip(servers, await asyncio.gather(*map(still_accepts, servers)), strict=True):
-        if accepts:
-            raise SettingsError(
-                f"the revocation is recorded, but the apiserver at {server.server} does not apply it; "
-                "run `skiff upgrade` there if it has an earlier version, then run this command again"
-            )
+    for problem in await asyncio.gather(*map(find_problem, apiservers(config, layout))):
+        if problem:
+            raise UnconfirmedRevocationError(f"the revocation is recorded, but {problem}, then run this command again")

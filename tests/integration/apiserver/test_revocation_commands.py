@@ -8,6 +8,7 @@ import ssl
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import httpx
 import pytest
@@ -17,16 +18,20 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
+from kubeclient.kubeconfig import APISERVERS_FILE
 from kubeclient.rest import MERGE_PATCH
 from skiff.__main__ import root
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.health import report, version_skew
 from skiff.cluster.host.preflight import Finding
+from skiff.cluster.pki import revocation
 from skiff.commands import node as node_command
 from tests.integration.apiserver.test_revocation import CONFIG_MAPS, revoke
 from tests.integration.cluster_parts import MASTERS, ApiServer, caught_up
+from tests.integration.ports import free_ports
 
 FINALIZER = {"finalizers": ["example.com/marker"]}
 MERGE = {"Content-Type": MERGE_PATCH}
@@ -127,6 +132,23 @@ def test_a_finalizer_does_not_keep_a_removed_node(api: httpx.Client, layout: Lay
     assert api.get(f"/api/v1/nodes/{name}").status_code == 404
     assert "example.com/marker" in output
     assert problems(layout) == []
+
+
+@pytest.mark.parametrize("response", [False, StatusError(429, "TooManyRequests", "busy"), TimeoutError()], ids=repr)
+def test_an_unconfirmed_revocation_is_an_error_but_does_not_keep_the_node(
+    api: httpx.Client, layout: Layout, monkeypatch: pytest.MonkeyPatch, response: object
+) -> None:
+    monkeypatch.setattr(revocation, "APPLY_SECONDS", 0.1)
+    monkeypatch.setattr(revocation, "is_enforced", AsyncMock(side_effect=[response] * 10))
+    name = api.post("/api/v1/nodes", json={"metadata": {"generateName": "n"}}).json()["metadata"]["name"]
+    result = CliRunner().invoke(root, ["node", "remove", name, f"--state-dir={layout.state}"], catch_exceptions=False)
+    assert (result.exit_code, api.get(f"/api/v1/nodes/{name}").status_code) == (1, 404)
+    assert "the revocation is recorded, but" in result.output
+
+
+def test_a_stopped_apiserver_need_not_confirm(layout: Layout) -> None:
+    (layout.kubeconfigs / APISERVERS_FILE).write_text(f"https://127.0.0.1:{free_ports(1)[0]}\n")
+    assert "are revoked" in skiff(layout, "node", "remove", "lost", "--force")
 
 
 def test_a_node_that_has_outlived_its_removal_is_reported(api: httpx.Client, layout: Layout) -> None:

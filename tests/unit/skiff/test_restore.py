@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -20,6 +21,7 @@ from click.testing import CliRunner, Result
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from component_base.pki import spki_hash
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.__main__ import root
 from skiff.cluster import workflow
 from skiff.cluster.backup import (
@@ -31,6 +33,7 @@ from skiff.cluster.backup import (
     snapshot_rewrite,
     volume_data,
 )
+from skiff.cluster.backup.catalog import NodeBackup
 from skiff.cluster.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
@@ -144,6 +147,52 @@ def test_damaged_or_foreign_keys_are_moved_aside(node: Layout, saved: Path, dama
         assert contents(node.pki) | merged == contents(saved.parent / "pki") | merged
         assert encryption_keys(node.state) == own_keys + encryption_keys(saved.parent)
     assert contents(min(node.before_restore.iterdir()) / "pki") == before
+
+
+def test_a_node_that_has_lost_its_keys_is_told_to_revoke_again(node: Layout, saved: Path) -> None:
+    assert "rotate-ca" not in skiff(node, "restore", saved, "--yes").output
+    shutil.rmtree(node.pki)
+    assert "rotate-ca" in skiff(node, "restore", saved, "--yes").output
+
+
+def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volume: str) -> list[str]:
+    """Returns the command that restores from a worker's repository, whose backup claims to be of node a."""
+
+    def extract(_: str, names: list[str], target: Path) -> None:
+        for name in names:
+            write_private(target / name / "blobs/sha256/marker", b"")
+
+    tags = NodeBackup(node="a", cluster_id="ours", time=1, volumes={volume: "shop/data"}).tags()
+    restic = Mock(snapshots=lambda: [{"id": "1", "hostname": "a", "tags": tags}], restore=extract)
+    monkeypatch.setattr("skiff.cluster.phases.restore.Restic", lambda *_: restic)
+    monkeypatch.setattr(volume_data, "sync_filesystem", lambda _: None)
+    monkeypatch.setattr(inventory, "call_api", lambda *_: [])
+    write_private(node.state / "password", f"skiff-worker:{owner}:{'0' * 64}".encode())
+    return ["restore", "--volumes-only", "--repository=/unused", f"--password-file={node.state}/password"]
+
+
+@pytest.mark.parametrize(
+    ("role", "owner", "loads"), [("worker", "a", True), ("worker", "w", False), ("control-plane", "a", False)]
+)
+def test_a_workers_images_are_restored_only_on_that_worker(
+    node: Layout, monkeypatch: pytest.MonkeyPatch, role: str, owner: str, loads: bool
+) -> None:
+    settings.save(node.settings, msgspec.structs.replace(settings.require(node), role=role))
+    skiff(node, *from_worker(node, monkeypatch, owner, "pvc-2"))
+    assert (node.default_volumes / "pvc-2").is_dir()
+    assert node.restored_images.exists() == loads
+
+
+@pytest.mark.parametrize(
+    ("namespace", "flags", "code"),
+    [("shop", [], 1), ("bank", ["--namespace=shop"], 1), ("shop", ["--namespace=shop"], 0)],
+)
+def test_a_worker_does_not_choose_which_volumes_of_another_node_it_overwrites(
+    node: Layout, monkeypatch: pytest.MonkeyPatch, namespace: str, flags: list[str], code: int
+) -> None:
+    LocalPathVolumeStore(node.default_volumes).record_claim("pvc-1", ClaimRecord(namespace, "data"))
+    skiff(node, *from_worker(node, monkeypatch, "w", "pvc-1"), "--overwrite-volumes", *flags, code=code)
+    assert (node.default_volumes / "pvc-1/file").exists() == bool(code)
 
 
 def test_damaged_settings_and_deleted_volumes_come_back(node: Layout, saved: Path) -> None:

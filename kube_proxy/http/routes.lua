@@ -114,24 +114,35 @@ local function locate(site, locations, txn, path, trusted)
   end
 end
 
+local function is_more_specific(found, rule)
+  return rule.kind ~= "exact" and found.length > rule.length
+end
+
 local function replaces(found, rule, is_fallback)
   if found.protection < rule.protection + (is_fallback and 1 or 0) then return false end
   local is_same_tenant = rule.nginx and rule.nginx.namespace == found.nginx.namespace
-  return is_same_tenant and not is_fallback or rule.kind ~= "exact" and found.length > rule.length
+  return is_same_tenant and not is_fallback or is_more_specific(found, rule)
 end
 
 -- The protected rule that ingress-nginx would choose, or else `rule`; see `nginx_locations.py`.
+-- Its `guards` are the filters of the rules that it has replaced, and whose access control still applies.
 local function protecting_rule(site, rule, txn, path, trusted)
   if not site.location_lists or rule and rule.status then return rule end
   path = path == "" and "/" or path:gsub("/%.$", "/")
+  local guards = {}
   for _, list in ipairs(site.location_lists) do
     local found, result = locate(site, list.locations, txn, path, trusted)
     if found and found.protection > 0 and (not rule or replaces(found, rule, list.is_fallback)) then
       if result ~= true then return { status = result } end
+      local access = rule and not is_more_specific(found, rule) and rule.nginx.access
+      if access and access ~= found.nginx.access then
+        if access == "closed" then return { status = INVALID } end
+        guards[#guards + 1] = rule.filters
+      end
       rule = found
     end
   end
-  return rule
+  return #guards > 0 and setmetatable({ guards = guards }, { __index = rule }) or rule
 end
 
 local function rule_of(site, txn, path, trusted)
@@ -422,6 +433,16 @@ local function remove_nginx_headers(http)
   end
 end
 
+-- The response for a request that an access policy denies.
+local function denial(txn, admission, host, later)
+  local status = admission and refusal(txn, admission)
+  if status then
+    local realm = status == 401 and { ["www-authenticate"] = { 'Basic realm="' .. (admission.realm or "") .. '"' } }
+    return { status = status, headers = realm or {} }
+  end
+  return admission and admission.auth and refused_by(txn, admission.auth, host, later)
+end
+
 -- Applies the filters of a rule and chooses its backend.
 local function apply(txn, rule, outside_port, host, path)
   if rule.nginx then remove_nginx_headers(txn.http) end
@@ -439,13 +460,11 @@ local function apply(txn, rule, outside_port, host, path)
       return finish(txn, { status = filters.redirect.code, headers = { location = { place } } }, cors)
     end
     local admission = filters.admission
-    local status = admission and refusal(txn, admission)
-    if status then
-      local realm = status == 401 and { ["www-authenticate"] = { 'Basic realm="' .. (admission.realm or "") .. '"' } }
-      return finish(txn, { status = status, headers = realm or {} }, cors)
-    end
-    local refused = admission and admission.auth and refused_by(txn, admission.auth, host, later)
+    local guards = filters == rule.filters and rule.guards or NONE
+    local refused = denial(txn, admission, host, later)
+    for _, guard in ipairs(guards) do refused = refused or denial(txn, guard.admission, host, later) end
     if refused then return finish(txn, refused, cors) end
+    for _, guard in ipairs(guards) do change(txn.http, "req", guard.request or NONE) end
     if admission and admission.max_body > 0 and has_unknown_length(txn) then max_body = admission.max_body end
     if filters.request then change(txn.http, "req", filters.request) end
     if filters.response then later[#later + 1] = filters.response end

@@ -289,8 +289,17 @@ def _rule_entry(rule: routes.RouteRule, sections: dict[str, BackendSection]) -> 
         "way": _add_backend_sections(rule, sections),
         "protects": rule.restricts_access,
         "protection": int(rule.protection),
-        "nginx": rule.nginx and {"namespace": rule.nginx.namespace},
+        "nginx": rule.nginx and {"namespace": rule.nginx.namespace, "access": _access_key(rule)},
     }
+
+
+def _access_key(rule: routes.RouteRule) -> str:
+    """Returns a value that is equal for rules that admit the same clients: "" for all, and "closed" for none."""
+    if rule.protection < routes.Protection.ACCESS_CONTROL:
+        return ""
+    if rule.filters is None or all(weighted.backend == routes.MISSING_BACKEND for weighted in rule.shares):
+        return "closed"
+    return short_sha256(repr(rule.filters.admission))
 
 
 def _add_backend_sections(rule: routes.RouteRule, sections: dict[str, BackendSection]) -> str:

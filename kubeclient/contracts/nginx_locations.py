@@ -2,7 +2,8 @@
 
 A request is first routed as the Ingress specification says. Then it is looked up in the `location` blocks that
 ingress-nginx would generate for its host. If that leads to a protected rule, this rule serves the request. An
-unprotected rule never gains a request in this way.
+unprotected rule never gains a request in this way. A rule with access control still checks the requests that it loses,
+unless it is a prefix and loses them to a longer path.
 
 Upstream: `getBackendServers`, `updateServerLocations` and `buildLocation` in internal/ingress/controller.
 """
@@ -11,6 +12,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kubeclient.contracts.routes import MISSING_BACKEND, NginxPath, RouteRule, WeightedBackend
 
@@ -55,14 +57,20 @@ def _server_paths(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) -
     """Yields a host's rules of class nginx. A `server-alias` of one Ingress has those of all Ingresses of its host."""
     own = {rule: rule.nginx for rule in rules_by_host.get(host, ()) if rule.nginx}
     yield from ((source, rule) for rule, source in own.items())
-    namespaces = {source.namespace for source in own.values()}
-    for original in sorted({source.host for source in own.values()} - {host}):
+    aliased = {(source.host, source.namespace) for source in own.values() if source.host != host}
+    for original, namespace in sorted(aliased):
         for rule in rules_by_host.get(original, ()):
-            if (source := rule.nginx) is None or rule in own:
+            if (source := rule.nginx) is None:
                 continue
-            if source.namespace not in namespaces:  # it must not receive the alias's requests
+            if source.namespace != namespace:
+                if (original, source.namespace) in aliased:
+                    continue
+                # It must not receive the alias's requests.
                 rule = RouteRule(rule.path, rule.kind, shares=(WeightedBackend(MISSING_BACKEND),), nginx=source)
-            yield source, rule
+            # Like any wildcard, an alias may only serve the hosts whose owners trust its namespace.
+            rule = replace(rule, namespace=namespace if host.startswith("*") else "")
+            if rule not in own:
+                yield source, rule
 
 
 def _locations(paths: Sequence[tuple[NginxPath, RouteRule]]) -> tuple[Location, ...]:

@@ -12,6 +12,7 @@ from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 PRIVATE = nginx(allowlist_source_range="10.0.0.0/8")
+ALMOST_PUBLIC = nginx(denylist_source_range="192.0.2.0/24")
 LOGIN = nginx(auth_type="basic", auth_secret="users")
 CLOSED = nginx(configuration_snippet="deny all;")
 REGEX = nginx(use_regex="true")
@@ -211,3 +212,30 @@ async def test_the_aliases_of_a_host_are_limited(sites: Sites) -> None:
     sites.add("h/", nginx(server_alias=",".join(f"a{number}" for number in range(20))))
     sites.add("h/more", nginx(server_alias="a19,a20"))
     assert await sites.tenants.who("a19/more", "a20/more") == ["a", "503"]
+
+
+async def test_a_wildcard_alias_gets_no_requests_for_another_tenants_host(sites: Sites) -> None:
+    sites.add("shop.wild/api")
+    sites.add("other/", ALMOST_PUBLIC, namespace="b")
+    sites.add("other/x", nginx(server_alias="*.wild"), namespace="b")
+    assert await sites.tenants.who("shop.wild/api", "shop.wild/", "free.wild/") == ["a", "404", "b"]
+
+
+async def test_a_rule_that_takes_a_request_does_not_lift_the_access_control_of_another(sites: Sites) -> None:
+    sites.add("plain/", ALMOST_PUBLIC)
+    sites.add("plain/caf%C3%A9", LOGIN, "Prefix")
+    sites.add("regex/users/.*/admin", PRIVATE | REGEX)
+    sites.add("regex/", ALMOST_PUBLIC | REGEX)
+    sites.add("regex/admin/", LOGIN, "Prefix")
+    sites.add("regex/$metadata", CLOSED, "Prefix")
+    sites.add("regex/sso/", nginx(auth_url="http://a.a.svc:80/check?id=1&fails=9&status=401"), "Prefix")
+    sites.add("regex/report", PRIVATE, "Exact")
+    sites.add("regex/(report|news)", ALMOST_PUBLIC | REGEX)
+    expected = (
+        dict.fromkeys(("plain/caf%C3%A9/menu", "regex/admin", "regex/sso"), "401")
+        | dict.fromkeys(("regex/users/%0a/admin", "regex/report"), "403")
+        | {"regex/$metadata": "503", "regex/news": "a", "plain/": "a"}
+    )
+    assert dict(zip(expected, await sites.tenants.who(*expected), strict=True)) == expected
+    login = await sites.tenants.outside.get("regex", "/admin", Authorization="Basic YW5uOnNlY3JldA==")
+    assert "authorization" not in login.json()["headers"]

@@ -35,16 +35,23 @@ class ReservedAddresses:
     other_node_ips: frozenset[str]
     #: The protocols and ports that Ingresses and Gateways have on the nodes' addresses.
     ingress_ports: frozenset[tuple[str, int]] = frozenset()
+    #: (address, protocol, port) at which other nodes reach this node's HAProxy and DNS server.
+    host_endpoints: frozenset[tuple[str, str, int]] = frozenset()
 
     def filter_port(self, port: ServicePort) -> ServicePort:
         """Returns the Service port without its reserved external and load balancer IPs."""
         if not (port.external_ips or port.load_balancer_ips):
             return port
-        unreserved = (ip for ip in self._outside_cidrs(port.external_ips) if ip not in self.other_node_ips)
+        unreserved = (ip for ip in self._usable(port.external_ips, port) if ip not in self.other_node_ips)
         if (port.protocol, port.port) in self.ingress_ports:
             unreserved = (ip for ip in unreserved if not is_local_ip(ip))
         allowed = tuple(ip for ip in unreserved if not self._has_local_listener(port.protocol, ip, port.port))
-        return replace(port, external_ips=allowed, load_balancer_ips=tuple(self._outside_cidrs(port.load_balancer_ips)))
+        return replace(port, external_ips=allowed, load_balancer_ips=tuple(self._usable(port.load_balancer_ips, port)))
+
+    def _usable(self, addresses: Iterable[str], port: ServicePort) -> Iterable[str]:
+        return (
+            ip for ip in self._outside_cidrs(addresses) if (ip, port.protocol, port.port) not in self.host_endpoints
+        )
 
     def with_secondary_ips(self, port: ServicePort, network: NetworkConfig) -> ServicePort:
         """Adds the node's other addresses to a port that has the node IP as a load balancer IP."""

@@ -146,6 +146,7 @@ class Proxier:
         self._node_addresses = self._other_node_ips = frozenset[str]()
         #: As in `ReservedAddresses`.
         self._ingress_ports = frozenset[tuple[str, int]]()
+        self._host_endpoints = frozenset[tuple[str, str, int]]()
         #: The UDP frontends whose conntrack entries must be checked after the next sync.
         self._stale_frontends: dict[conntrack.AddressPort, frozenset[conntrack.AddressPort]] = {}
         #: When the first change was seen that the kernel does not have yet.
@@ -248,7 +249,10 @@ class Proxier:
         service_cidrs = tuple(sorted(cidr for cidr in cidrs if (":" in cidr) == self._network.v6))
         self._sync_ingress_ports()
         reserved = ReservedAddresses(
-            (*service_cidrs, self._network.cluster_cidr), self._other_node_ips, self._ingress_ports
+            (*service_cidrs, self._network.cluster_cidr),
+            self._other_node_ips,
+            self._ingress_ports,
+            self._host_endpoints,
         )
         changed_at = self._tracker.changed_at
         self._tracker.changed_at = {}
@@ -279,16 +283,31 @@ class Proxier:
         """Reserves the ports of Ingresses and Gateways, in the same transaction that redirects them."""
         services = self._tracker.ingress_services()
         targets = (port.targetPort for service in services for port in service.spec.ports if port.protocol == "TCP")
-        self._rules.set_ingress_ports(port for port in targets if isinstance(port, int) and port in routes.ALL_PORTS)
+        proxy_ports = {port for port in targets if isinstance(port, int) and port in routes.ALL_PORTS}
+        self._rules.set_ingress_ports(proxy_ports)
+        self._reserve_host_endpoints(proxy_ports)
         ports = frozenset(
             (port.protocol.lower(), port.port)
             for service in services
-            if any(entry.ip in self._node_addresses for entry in service.status.loadBalancer.ingress)
+            if not service.status.loadBalancer.ingress  # no node is ready
+            or any(entry.ip in self._node_addresses for entry in service.status.loadBalancer.ingress)
             for port in service.spec.ports
         )
         if ports != self._ingress_ports:
             self._ingress_ports = ports
             self._tracker.requeue_external_ips()
+
+    def _reserve_host_endpoints(self, proxy_ports: set[int]) -> None:
+        """Keeps Services off the endpoints of HAProxy and the DNS server, which do not listen at all times."""
+        ports = {("tcp", port) for port in proxy_ports}
+        ports |= {(protocol, port) for port, _ in self._network.port_owners for protocol in ("tcp", "udp")}
+        addresses = {self._network.node_ip, *(self._node_addresses - self._other_node_ips)}
+        endpoints = frozenset((address, *port) for address in addresses for port in ports)
+        if changed := {port for _, _, port in endpoints ^ self._host_endpoints}:
+            self._host_endpoints = endpoints
+            for name, served in self._rules.ports.items():
+                if any(port.port in changed for port in served):
+                    self._tracker.mark_changed(name)
 
     def _apply_changes(
         self, changed: list[ServiceChange], service_cidrs: tuple[str, ...], reserved: ReservedAddresses

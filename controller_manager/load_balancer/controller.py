@@ -161,7 +161,7 @@ class LoadBalancerController(Controller):
                 external_ips.setdefault(pool.find(address), set()).add(service.metadata.key)
         return node_ips, external_ips
 
-    def _port_owners(self, managed: list[Service], requests: Iterable[AddressRequest]) -> PortOwners:
+    def _port_owners(self, managed: list[Service], requests: list[AddressRequest]) -> PortOwners:
         """Returns the ports that Services hold as load balancers and as nodePorts."""
         port_owners = PortOwners()
         for service in reversed(managed):
@@ -172,7 +172,10 @@ class LoadBalancerController(Controller):
             for service in self._services.by_index("node port", f"{port[0]}-{port[1]}"):
                 port_owners.node_ports[port] = service.metadata.key
         held = sorted({(port, key) for (_, port), key in port_owners.assigned.items()})
-        port_owners.ingress_ports = {port: [key] for port, key in held if key.startswith(f"{routes.NAMESPACE}/")}
+        # Not by their status, which is empty while no node is ready.
+        for request in requests:
+            for port in request.ports if request.key.startswith(f"{routes.NAMESPACE}/") else ():
+                port_owners.ingress_ports.setdefault(port, [request.key])
         for port, key in held:
             if (holders := port_owners.ingress_ports.get(port)) and key != holders[0]:
                 holders.append(key)

@@ -487,6 +487,9 @@ def test_ingress_gets_its_port_on_nodes_that_join_or_return(spec: dict[str, Any]
     world.node("c", "192.0.2.3")
     assert world.addresses("tenant") == []
     assert ingress_addresses("abc") == ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
+    assert ingress_addresses("") == [], "as after a power loss, or the reboot of the only node"
+    assert world.addresses("tenant") == []
+    assert ingress_addresses("a") == ["192.0.2.1"]
 
 
 def test_a_restored_copy_announces_no_pool_address_until_it_is_resumed() -> None:

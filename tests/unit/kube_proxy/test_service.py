@@ -53,9 +53,8 @@ class World:
         clock = self.clock = ManualClock()
         self.informers = InformerFactory(MemoryApi().client(), clock)
         self.kernel = Recorder()
-        self.service = Proxier(
-            self.informers, self.kernel, NetworkConfig("n1", cluster_cidr="10.244.0.0/16"), clock, lb_ips=held
-        )
+        network = NetworkConfig("n1", cluster_cidr="10.244.0.0/16", port_owners=((10053, 60905),))
+        self.service = Proxier(self.informers, self.kernel, network, clock, lb_ips=held)
 
     def put(self, path: str, body: dict[str, Any], event: str = "MODIFIED") -> None:
         self.informers.informer_for(path, VIEWS[path]).apply(WatchEvent(event, json.dumps(body).encode()))
@@ -267,9 +266,30 @@ async def test_ingress_ports_are_reserved_on_a_node_that_does_not_serve_them(wor
         "metadata": {"name": "gateway", "namespace": "skiff-ingress"},
         "spec": {"type": "LoadBalancer", "clusterIP": "10.96.0.6", "ports": ports},
     }
-    for address, is_reserved in (("192.0.2.240", False), ("192.0.2.2", True)):  # of a pool, and of a node
-        world.put(SERVICES, {**gateway, "status": {"loadBalancer": {"ingress": [{"ip": address}]}}})
+    for address, is_reserved in (("192.0.2.240", False), ("192.0.2.2", True), ("", True)):  # pool, node, none ready
+        world.put(SERVICES, {**gateway, "status": {"loadBalancer": {"ingress": [{"ip": address}] if address else []}}})
         await world.service.sync()
         (port,) = world.service._rules.effective_ports["x/tenant"]
         assert port.external_ips == ("127.0.0.2", "198.51.100.7")[is_reserved:]
     assert "ingress-ports { 10282 }" in world.kernel.texts[0]
+
+
+@pytest.mark.parametrize("kind", ["ClusterIP", "LoadBalancer"])
+async def test_no_service_captures_what_other_nodes_send_to_haproxy_or_dns(world: World, kind: str) -> None:
+    node = "192.0.2.1"
+    world.put(NODES, {"metadata": {"name": "n1"}, "status": {"addresses": [{"type": "InternalIP", "address": node}]}})
+    numbers = (10053, "UDP"), (10280, "TCP"), (10400, "TCP")
+    ports = [{"name": f"p{number}", "port": number, "protocol": protocol} for number, protocol in numbers]
+    spec = {"type": kind, "clusterIP": "10.96.0.5", "ports": ports, "externalIPs": [node] * (kind == "ClusterIP")}
+    status = {"loadBalancer": {"ingress": [{"ip": node}] * (kind == "LoadBalancer")}}
+    world.put(SERVICES, {"metadata": {"name": "tenant", "namespace": "x"}, "spec": spec, "status": status})
+
+    async def captured() -> set[int]:
+        await world.service.sync()
+        served = world.service._rules.effective_ports["x/tenant"]
+        return {port.port for port in served if port.external_ips or port.load_balancer_ips}
+
+    assert await captured() == {10280, 10400}
+    spec = {"clusterIP": "10.96.0.6", "ports": [{"port": 80, "protocol": "TCP", "targetPort": 10280}]}
+    world.put(SERVICES, {"metadata": {"name": "ingress", "namespace": "skiff-ingress"}, "spec": spec})
+    assert await captured() == {10400}

@@ -37,6 +37,7 @@ def parse_flags(arguments: list[str] | None = None) -> FlagValues:
     flags.string("cni-conf-dir", "/etc/cni/net.d", "CNI configuration directory; the first file is used")
     flags.strings("cni-bin-dir", ["/opt/cni/bin", "/usr/lib/cni"], "directories with CNI plugins")
     flags.string("pod-infra-container-image", DEFAULT_PAUSE_IMAGE, "pause image; the default is built in")
+    flags.boolean("restrict-device-files", False, "deny ordinary containers device files of their own; not with Docker")
     flags.boolean("systemd-cgroup", False, "use the systemd cgroup driver; the kubelet needs cgroupDriver systemd")
     flags.string("streaming-address", "127.0.0.1", "address of the server for exec, attach and port-forward")
     flags.port("streaming-port", 0, "port of the streaming server; 0 picks a free port")

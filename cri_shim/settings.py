@@ -87,7 +87,7 @@ def has_user_namespaces(features: Mapping[str, Any]) -> bool:
     return bool(idmap.get("enabled")) and kernel_version() >= IDMAPPED_TMPFS_SINCE
 
 
-def detect_host_features(*, systemd_cgroup: bool) -> HostFeatures:
+def detect_host_features(*, systemd_cgroup: bool, restrict_device_files: bool = False) -> HostFeatures:
     with open("/proc/self/status", encoding="ascii", errors="replace") as file:
         proc_status = dict(line.split(":", 1) for line in file)
     effective = int(proc_status["CapEff"], 16)
@@ -106,6 +106,7 @@ def detect_host_features(*, systemd_cgroup: bool) -> HostFeatures:
     return HostFeatures(
         cgroup_version=version,
         systemd_cgroup=systemd_cgroup,
+        restrict_device_files=restrict_device_files,
         cgroup_options=tuple(option for option in options if option in ("nsdelegate", "memory_recursiveprot")),
         architecture=platform.machine(),
         capabilities=frozenset(name for bit, name in enumerate(ALL_CAPABILITIES) if bounding >> bit & 1),

@@ -13,9 +13,10 @@ from cri_shim.containerd.containerd_records import ContainerdRecords, kubernetes
 from cri_shim.containerd.image_mounts import idmapped_layers, mount_images, release_images, volatile_mounts
 from cri_shim.containerd_client import GC_ROOT_LABELS, ContainerdClient
 from cri_shim.containers.oci_spec_inputs import container_inputs, image_volumes
-from cri_shim.containers.rootfs import layer_directories, read_rootfs_file
+from cri_shim.containers.rootfs import layer_directories, read_rootfs_file, reject_device_files
 from cri_shim.containers.users import resolve_user
 from cri_shim.images.image_catalog import ImageCatalog
+from cri_shim.oci.oci_security import may_have_device_files
 from cri_shim.oci.oci_spec import container_spec
 from cri_shim.records import ContainerRecord
 from cri_shim.runtime_backend import RESTART_SECONDS, retry_while_unavailable
@@ -44,6 +45,8 @@ class ContainerdContainers:
         labels = {records.KIND_LABEL: "container", records.SANDBOX_LABEL: record.sandbox_id}
         try:
             layers = await containerd.prepare_snapshot(record.id, request.image.chain_id, GC_ROOT_LABELS | labels)
+            if not may_have_device_files(config.linux.security_context, shim.traits):
+                await asyncio.to_thread(reject_device_files, layer_directories(layers))
             images = await mount_images(shim, containerd, self._catalog, record.id, config.mounts)
             account_paths = ("/etc/passwd", "/etc/group")
             account_files = [

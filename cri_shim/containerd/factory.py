@@ -58,7 +58,11 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
     records = ContainerdRecords(containerd, settings.root)
     shim = ShimContext(
         settings=settings,
-        traits=await asyncio.to_thread(detect_host_features, systemd_cgroup=values["systemd-cgroup"]),
+        traits=await asyncio.to_thread(
+            detect_host_features,
+            systemd_cgroup=values["systemd-cgroup"],
+            restrict_device_files=values["restrict-device-files"],
+        ),
         store=SandboxContainerStore(records),
         cni=CniClient(settings.cni_bin_dirs),
     )

@@ -10,12 +10,15 @@ import shutil
 import stat
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import PurePosixPath
 
 from skiff_pb.containerd import containerd_pb2 as pb
 
 MAX_FILE_BYTES = 4 << 20
 MAX_LINKS = 16
+#: Character devices that everyone may use: overlayfs' whiteout, null, zero, full, random, urandom and tty.
+_PUBLIC_DEVICES = {(0, 0), (1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0)}
 
 
 def layer_directories(mounts: Sequence[pb.Mount]) -> list[str]:
@@ -70,6 +73,31 @@ def resolve_rootfs_path(layers: Sequence[str], path: str) -> str | None:
             continue
         resolved = f"{resolved}/{part}"
     return resolved or "/"
+
+
+def reject_device_files(layers: Sequence[str]) -> None:
+    """Raises ValueError if a layer has a device file outside /dev, which a mount hides. Also raises OSError."""
+    if not layers:
+        raise ValueError("--restrict-device-files needs the overlayfs or native snapshotter")
+    for layer in layers:
+        if path := _find_device_file(layer):
+            raise ValueError(f"this node does not allow the image's device file {path}; build the image without it")
+
+
+@lru_cache(maxsize=4096)  # containerd does not reuse the directory of a snapshot
+def _find_device_file(layer: str) -> str:
+    pending = [layer]
+    while pending:
+        for entry in list(os.scandir(pending.pop())):
+            if entry.is_dir(follow_symlinks=False):
+                if entry.path != f"{layer}/dev":
+                    pending.append(entry.path)
+            elif not entry.is_file(follow_symlinks=False):
+                info = entry.stat(follow_symlinks=False)
+                is_public = (os.major(info.st_rdev), os.minor(info.st_rdev)) in _PUBLIC_DEVICES
+                if stat.S_ISBLK(info.st_mode) or (stat.S_ISCHR(info.st_mode) and not is_public):
+                    return entry.path.removeprefix(layer)
+    return ""
 
 
 def copy_directory(layers: Sequence[str], path: str, target: str) -> None:

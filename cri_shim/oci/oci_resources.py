@@ -31,6 +31,8 @@ class HostFeatures:
     apparmor_default: str = ""
     #: Whether overlayfs supports the `volatile` mount option.
     volatile_layers: bool = False
+    #: The flag --restrict-device-files; see `oci_security.may_have_device_files`.
+    restrict_device_files: bool = False
 
 
 def oom_score_adj(requested: int, traits: HostFeatures) -> int:

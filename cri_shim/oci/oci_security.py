@@ -81,6 +81,8 @@ def capability_sets(context: cri.LinuxContainerSecurityContext, traits: HostFeat
     elif "CAP_ALL" in add:
         desired = set(ALL_CAPABILITIES)
     desired = set(ALL_CAPABILITIES) if context.privileged else (desired | add) - drop
+    if not may_have_device_files(context, traits):
+        desired.discard("CAP_MKNOD")
     available = traits.capabilities or desired
     granted = [name for name in ALL_CAPABILITIES if name in desired and name in available]
     inherited = [name for name in granted if name in ambient]
@@ -91,6 +93,15 @@ def capability_sets(context: cri.LinuxContainerSecurityContext, traits: HostFeat
         "inheritable": inherited,
         "ambient": inherited,
     }
+
+
+def may_have_device_files(context: cri.LinuxContainerSecurityContext, traits: HostFeatures) -> bool:
+    """Returns whether a container may create device files, or bring them in its image.
+
+    Those that Pod Security `baseline` would reject always may, such as a VPN client that creates /dev/net/tun.
+    """
+    added = _normalize_capabilities(context.capabilities.add_capabilities)
+    return not traits.restrict_device_files or context.privileged or not added.issubset(DEFAULT_CAPABILITIES)
 
 
 def _normalize_capabilities(names: Any) -> set[str]:

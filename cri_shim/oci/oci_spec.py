@@ -305,6 +305,8 @@ def _pod_mount(mount: cri.Mount, image_mounts: Mapping[str, str]) -> dict[str, A
             raise ValueError(f"mount {mount.container_path}: recursive_read_only allows no propagation of mounts")
         options.append("rro")
     options.append("ro" if mount.readonly or mount.image.image else "rw")
+    if mount.image.image:
+        options.append("nodev")
     entry = _mount(source, mount.container_path, *options, fs_type="bind")
     # The kernel cannot idmap an overlay mount.
     return entry if mount.image.image else entry | id_mappings(mount.uidMappings, mount.gidMappings)

@@ -30,6 +30,8 @@ def assert_pods_are_confined(kubectl: Kubectl, namespace: str, node: str) -> Non
         "grep Seccomp: /proc/1/status; cat /proc/1/oom_score_adj",
     )
     assert eventually(lambda: kubectl(*command), "exec works").stdout.split() == ["Seccomp:", "2", "1000"]
+    denied = kubectl("exec", "-n", namespace, "one", "--", "mknod", "/null", "c", "1", "3", check=False)
+    assert "not permitted" in denied.stderr
     kubectl("delete", "-n", namespace, "pod/one")
 
 

@@ -24,7 +24,8 @@ def flags(component: str, settings: ClusterSettings, layout: Layout) -> list[str
         "--audit-log-compress=true",
         "--service-account-extend-token-expiration=false",
     ]
-    return {"apiserver": apiserver, "kubelet": ["--seccomp-default=true"]}.get(component, [])
+    node = {"kubelet": ["--seccomp-default=true"], "cri_shim": ["--restrict-device-files=true"]}
+    return {"apiserver": apiserver, **node}.get(component, [])
 
 
 def check(settings: ClusterSettings) -> None:

@@ -274,6 +274,7 @@ async def test_an_image_can_be_a_volume(shim: Node) -> None:
     container = await shim.run(sandbox, pod, config)
     assert (await shim.exec(container, "cat", "/image/www/index.html", "/site/index.html")).stdout == b"toolbox\n" * 2
     assert (await shim.exec(container, "touch", "/image/x")).exit_code != 0
+    assert b"nodev" in (await shim.exec(container, "grep", " /image ", "/proc/mounts")).stdout
     await shim.remove(sandbox)
     assert not os.listdir(shim.directory / "shimrun" / "image-mounts")
 

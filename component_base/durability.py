@@ -3,6 +3,7 @@
 fsync(2) of a file covers its content only. Its name, after a create, rename or unlink, needs an fsync of the directory.
 """
 
+import errno
 import os
 import re
 from collections.abc import Callable, Iterator
@@ -19,6 +20,9 @@ def sync_directory(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # some network and shared filesystems cannot sync a directory
+            raise
     finally:
         os.close(descriptor)
 

@@ -1,5 +1,6 @@
 """A cache is discarded only if a writer did not get to flush it."""
 
+import errno
 import os
 import shutil
 from pathlib import Path
@@ -7,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from component_base.durability import atomic_write, final_name, synced_cache, write_private
+from component_base.durability import atomic_write, final_name, sync_directory, synced_cache, write_private
 
 
 def test_only_an_interrupted_writer_invalidates_the_cache(tmp_path: Path) -> None:
@@ -56,3 +57,10 @@ def test_a_planted_link_does_not_redirect_a_write(tmp_path: Path) -> None:
         (tmp_path / name).symlink_to("other")
     write_private(tmp_path / "file", b"key")
     assert not (tmp_path / "other").exists()
+
+
+def test_only_an_unsupported_directory_sync_is_ignored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "fsync", Mock(side_effect=[OSError(errno.EINVAL, ""), OSError(errno.EIO, "")]))
+    sync_directory(tmp_path)
+    with pytest.raises(OSError):
+        sync_directory(tmp_path)

@@ -17,7 +17,7 @@ from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
 from skiff.cluster import restrictions
 from skiff.cluster.backup import namespace_restore_plan
 from skiff.cluster.backup.archive import STORE
-from skiff.cluster.backup.namespace_restore_plan import CLAIMS, CLUSTER_SCOPED, VOLUMES, SavedObject
+from skiff.cluster.backup.namespace_restore_plan import CLAIMS, CLUSTER_SCOPED, INGRESSES, VOLUMES, SavedObject
 from skiff.cluster.backup.restore import UnpackedBackup
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
 
@@ -109,6 +109,7 @@ async def create(
     """Creates the missing objects. Returns a message for each that could not be restored."""
     live: dict[str, Obj] = {}
     errors: dict[str, str] = {}
+    protected = {saved.path for saved in objects if saved.resource == INGRESSES and not saved.is_open_ingress}
     for pause in RETRY_DELAYS:
         await clock.sleep(pause)
         is_restricted = True
@@ -116,6 +117,8 @@ async def create(
             if saved.path in live or (saved.needs_restrictions and not is_restricted):
                 continue
             try:
+                if saved.is_open_ingress and not protected <= live.keys():
+                    raise SettingsError("it could expose the paths of a protected Ingress that was not restored")
                 current = await _ensure(saved, report, client)
                 if not accept_labels:
                     _check_labels(saved, current)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import msgspec
 
 from apimachinery import Obj
+from kubeclient.contracts.third_party_ingress_annotations import restricts_access
 from kubeclient.paths import path_segment
 
 CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
@@ -25,6 +26,7 @@ _DATA = *CLUSTER_SCOPED, CLAIMS, "serviceaccounts", "secrets", "configmaps"
 _RESTRICTIONS = re.compile(r"namespaces|limitranges|resourcequotas|\w*networkpolicies\..*")
 #: What follows the restrictions, before all other resources.
 _PREREQUISITES = "roles.rbac.authorization.k8s.io", "rolebindings.rbac.authorization.k8s.io", "services"
+INGRESSES = "ingresses.networking.k8s.io"
 _JOB_UID_LABELS = "controller-uid", "batch.kubernetes.io/controller-uid"
 _STALE_ANNOTATIONS = (
     "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node",
@@ -63,6 +65,12 @@ class SavedObject:
         """Whether it may start pods, expose them, or let a tenant in."""
         return self.resource not in _DATA and not self.is_restriction
 
+    @property
+    def is_open_ingress(self) -> bool:
+        """Whether it is an Ingress without access control, which would also serve the paths of a missing one."""
+        annotations = self.body["metadata"].get("annotations") or {}
+        return self.resource == INGRESSES and not any(restricts_access(*item) for item in annotations.items())
+
     def __str__(self) -> str:
         return f"{self.resource}/{self.name}"
 
@@ -82,9 +90,10 @@ def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     return sorted(selected, key=_creation_order)
 
 
-def _creation_order(saved: SavedObject) -> tuple[bool, int]:
+def _creation_order(saved: SavedObject) -> tuple[bool, bool, int]:
     first = _PREREQUISITES if saved.needs_restrictions else _DATA
-    return saved.needs_restrictions, first.index(saved.resource) if saved.resource in first else len(first)
+    rank = first.index(saved.resource) if saved.resource in first else len(first)
+    return saved.needs_restrictions, saved.is_open_ingress, rank
 
 
 def _is_foreign_volume(saved: SavedObject, namespace: str) -> bool:

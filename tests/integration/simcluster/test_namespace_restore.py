@@ -115,3 +115,13 @@ def test_the_level_of_the_hardened_profile_follows_a_namespace_to_another_cluste
     for target, labels in ((hardened, {}), (ClusterSettings(node_name="a"), {ENFORCE: "baseline"})):
         namespace_restore.keep_default_pod_security(namespace, hardened, target)
         assert namespace.body["metadata"]["labels"] == labels
+
+
+@pytest.mark.parametrize(("kind", "restored"), [("Ingress", ["admin", "public"]), ("Wrong", [])])
+async def test_an_open_ingress_waits_for_the_protected_ones(client: RestClient, kind: str, restored: list[str]) -> None:
+    spec = {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}
+    public = saved("ingresses.networking.k8s.io", "Ingress", "public", spec=spec)
+    admin = saved("ingresses.networking.k8s.io", kind, "admin", spec=spec)
+    admin.body["metadata"]["annotations"] = {"nginx.ingress.kubernetes.io/auth-type": "basic"}
+    assert (await restore(client, public, admin, pod("a")))[1] == ["a"]
+    assert [item["metadata"]["name"] for item in (await client.get(public.collection))["items"]] == restored

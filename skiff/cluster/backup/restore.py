@@ -162,6 +162,13 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
             f"if {config.node_external_ip} leads to this host now, pass it to `skiff up --node-external-ip`"
         )
         config = msgspec.structs.replace(config, node_external_ip="")
+    if is_new_incarnation and not is_same_cluster and config.backups and config.backups.folder:
+        # On a shared disk, the copy's backups would displace the original's.
+        messages.append(
+            f"warning: scheduled backup files now go to {layout.auto_backups}; once the original is gone, run `skiff "
+            f"backup --every {config.backups.every_seconds:.0f}s --keep {config.backups.keep} {config.backups.folder}`"
+        )
+        config = msgspec.structs.replace(config, backups=msgspec.structs.replace(config.backups, folder=""))
     if config.etcd_servers:
         messages.append(_EXTERNAL_DATASTORE)
     else:

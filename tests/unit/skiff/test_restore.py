@@ -36,6 +36,7 @@ from skiff.cluster.backup import (
 from skiff.cluster.backup.catalog import NodeBackup
 from skiff.cluster.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.backup_schedule import BackupSchedule
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
 from skiff.cluster.host import storage_checks
 from skiff.cluster.pki import certificates, file_transaction, incarnation
@@ -207,6 +208,16 @@ def test_nothing_changes_without_confirmation(node: Layout, saved: Path, templat
     assert "pass --yes" in skiff(node, "restore", saved, code=1).output
     assert "name is empty" in skiff(node, "restore", saved, "--yes", "--namespace=", code=2).output
     assert contents(node.state) == contents(template)
+
+
+def test_a_copy_does_not_expire_the_originals_backup_files(node: Layout, tmp_path: Path) -> None:
+    schedule = BackupSchedule(folder="/mnt/nas", node="a", every_seconds=600, keep=2)
+    settings.save(node.settings, msgspec.structs.replace(settings.require(node), backups=schedule))
+    file, copy = back_up(node), Layout.of(tmp_path / "copy")
+    assert "`skiff backup --every 600s --keep 2 /mnt/nas`" in skiff(copy, "restore", file).output
+    assert settings.require(copy).backups == msgspec.structs.replace(schedule, folder="")
+    skiff(node, "restore", file, "--yes")
+    assert settings.require(node).backups == schedule
 
 
 def test_a_new_disk_is_accepted(tmp_path: Path, saved: Path) -> None:

@@ -134,6 +134,8 @@ def _with_current_path(volume: Obj, standard: LocalPathVolumeStore) -> Obj:
     path = standard.locate(name)
     if path is None:
         return volume
+    if not path.is_dir():  # a block device from a forged backup would be formatted and mounted
+        raise VolumeError(f"{path} is not a directory; restore the volume from another backup")
     standard.record_claim(name, ClaimRecord.from_pv(volume))
     return {**volume, "spec": {**spec, "local": {"path": str(path)}}}
 

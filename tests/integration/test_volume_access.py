@@ -178,3 +178,12 @@ sys.argv[1:2] = json.dumps(asdict(spec), default=str), "/bin/sh", "sh", "-c"
 os._exit(main())"""
     result = subprocess.run([sys.executable, "-c", script, volumes / "pvc-a", PROBE], capture_output=True, text=True)
     assert result.stderr.partition(":")[0] == output
+
+
+def test_a_volume_that_is_a_device_is_not_restored(volumes: Path, tmp_path: Path) -> None:
+    os.mknod(volumes / "pvc-c", stat.S_IFBLK, os.makedev(60, 0))  # reserved for local use, so it has no driver
+    store = repository(tmp_path)
+    store.snapshots(create=True)
+    snapshot, _ = store.backup(volumes, ["pvc-c"], "a", [])
+    with pytest.raises(ResticError, match="special file"):
+        store.restore(snapshot, ["pvc-c"], tmp_path / "restored")

@@ -155,6 +155,8 @@ class Restic:
                 raise ResticError(f"{name} in snapshot {snapshot[:8]} is a symbolic link; choose another --snapshot")
             if not (target / name).exists():
                 raise ResticError(f"snapshot {snapshot[:8]} of {self.access} lacks {name}; choose another --snapshot")
+            if not ((target / name).is_dir() or (target / name).is_file()):  # a device would stand for a host's disk
+                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a special file; choose another --snapshot")
 
     def forget(self, snapshots: Sequence[str]) -> None:
         """Removes snapshots, and the data that only they use."""

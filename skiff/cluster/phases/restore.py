@@ -246,16 +246,18 @@ def _choose_volumes(context: RestoreContext) -> None:
     store = LocalPathVolumeStore(context.volumes_directory)
     claims = [str(store.claim(name)) if context.other_worker else source.volumes[name] for name in existing]
     if existing and context.confirm.overwrite_volumes(claims):
-        outside = [claim for claim in claims if not claim.startswith(f"{options.namespace}/")]
-        if context.other_worker and outside:
-            raise SettingsError(
-                f"the backup of worker {context.other_worker} would overwrite this node's PVC {outside[0]}; pass "
-                "--keep-volumes, or --namespace with that PVC's namespace if its volume came from that worker"
-            )
         context.volumes = names
         context.overwritten = claims
     else:
         context.volumes = [name for name in names if name not in existing]
+    for name in context.volumes if context.other_worker else ():
+        claim = store.claim(name)  # a deleted or lost volume has one, too
+        if (name in existing or claim.name) and not str(claim).startswith(f"{options.namespace}/"):
+            alternative = "--keep-volumes, or " if name in existing else ""
+            raise SettingsError(
+                f"the backup of worker {context.other_worker} would overwrite this node's PVC {claim}; pass "
+                f"{alternative}--namespace with that PVC's namespace if its volume came from that worker"
+            )
 
 
 def _check_unused(context: RestoreContext) -> None:

@@ -12,6 +12,8 @@ from kubeclient.contracts import local_path_volumes
 from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
 from kubelet.volumes.local_path_store import REPLACED, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
+from kubelet.volumes.persistent_volumes import _with_current_path
+from kubelet.volumes.projected_files import VolumeError
 from tests.quick_clock import QuickClock
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.test_volumes import Unmounted
@@ -131,3 +133,10 @@ async def test_provisioning_failure_is_reported(bench: ProvisionerHarness) -> No
 @pytest.mark.parametrize("name", ["..", "other", "pvc-1.x", "pvc-", "pvc-A", "pvc-1/../..", "pvc-1\n"])
 def test_names_that_are_no_volumes_are_not_heeded(name: str) -> None:
     assert local_path_volumes.parse_annotations({PREFIX + name: REMOVE, PREFIX + NAME: REMOVE}) == {NAME: REMOVE}
+
+
+def test_only_a_directory_is_mounted_as_a_volume(tmp_path: Path) -> None:
+    (tmp_path / NAME).symlink_to("/dev/null")
+    volume = {"metadata": {"name": NAME}, "spec": {"capacity": {"storage": "1Gi"}}}
+    with pytest.raises(VolumeError, match="not a directory"):
+        _with_current_path(volume, LocalPathVolumeStore(tmp_path))

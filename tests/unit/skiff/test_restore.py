@@ -423,3 +423,13 @@ def test_pvc_that_is_recreated_during_a_namespace_restore_is_an_error(
     assert result.exit_code != 0
     assert "has another volume" in result.output
     assert not any(lock_was_free)
+
+
+def test_a_worker_does_not_replace_a_deleted_volume_of_another_namespace(
+    node: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = LocalPathVolumeStore(node.default_volumes)
+    store.record_claim("pvc-1", ClaimRecord("bank", "data"))
+    store.delete("pvc-1", now=1)
+    assert "bank/data" in skiff(node, *from_worker(node, monkeypatch, "w", "pvc-1"), "--namespace=shop", code=1).output
+    assert (store.names(), str(store.claim("pvc-1"))) == ([], "bank/data")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
 
-from kubeclient.contracts import host_ports
+from kubeclient.contracts import host_ports, routes
 from kubeclient.contracts.host_ports import CHECK_REQUEST, Port
 from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 
@@ -95,9 +95,10 @@ def apply_port_limit(requests: Sequence[AddressRequest]) -> tuple[list[AddressRe
     """Limits the total number of ports that LoadBalancer Services use to MAX_PORTS.
 
     Returns the accepted requests, and an assignment with an error for each rejected Service. `requests` must be in
-    order of precedence.
+    order of precedence. The ports of Ingresses count first, or an older Service could displace and then take them.
     """
-    ports: set[Port] = set()
+    ingress = f"{routes.NAMESPACE}/{routes.SERVICE}"
+    ports = {port for request in requests if request.key == ingress for port in request.ports}
     accepted: list[AddressRequest] = []
     rejected: dict[str, AddressAssignment] = {}
     for request in requests:

@@ -97,8 +97,8 @@ class LoadBalancerController(Controller):
         )
         hosts = [host for node_hosts in hosts_by_node.values() for host in node_hosts]
         if self._pool is None:
+            port_owners = self._port_owners(ordered, requests)  # a Gateway over the limit still reserves its port
             requests, results = assignment.apply_port_limit(requests)
-            port_owners = self._port_owners(ordered, requests)
             results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
         else:
             results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))

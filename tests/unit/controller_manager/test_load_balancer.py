@@ -501,3 +501,19 @@ def test_a_restored_copy_announces_no_pool_address_until_it_is_resumed() -> None
         assert world.addresses("web") == ["192.0.2.5"]
         annotations = world.objects[SERVICES, "web"]["metadata"].get("annotations") or {}
         assert annotations.get(ANNOUNCING_NODE_ANNOTATION) == announcer
+
+
+def test_the_port_limit_does_not_take_its_ports_from_ingress(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("controller_manager.load_balancer.assignment.MAX_PORTS", 3)
+    world = LoadBalancerHarness(nodes="a")
+
+    def ports(*numbers: int) -> list[dict[str, Any]]:
+        return [{"port": number, "protocol": "TCP"} for number in numbers]
+
+    world.service("older", 8000, namespace="a")
+    world.service("ingress", namespace="skiff-ingress", ports=ports(80, 443))
+    assert world.addresses("older") == world.addresses("ingress") == ["192.0.2.1"]
+    for numbers in ((8000, 8001, 8002), (8000, 8001, 80)):
+        world.put(SERVICES, merge(world.objects[SERVICES, "older"], {"spec": {"ports": ports(*numbers)}}))
+        world.turn()
+    assert (world.addresses("older"), world.addresses("ingress")) == ([], ["192.0.2.1"])

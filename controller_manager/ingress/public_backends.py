@@ -17,7 +17,8 @@ def find_public_backend(
     A protected rule is never its own authentication server, and neither is another namespace's catch-all.
     """
     for host in (name, f"*.{name.partition('.')[2]}", ""):
-        rules = list(all_rules.get(host, ()))
+        own = all_rules.get(host, ())
+        rules = list(own)
         for original in sorted({rule.nginx.host for rule in rules if rule.nginx} - {host}):  # of a `server-alias`
             rules += [rule for rule in all_rules.get(original, ()) if rule.nginx]
         has_regex = any(rule.nginx.is_regex for rule in rules if rule.nginx)
@@ -30,7 +31,8 @@ def find_public_backend(
                 is_public = filters.admission is None and filters.path is None
                 is_public &= filters.redirect is None or filters.redirect.only_plain
                 backend = rule.shares[0].backend if is_public and rule.shares else MISSING_BACKEND
-                return backend if host == name or backend.namespace == namespace else MISSING_BACKEND
+                # Anybody can make an alias of a host, which publishes none of that host's other rules.
+                return backend if (host == name and rule in own) or backend.namespace == namespace else MISSING_BACKEND
             if _may_match(rule, path, has_regex):
                 return MISSING_BACKEND  # the host's fallback backend might allow every request
     return MISSING_BACKEND

@@ -553,7 +553,9 @@ def _protects_other_spelling(rule: RouteRule, older_rules: Iterable[RouteRule]) 
     """Returns whether a protected path only collides with one that differs for ingress-nginx, like /a and /a/."""
     if (source := rule.nginx) is None or not source.protection:
         return False
-    older = (other.nginx for other in older_rules if (other.path, other.kind) == (rule.path, rule.kind))
+    older = [other.nginx for other in older_rules if (other.path, other.kind) == (rule.path, rule.kind)]
+    if source.admits_strangers and any(other and other.protection and not other.admits_strangers for other in older):
+        return False  # both have the same rank, so a proxy may prefer either
     return any(other and other.namespace == source.namespace and other.path != source.path for other in older)
 
 

@@ -125,34 +125,37 @@ local function replaces(found, rule, is_fallback)
 end
 
 -- The protected rule that ingress-nginx would choose, or else `rule`; see `nginx_locations.py`.
--- Its `guards` are the filters of the rules that it has replaced, and whose access control still applies.
-local function protecting_rule(site, rule, txn, path, trusted)
+-- Adds to `guards` the filters of the rules that check the request without serving it.
+local function protecting_rule(site, rule, txn, path, trusted, guards)
   if not site.location_lists or rule and rule.status then return rule end
   path = path == "" and "/" or path:gsub("/%.$", "/")
-  local guards = {}
   for _, list in ipairs(site.location_lists) do
     local found, result = locate(site, list.locations, txn, path, trusted)
     if found and found.protection > 0 and (not rule or replaces(found, rule, list.is_fallback)) then
       if result ~= true then return { status = result } end
-      local access = rule and not is_more_specific(found, rule) and rule.nginx.access
-      if access and access ~= found.nginx.access then
-        if access == "closed" then return { status = INVALID } end
-        guards[#guards + 1] = rule.filters
+      if found.admits_strangers and (not rule or rule.protects or list.is_fallback) then
+        guards[#guards + 1] = found.filters -- serving the request would publish more of its backend
+      else
+        local access = rule and not is_more_specific(found, rule) and rule.nginx.access
+        if access and access ~= found.nginx.access then
+          if access == "closed" then return { status = INVALID } end
+          guards[#guards + 1] = rule.filters
+        end
+        rule = found
       end
-      rule = found
     end
   end
-  return #guards > 0 and setmetatable({ guards = guards }, { __index = rule }) or rule
+  return rule
 end
 
-local function rule_of(site, txn, path, trusted)
+local function rule_of(site, txn, path, trusted, guards)
   local best = site.exact and earlier(nil, site.exact[path], txn, path, trusted)
   local prefix = site.prefix or NONE
   if #path <= site.longest then best = earlier(best, prefix[path], txn, path, trusted) end
   for stop = math.min(#path, site.longest + 1), 1, -1 do
     if path:byte(stop) == SLASH then best = earlier(best, prefix[path:sub(1, stop - 1)], txn, path, trusted) end
   end
-  return protecting_rule(site, earlier(best, site.others, txn, path, trusted), txn, path, trusted)
+  return protecting_rule(site, earlier(best, site.others, txn, path, trusted), txn, path, trusted, guards)
 end
 
 local function if_trusted(listener, trusted)
@@ -178,7 +181,9 @@ local function find(txn, port, host, path, terminator)
   if not listener then return 404 end
   if listener.terminator ~= terminator then return 421 end
   if listener.needs_certificate and (txn.f:ssl_c_used() ~= 1 or txn.f:ssl_c_verify() ~= 0) then return 421 end
-  local rule = nearest(listener.sites or NONE, host, rule_of, txn, path, trusted)
+  local guards = {}
+  local rule = nearest(listener.sites or NONE, host, rule_of, txn, path, trusted, guards)
+  if rule and #guards > 0 then rule = setmetatable({ guards = guards }, { __index = rule }) end
   return rule and (rule.status or rule) or 404
 end
 
@@ -448,7 +453,7 @@ local function apply(txn, rule, outside_port, host, path)
   if rule.nginx then remove_nginx_headers(txn.http) end
   local share = pick(rule.shares)
   local later, mirrors, new, cors, max_body = {}, {}, nil, nil, nil
-  for _, filters in ipairs({ rule.filters or NONE, share and share.filters or NONE }) do
+  for index, filters in ipairs({ rule.filters or NONE, share and share.filters or NONE }) do
     if filters.cors then
       cors = cors_headers(filters.cors, txn.f:req_fhdr("origin") or "")
       local asked = txn.f:method() == "OPTIONS" and txn.f:req_fhdr("access-control-request-method")
@@ -460,7 +465,7 @@ local function apply(txn, rule, outside_port, host, path)
       return finish(txn, { status = filters.redirect.code, headers = { location = { place } } }, cors)
     end
     local admission = filters.admission
-    local guards = filters == rule.filters and rule.guards or NONE
+    local guards = index == 1 and rule.guards or NONE
     local refused = denial(txn, admission, host, later)
     for _, guard in ipairs(guards) do refused = refused or denial(txn, guard.admission, host, later) end
     if refused then return finish(txn, refused, cors) end
@@ -494,6 +499,10 @@ core.register_action("route", { "http-req" }, function(txn, number, outside_port
     return
   end
   local admission = rule.filters and rule.filters.admission
+  for _, guard in ipairs(rule.guards or NONE) do -- the lowest rate limit counts
+    local rate = guard.admission.rate
+    if rate > 0 and (not admission or admission.rate == 0 or rate < admission.rate) then admission = guard.admission end
+  end
   if not admission or admission.rate == 0 then return apply(txn, rule, outside_port, host, path) end
   -- HAProxy counts the request first, so that the limit also holds for password checks and `auth-url`.
   txn:set_var("txn.client", txn.f:src() .. " " .. (admission.group or ""))

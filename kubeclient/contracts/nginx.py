@@ -195,7 +195,9 @@ class NginxAnnotations:
         rewrites = self._annotations.get(f"{PREFIX}rewrite-target", "").strip() not in ("", path or "/")
         is_regex = self._use_regex or rewrites
         namespace = self._key.partition("/")[0]
-        return NginxPath(namespace, host, path, path_type, is_regex, protection, created if protection else "")
+        policy = self._filters.admission
+        is_lax = bool(protection and not self.is_closed and policy and policy.admits_strangers)
+        return NginxPath(namespace, host, path, path_type, is_regex, protection, created if protection else "", is_lax)
 
     def reject_users(self, reason: str) -> None:
         """Rejects the Ingress's basic auth Secret for `reason`: its routes fail closed, and its password hashes are not

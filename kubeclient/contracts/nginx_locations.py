@@ -3,7 +3,8 @@
 A request is first routed as the Ingress specification says. Then it is looked up in the `location` blocks that
 ingress-nginx would generate for its host. If that leads to a protected rule, this rule serves the request. An
 unprotected rule never gains a request in this way. A rule with access control still checks the requests that it loses,
-unless it is a prefix and loses them to a longer path.
+unless it is a prefix and loses them to a longer path. A rule that admits strangers takes only requests that an open
+rule of the host would serve, and none as a string prefix; it merely checks the others.
 
 Upstream: `getBackendServers`, `updateServerLocations` and `buildLocation` in internal/ingress/controller.
 """
@@ -112,7 +113,9 @@ def protecting_rule(lists: Iterable[LocationList], path: str, rule: RouteRule | 
     for entry in lists:
         found = next((item.rule for item in entry.locations if not item.rule.headers and _matches(item, path)), None)
         if found and found.protection and (rule is None or _replaces(found, rule, entry.is_fallback)):
-            rule = found
+            is_open = rule is not None and not (rule.restricts_access or entry.is_fallback)
+            if is_open or not (found.nginx and found.nginx.admits_strangers):
+                rule = found
     return rule
 
 

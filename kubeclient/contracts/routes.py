@@ -200,6 +200,12 @@ class RouteAccessPolicy(Struct, frozen=True, omit_defaults=True):
     def restricts_clients(self) -> bool:
         return bool(self.allowed or self.denied or self.users or self.auth)
 
+    @property
+    def admits_strangers(self) -> bool:
+        """Whether a client needs neither credentials nor a particular address."""
+        is_for_all = not self.allowed or any(cidr.endswith("/0") for cidr in self.allowed)
+        return is_for_all and not (self.users or self.auth)
+
 
 class ErrorPages(Struct, frozen=True, omit_defaults=True):
     """Custom error pages: `backend` replaces responses with these status codes, and gets the code in a header."""
@@ -258,6 +264,8 @@ class NginxPath(Struct, frozen=True, omit_defaults=True):
     protection: Protection = Protection.NONE
     #: The creationTimestamp of a protected Ingress.
     created: str = ""
+    #: Its protection, such as a deny-list or a rate limit, lets in anonymous clients from almost anywhere.
+    admits_strangers: bool = False
 
     @property
     def is_string_prefix(self) -> bool:

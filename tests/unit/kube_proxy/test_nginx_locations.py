@@ -1,6 +1,7 @@
 """Protected paths of class nginx: from manifests to the responses of a real HAProxy, and what `trace` predicts."""
 
 import shutil
+from unittest.mock import patch
 
 import pytest
 
@@ -216,7 +217,7 @@ async def test_the_aliases_of_a_host_are_limited(sites: Sites) -> None:
 
 async def test_a_wildcard_alias_gets_no_requests_for_another_tenants_host(sites: Sites) -> None:
     sites.add("shop.wild/api")
-    sites.add("other/", ALMOST_PUBLIC, namespace="b")
+    sites.add("other/", nginx(allowlist_source_range="127.0.0.0/8"), namespace="b")
     sites.add("other/x", nginx(server_alias="*.wild"), namespace="b")
     assert await sites.tenants.who("shop.wild/api", "shop.wild/", "free.wild/") == ["a", "404", "b"]
 
@@ -239,3 +240,47 @@ async def test_a_rule_that_takes_a_request_does_not_lift_the_access_control_of_a
     assert dict(zip(expected, await sites.tenants.who(*expected), strict=True)) == expected
     login = await sites.tenants.outside.get("regex", "/admin", Authorization="Basic YW5uOnNlY3JldA==")
     assert "authorization" not in login.json()["headers"]
+
+
+@pytest.mark.parametrize("public", [ALMOST_PUBLIC, nginx(limit_rps="100"), nginx(allowlist_source_range="0.0.0.0/0")])
+async def test_a_path_that_admits_strangers_serves_nothing_that_was_denied(sites: Sites, public: Annotations) -> None:
+    sites.add("regex/", LOGIN | REGEX)
+    sites.add("*.wild/", LOGIN)
+    sites.add("class/", LOGIN, ingress_class="skiff")
+    sites.add("class/other", REGEX)
+    sites.add("shared/", LOGIN | SHARED)
+    sites.add("shared/other", REGEX, namespace="b")
+    sites.add("front/", {SHARE_HOSTS: "a"}, namespace="b")
+    expected = dict.fromkeys(("regex", "x.wild", "class", "shared"), "401") | {"alone": "404", "front": "b"}
+    for host in expected:
+        sites.add(f"{host}/api", public)
+    await sites.expect(
+        {f"{host}/api-internal": result for host, result in expected.items()} | {f"{h}/api/x": "a" for h in expected}
+    )
+
+
+async def test_a_deny_list_also_checks_the_requests_that_it_does_not_serve(sites: Sites) -> None:
+    sites.add("*.wild/")
+    sites.add("plain/")
+    sites.add("regex/", ALMOST_PUBLIC | REGEX)
+    hosts = "x.wild", "plain", "regex"
+    for host in hosts:
+        sites.add(f"{host}/api", nginx(denylist_source_range="127.0.0.0/8"))
+    assert await sites.tenants.who(*(f"{host}/api.php" for host in hosts)) == ["403"] * 3
+
+
+async def test_an_alias_does_not_lead_auth_requests_to_another_tenants_backend(sites: Sites) -> None:
+    sites.add("h/")
+    sites.add("h/admin", PRIVATE, ingress_class="skiff")
+    sites.add("h/x", nginx(server_alias="alias"), namespace="b")
+    sites.add("b/", nginx(auth_url="http://alias/admin"), namespace="b")
+    assert await sites.tenants.who("h/admin", "b/") == ["403", "503"]
+
+
+async def test_another_spelling_does_not_compete_with_an_older_password(sites: Sites) -> None:
+    sites.add("h/admin", LOGIN)
+    sites.add("h/admin/", nginx(limit_rps="100"))
+    published = sites.tenants.published()
+    # Proxies order the Secrets of the same second by name.
+    with patch.object(sites.tenants, "published", lambda: dict(reversed(published.items()))):
+        assert await sites.tenants.who("h/admin/users") == ["401"]

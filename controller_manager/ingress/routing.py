@@ -126,6 +126,9 @@ def translate_ingresses(
             IngressRouting.resolve_annotation_backends, find_backend=cache(partial(find_public_backend, all_rules))
         ),
     )
+    exposed: dict[tuple[str, str], str] = {}
+    _run_step(routings, lambda routing: routing.find_exposed_hosts(exposed))
+    _run_step(routings if exposed else (), lambda routing: routing.close_exposed_hosts(exposed))
     certified: dict[str, tuple[str, str]] = {}
     uncertified = _uncertified_hosts(routings)
     _run_step(routings, lambda routing: routing.build_document(certified, uncertified))
@@ -422,6 +425,33 @@ class IngressRouting:
         requests = (f.admission.auth for f in filters if f and f.admission and f.admission.auth)
         return {replace(auth, adopted=False) for auth in requests if auth.adopted or document.claims is None}
 
+    def find_exposed_hosts(self, exposed: dict[tuple[str, str], str]) -> None:
+        """Records whose rules would serve its protected paths if it is too large to publish even closed rules.
+
+        `exposed` maps (namespace, host) to the responsible Ingress.
+        """
+        if self._nginx.is_protected and not self._closed_rules():
+            for host in self.rules:
+                for covering in (host, f"*.{host.partition('.')[2]}", ""):
+                    exposed[self.namespace, covering] = self.key
+
+    def close_exposed_hosts(self, exposed: Mapping[tuple[str, str], str]) -> None:
+        """Closes its rules for the hosts that `find_exposed_hosts` has recorded, and for their aliases."""
+        for host, rules in self.rules.items() if not self.is_acme_solver else ():
+            for index, rule in enumerate(rules):
+                original = rule.nginx.host if rule.nginx else host
+                cause = exposed.get((self.namespace, host)) or exposed.get((self.namespace, original))
+                if cause and cause != self.key:
+                    rules[index] = _fail_closed(rule)
+                    message = f"{host or 'any host'} gets status 503: the protected routes of Ingress {cause}"
+                    self.warnings.append((TOO_LARGE, f"{message} {_TOO_LARGE_HINT}"))
+
+    def _closed_rules(self) -> RulesByHost:
+        """Returns its rules with status 503 for every request; none if these do not fit into a document."""
+        closed = {host: [_fail_closed(rule) for rule in rules] for host, rules in self.rules.items()}
+        claims = host_owners.truncate_hostname_claims(self._host_table.claims(self.key))
+        return closed if _remaining_bytes(closed, claims) >= 0 else {}
+
     def build_document(
         self, certified: dict[str, tuple[str, str]], uncertified: dict[tuple[str, str], set[str]]
     ) -> None:
@@ -432,8 +462,7 @@ class IngressRouting:
         if free_bytes < 0:
             self.warnings.append((TOO_LARGE, f"its routes {_TOO_LARGE_HINT}"))
             # Without rules, an unprotected route of the host would serve the protected paths.
-            closed = {host: [_fail_closed(rule) for rule in host_rules] for host, host_rules in rules.items()}
-            rules = closed if self._nginx.is_protected and _remaining_bytes(closed, truncated) >= 0 else {}
+            rules = self._closed_rules() if self._nginx.is_protected else {}
         self.document = _new_document(rules, truncated)  # this stays if the certificates fail
         self.document = _new_document(
             rules, truncated, tuple(self._iter_certificates(certified, uncertified, max(free_bytes, 0)))

@@ -100,6 +100,7 @@ local function earlier(best, rules, txn, path, trusted)
 end
 
 -- The rule of the first location that matches, and true or the status for a request that cannot be decided.
+-- The third result is the location's `only_checks`.
 local function locate(site, locations, txn, path, trusted)
   for _, one in ipairs(locations) do
     local rule, text = site.located[one.rule], one.path or ""
@@ -110,7 +111,7 @@ local function locate(site, locations, txn, path, trusted)
       result = result and (one.kind == "exact" and path or path:sub(1, #text)) == text
     end
     if result == true then result = meets(txn, rule) end
-    if result == true or result and rule.protection > 0 then return rule, result end
+    if result == true or result and rule.protection > 0 then return rule, result, one.only_checks end
   end
 end
 
@@ -118,10 +119,13 @@ local function is_more_specific(found, rule)
   return rule.kind ~= "exact" and found.length > rule.length
 end
 
+local function is_same_tenant(found, rule)
+  return rule and rule.nginx and rule.nginx.namespace == found.nginx.namespace
+end
+
 local function replaces(found, rule, is_fallback)
   if found.protection < rule.protection + (is_fallback and 1 or 0) then return false end
-  local is_same_tenant = rule.nginx and rule.nginx.namespace == found.nginx.namespace
-  return is_same_tenant and not is_fallback or is_more_specific(found, rule)
+  return is_same_tenant(found, rule) and not is_fallback or is_more_specific(found, rule)
 end
 
 -- The protected rule that ingress-nginx would choose, or else `rule`; see `nginx_locations.py`.
@@ -129,20 +133,27 @@ end
 local function protecting_rule(site, rule, txn, path, trusted, guards)
   if not site.location_lists or rule and rule.status then return rule end
   path = path == "" and "/" or path:gsub("/%.$", "/")
+  local checking = {}
   for _, list in ipairs(site.location_lists) do
-    local found, result = locate(site, list.locations, txn, path, trusted)
+    local found, result, only_checks = locate(site, list.locations, txn, path, trusted)
     if found and found.protection > 0 and (not rule or replaces(found, rule, list.is_fallback)) then
       if result ~= true then return { status = result } end
-      if found.admits_strangers and (not rule or rule.protects or list.is_fallback) then
+      if found.admits_strangers and (not rule or rule.protects or list.is_fallback or only_checks) then
         guards[#guards + 1] = found.filters -- serving the request would publish more of its backend
+      elseif only_checks and is_same_tenant(found, rule) then
+        checking[#checking + 1] = found
       else
-        local access = rule and not is_more_specific(found, rule) and rule.nginx.access
-        if access and access ~= found.nginx.access then
-          if access == "closed" then return { status = INVALID } end
-          guards[#guards + 1] = rule.filters
-        end
-        rule = found
+        if rule and not is_more_specific(found, rule) then checking[#checking + 1] = rule end
+        rule = only_checks and setmetatable({ only_checks = true }, { __index = found }) or found
       end
+    end
+  end
+  for _, other in ipairs(checking) do
+    -- Another tenant's authentication server could set the headers that tell the backend who the user is.
+    local access = is_same_tenant(other, rule) and other.nginx.access
+    if access and access ~= rule.nginx.access then
+      if access == "closed" then return { status = INVALID } end
+      guards[#guards + 1] = other.filters
     end
   end
   return rule
@@ -469,6 +480,7 @@ local function apply(txn, rule, outside_port, host, path)
     local refused = denial(txn, admission, host, later)
     for _, guard in ipairs(guards) do refused = refused or denial(txn, guard.admission, host, later) end
     if refused then return finish(txn, refused, cors) end
+    if rule.only_checks then return finish(txn, { status = 404, headers = {} }, cors) end
     for _, guard in ipairs(guards) do change(txn.http, "req", guard.request or NONE) end
     if admission and admission.max_body > 0 and has_unknown_length(txn) then max_body = admission.max_body end
     if filters.request then change(txn.http, "req", filters.request) end

@@ -271,8 +271,7 @@ def _host_table(
         {
             "is_fallback": group.is_fallback,
             "locations": [
-                {"kind": item.kind, "path": item.path, "rule": indexes.setdefault(item.rule, len(indexes) + 1)}
-                for item in group.locations
+                asdict(item) | {"rule": indexes.setdefault(item.rule, len(indexes) + 1)} for item in group.locations
             ],
         }
         for group in lists

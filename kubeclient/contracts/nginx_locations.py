@@ -18,6 +18,8 @@ from msgspec.structs import replace
 from kubeclient.contracts.routes import MISSING_BACKEND, NginxPath, RouteRule, WeightedBackend
 
 _ESCAPES_AND_CLASSES = re.compile(r"\\.|\[\^?\]?(?:\\.|[^]\\])*\]?", re.DOTALL)
+#: Characters which show that the author of a path means a regular expression.
+_REGEX_SYNTAX = re.compile(r"[*?(\[|\\]|\.\+|\$$")
 
 
 class Location(Struct, frozen=True):
@@ -26,6 +28,8 @@ class Location(Struct, frozen=True):
     kind: str
     path: str
     rule: RouteRule
+    #: The rule checks the requests that it gains here, but its backend gets none of them.
+    only_checks: bool = False
 
 
 class LocationList(Struct, frozen=True):
@@ -48,10 +52,13 @@ def location_lists(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) 
         by_namespace.setdefault(source.namespace, []).append((source, rule))
     # Each namespace also counts alone, so that the annotations of another one cannot reduce its protection.
     servers = [by_namespace[name] for name in sorted({source.namespace for source, _ in protected})]
-    if host and len(by_namespace) > 1:  # rules without a host meet without anybody's consent
-        servers.append(paths)
     lists = [LocationList(prefixes, is_fallback=True)] if prefixes else []
-    return lists + [LocationList(_locations(server)) for server in servers]
+    lists += [LocationList(_locations(server)) for server in servers]
+    if host and len(by_namespace) > 1:  # rules without a host meet without anybody's consent
+        # Another namespace's `use-regex` must not publish more of the backend behind a literal path.
+        shared = (replace(item, only_checks=not _REGEX_SYNTAX.search(item.rule.path)) for item in _locations(paths))
+        lists.append(LocationList(tuple(shared)))
+    return lists
 
 
 def _server_paths(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) -> Iterator[tuple[NginxPath, RouteRule]]:
@@ -111,20 +118,27 @@ def protecting_rule(lists: Iterable[LocationList], path: str, rule: RouteRule | 
     `path` is normalized. Conditions on headers, and expressions that RE2 does not support, do not match.
     """
     for entry in lists:
-        found = next((item.rule for item in entry.locations if not item.rule.headers and _matches(item, path)), None)
-        if found and found.protection and (rule is None or _replaces(found, rule, entry.is_fallback)):
-            is_open = rule is not None and not (rule.restricts_access or entry.is_fallback)
+        location = next((item for item in entry.locations if not item.rule.headers and _matches(item, path)), None)
+        if location is None or (location.only_checks and rule and _is_same_tenant(location.rule, rule)):
+            continue
+        found = location.rule
+        if found.protection and (rule is None or _replaces(found, rule, entry.is_fallback)):
+            is_open = rule is not None and not (rule.restricts_access or entry.is_fallback or location.only_checks)
             if is_open or not (found.nginx and found.nginx.admits_strangers):
                 rule = found
     return rule
 
 
+def _is_same_tenant(found: RouteRule, rule: RouteRule) -> bool:
+    return bool(found.nginx and rule.nginx and found.nginx.namespace == rule.nginx.namespace)
+
+
 def _replaces(found: RouteRule, rule: RouteRule, is_fallback: bool) -> bool:
     if found.protection < rule.protection + is_fallback:
         return False
-    is_same_tenant = found.nginx and rule.nginx and found.nginx.namespace == rule.nginx.namespace
+    is_same_tenant = _is_same_tenant(found, rule)
     # Other namespaces and classes only lose requests to a longer path, as they always can.
-    return bool(is_same_tenant and not is_fallback) or (rule.kind != "exact" and len(found.path) > len(rule.path))
+    return (is_same_tenant and not is_fallback) or (rule.kind != "exact" and len(found.path) > len(rule.path))
 
 
 def _matches(location: Location, path: str) -> bool:

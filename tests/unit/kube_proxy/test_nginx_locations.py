@@ -284,3 +284,44 @@ async def test_another_spelling_does_not_compete_with_an_older_password(sites: S
     # Proxies order the Secrets of the same second by name.
     with patch.object(sites.tenants, "published", lambda: dict(reversed(published.items()))):
         assert await sites.tenants.who("h/admin/users") == ["401"]
+
+
+async def test_another_tenants_use_regex_publishes_nothing_and_lifts_no_check(sites: Sites) -> None:
+    local = nginx(allowlist_source_range="127.0.0.0/8")
+    sites.add("login/", LOGIN | SHARED)
+    sites.add("login/api", local, "Prefix")
+    sites.add("login/b", REGEX, namespace="b")
+    for host, annotations in (("limited", nginx(limit_rps="100")), ("local", local), ("private", PRIVATE)):
+        sites.add(f"{host}/api", annotations | SHARED, "Exact")
+        sites.add(f"{host}/", REGEX, namespace="b")
+    sites.add("local/files/.*", local)
+    expected = dict.fromkeys(("login/api", "limited/api", "local/api", "local/files/x"), "a")
+    expected |= {"login/api-internal": "401", "limited/api/x": "b", "local/api/x": "404", "private/API": "403"}
+    assert dict(zip(expected, await sites.tenants.who(*expected), strict=True)) == expected
+    assert [sites.trace(url) for url in ("login/api-internal", "limited/api/x")] == ["401", "b"]
+
+
+async def test_no_authentication_server_has_a_say_on_another_tenants_request(sites: Sites) -> None:
+    local = nginx(allowlist_source_range="127.0.0.0/8")
+    sites.add("/admin/.*", local, namespace="b")
+    sites.add("/other", REGEX, namespace="b")
+    sites.add("/admin", nginx(auth_url="http://a.a.svc:80/check?id=1&fails=9&status=401"), "Prefix")
+    sites.add("/unrelated", REGEX)
+    sites.add("/ad|in/", local, "Prefix")
+    assert await sites.tenants.who("any/admin/users") == ["b"]
+
+
+@pytest.mark.parametrize("ingress_class", ["nginx", "skiff"])
+async def test_a_protected_ingress_that_is_too_large_to_close_fails_closed(sites: Sites, ingress_class: str) -> None:
+    sites.add("h/", SHARED | nginx(server_alias="alias"))
+    sites.add("h/b", namespace="b")
+    sites.add("*.wild/", ingress_class="skiff")
+    sites.add("other/")
+    backend = {"service": {"name": "a", "port": {"number": 80}}}
+    names = "admin", *(f"{number:01000}" for number in range(550))
+    paths = [{"path": f"/{name}", "pathType": "Prefix", "backend": backend} for name in names]
+    rules = [{"host": host, "http": {"paths": paths}} for host in ("h", "x.wild")]
+    spec = {"ingressClassName": ingress_class, "rules": rules}
+    sites.tenants.apply(INGRESSES, "a/large", PRIVATE, kind="Ingress", spec=spec)
+    urls = "h/admin", "alias/admin", "x.wild/admin", "h/b", "other/"
+    assert await sites.tenants.who(*urls) == ["503", "503", "503", "b", "a"]

@@ -83,11 +83,7 @@ class LoadBalancerController(Controller):
         self._slices.add_key_handler(on_slice, service_keys)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        # Services that have an address keep it; among the others, the oldest comes first.
-        managed = self._services.by_index("load balancer", SYNC_KEY)
-        ordered = sorted(
-            managed, key=lambda s: (not _ingress_ips(s), s.metadata.creationTimestamp or "", s.metadata.key)
-        )
+        ordered = sorted(self._services.by_index("load balancer", SYNC_KEY), key=_precedence)
         services = {svc.metadata.key: svc for svc in ordered}
         requests = list(self._errors.map_isolated(services, self._address_request).values())
         results = dict[str, AddressAssignment]()
@@ -255,8 +251,15 @@ def _sharing_group(service: Service) -> tuple[str, ...]:
 
 def _is_managed(service: Service) -> bool:
     spec = service.spec
-    is_live = service.metadata.deletionTimestamp is None
-    return spec.type == "LoadBalancer" and spec.loadBalancerClass in (None, CLASS) and is_live
+    # Proxies serve the addresses of a terminating Service, which a finalizer can keep forever.
+    is_served = service.metadata.deletionTimestamp is None or bool(_ingress_ips(service))
+    return spec.type == "LoadBalancer" and spec.loadBalancerClass in (None, CLASS) and is_served
+
+
+def _precedence(service: Service) -> tuple[bool, bool, str, str]:
+    """Returns the sort key: Services that have an address, then those that are not terminating, then the oldest."""
+    meta = service.metadata
+    return not _ingress_ips(service), meta.deletionTimestamp is not None, meta.creationTimestamp or "", meta.key
 
 
 def _needs_cleanup(service: Service) -> bool:

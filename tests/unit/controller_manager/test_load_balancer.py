@@ -517,3 +517,17 @@ def test_the_port_limit_does_not_take_its_ports_from_ingress(monkeypatch: pytest
         world.put(SERVICES, merge(world.objects[SERVICES, "older"], {"spec": {"ports": ports(*numbers)}}))
         world.turn()
     assert (world.addresses("older"), world.addresses("ingress")) == ([], ["192.0.2.1"])
+
+
+@pytest.mark.parametrize("pool", [(), ("192.0.2.5/32",)])
+def test_a_terminating_service_never_has_the_address_of_another(pool: tuple[str, ...]) -> None:
+    world = LoadBalancerHarness(*pool, nodes="a")
+    world.service("old", namespace="a")
+    (address,) = world.addresses("old")
+    terminating = {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["example.com/hold"]}
+    world.put(SERVICES, merge(world.objects[SERVICES, "old"], {"metadata": terminating}))
+    world.service("ingress", namespace="skiff-ingress")
+    assert (world.addresses("old"), world.addresses("ingress")) == ([address], [])
+    # Earlier versions gave the address to both.
+    world.put(SERVICES, merge(world.objects[SERVICES, "ingress"], {"status": world.status(SERVICES, "old")}))
+    assert (world.addresses("old"), world.addresses("ingress")) == ([], [address])

@@ -320,8 +320,10 @@ def _initial_status(process: ComponentProcess, running: status.ProcessStatus | N
     """
     if running is None:
         return status.ProcessStatus(name=process.name, argv=list(process.argv))
+    # An upgrade counts crashes from here on, so the count must not jump when the process is adopted.
+    restarts = running.restarts if running.argv == list(process.argv) else 0
     return status.ProcessStatus(
-        name=process.name, argv=running.argv, pid=running.pid, since=running.since, uid=running.uid
+        name=process.name, argv=running.argv, pid=running.pid, since=running.since, uid=running.uid, restarts=restarts
     )
 
 

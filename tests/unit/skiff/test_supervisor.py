@@ -110,6 +110,7 @@ async def test_new_supervisor_adopts_components(layout: Layout) -> None:
     known = state(layout, "server")
     pid = known.pid
     second = supervisor(layout, process)
+    assert second.status.processes[0].restarts == 1, "an upgrade would take a later rise for new crashes"
     other = asyncio.ensure_future(second.run())
     await until(lambda: second._by_name["server"].state == "ready")
     server_process = second._by_name["server"]

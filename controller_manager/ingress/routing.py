@@ -15,7 +15,6 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache, cached_property, partial
-from itertools import accumulate
 from urllib.parse import unquote
 
 from msgspec.structs import replace
@@ -29,6 +28,7 @@ from controller_manager.ingress.automatic_certificates import (
 )
 from controller_manager.ingress.backends import AddressLookup, BackendError, BackendResolver
 from controller_manager.ingress.certificates import dns_names, sni_names
+from controller_manager.ingress.documents import RulesByHost, new_document, remaining_bytes
 from controller_manager.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
 from controller_manager.ingress.passthrough import passthrough_listener
 from controller_manager.ingress.public_backends import find_public_backend
@@ -38,7 +38,6 @@ from kubeclient.contracts import nginx, routes
 from kubeclient.contracts.hostname_ownership import (
     EVERY_NAMESPACE,
     SHARE_HOSTS,
-    HostClaim,
     host_pattern,
     listed_namespaces,
 )
@@ -61,8 +60,8 @@ _FAIL_CLOSED_BACKENDS = (routes.WeightedBackend(MISSING_BACKEND),)
 _TOO_LARGE_HINT = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can have; divide it into several"
 #: (reason, message) of an event.
 WarningEvent = tuple[str, str]
-#: By host.
-RulesByHost = dict[str, list[RouteRule]]
+#: By (host, path, path type).
+PathOwners = dict[tuple[str, str, str], "IngressRouting"]
 #: Finds the backend for a host and path among the rules of all Ingresses, on behalf of a namespace.
 BackendLookup = Callable[[str, str, str], RouteBackend]
 
@@ -94,7 +93,7 @@ def translate_ingresses(
     Older Ingresses win conflicts; `since` breaks ties between equal creation timestamps.
     """
     ordered = sorted(ingresses, key=lambda ing: (ing.metadata.creationTimestamp or "", since(ing), ing.metadata.key))
-    owners: dict[tuple[str, str, str], IngressRouting] = {}
+    owners: PathOwners = {}
     routings = [IngressRouting(ingress, lookups, owners) for ingress in ordered]
     # New hosts are claimed in order of the last write, since an old Ingress may have been edited after a newer one was
     # created.
@@ -111,7 +110,8 @@ def translate_ingresses(
     passwords: dict[str, dict[routes.BasicAuthUsers, float]] = {}
     _run_step(routings, lambda routing: routing.read_annotations(hosts, passwords.setdefault(routing.namespace, {})))
     closed = {(routing.namespace, host): routing.key for routing in routings for host in routing.closed_hosts}
-    _run_step(routings, IngressRouting.claim_paths)
+    by_namespace: dict[str, PathOwners] = {}
+    _run_step(routings, lambda routing: routing.claim_paths(by_namespace.setdefault(routing.namespace, {})))
     _run_step(routings, IngressRouting.add_default_or_canary)
     _run_step(routings, lambda routing: routing.close_hosts(closed))
     aliases: dict[tuple[str, str], set[str]] = {}
@@ -168,10 +168,8 @@ class IngressRouting:
     `translate_ingresses` runs each step for all Ingresses before the next step.
     """
 
-    def __init__(
-        self, ingress: Ingress, lookups: IngressReferenceLookups, owners: dict[tuple[str, str, str], "IngressRouting"]
-    ) -> None:
-        """`owners` is shared by all instances, and maps (host, path, path type) to the Ingress that owns it."""
+    def __init__(self, ingress: Ingress, lookups: IngressReferenceLookups, owners: PathOwners) -> None:
+        """`owners` is shared by all instances."""
         self._ingress = ingress
         self._lookups = lookups
         self._owners = owners
@@ -248,14 +246,20 @@ class IngressRouting:
         if is_nginx and self._nginx.closes_hosts:
             self.closed_hosts = {rule.host for rule in self._ingress.spec.rules}
 
-    def claim_paths(self) -> None:
+    def claim_paths(self, in_namespace: PathOwners) -> None:
+        """Adds its rules. `in_namespace` collects who would own each path if there were no other namespaces."""
         if self._nginx.canary is not None:
             return
         for host, rule in self._iter_rules():
             owner = self._owners.setdefault((host, rule.path, rule.kind), self)
-            if owner is self or _protects_other_spelling(rule, owner.rules.get(host, ())):
+            first = in_namespace.setdefault((host, rule.path, rule.kind), self)
+            is_effective = first is self or _protects_other_spelling(rule, first.rules.get(host, ()))
+            if is_effective and owner is first:
                 self.rules.setdefault(host, []).append(rule)
             else:
+                # The owner's rule may cover less, or be too large to publish. Open paths must not serve the rest.
+                if is_effective and (self._nginx.is_protected or (rule.nginx and rule.nginx.is_regex)):
+                    self.rules.setdefault(host, []).append(replace(rule, is_shadowed=True))
                 message = (
                     f"{host or 'any host'}, path {rule.path or '/'} belongs to Ingress {owner.key}, which is older"
                 )
@@ -450,7 +454,7 @@ class IngressRouting:
         """Returns its rules with status 503 for every request; none if these do not fit into a document."""
         closed = {host: [_fail_closed(rule) for rule in rules] for host, rules in self.rules.items()}
         claims = host_owners.truncate_hostname_claims(self._host_table.claims(self.key))
-        return closed if _remaining_bytes(closed, claims) >= 0 else {}
+        return closed if remaining_bytes(closed, claims) >= 0 else {}
 
     def build_document(
         self, certified: dict[str, tuple[str, str]], uncertified: dict[tuple[str, str], set[str]]
@@ -458,13 +462,13 @@ class IngressRouting:
         claims = self._host_table.claims(self.key)
         truncated = host_owners.truncate_hostname_claims(claims)
         rules = self.rules
-        free_bytes = _remaining_bytes(rules, truncated) if truncated == claims else -1
+        free_bytes = remaining_bytes(rules, truncated) if truncated == claims else -1
         if free_bytes < 0:
             self.warnings.append((TOO_LARGE, f"its routes {_TOO_LARGE_HINT}"))
             # Without rules, an unprotected route of the host would serve the protected paths.
             rules = self._closed_rules() if self._nginx.is_protected else {}
-        self.document = _new_document(rules, truncated)  # this stays if the certificates fail
-        self.document = _new_document(
+        self.document = new_document(rules, truncated)  # this stays if the certificates fail
+        self.document = new_document(
             rules, truncated, tuple(self._iter_certificates(certified, uncertified, max(free_bytes, 0)))
         )
 
@@ -575,7 +579,8 @@ def _secret_not_found(name: str) -> WarningEvent:
 
 
 def _fail_closed(rule: RouteRule) -> RouteRule:
-    return RouteRule(rule.path, rule.kind, shares=_FAIL_CLOSED_BACKENDS, namespace=rule.namespace, nginx=rule.nginx)
+    closed = RouteRule(rule.path, rule.kind, shares=_FAIL_CLOSED_BACKENDS, namespace=rule.namespace, nginx=rule.nginx)
+    return replace(closed, is_shadowed=rule.is_shadowed)
 
 
 def _protects_other_spelling(rule: RouteRule, older_rules: Iterable[RouteRule]) -> bool:
@@ -586,27 +591,3 @@ def _protects_other_spelling(rule: RouteRule, older_rules: Iterable[RouteRule]) 
     if source.admits_strangers and any(other and other.protection and not other.admits_strangers for other in older):
         return False  # both have the same rank, so a proxy may prefer either
     return any(other and other.namespace == source.namespace and other.path != source.path for other in older)
-
-
-def _remaining_bytes(rules: RulesByHost, claims: tuple[HostClaim, ...]) -> int:
-    """Returns the bytes that a document has left for certificates; negative if it is too large."""
-    # Rules are measured one by one first: an annotation's long list is in each of them.
-    sizes = accumulate(routes.encoded_size(rule) for host_rules in rules.values() for rule in host_rules)
-    return (
-        -1
-        if any(total > MAX_BYTES for total in sizes)
-        else MAX_BYTES - routes.encoded_size(_new_document(rules, claims))
-    )
-
-
-def _new_document(
-    rules: RulesByHost, claims: tuple[HostClaim, ...], certificates: tuple[routes.SiteCertificate, ...] = ()
-) -> RoutesDocument:
-    virtual_hosts = tuple(
-        routes.VirtualHost(host, tuple(sorted(host_rules, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
-        for host, host_rules in sorted(rules.items())
-    )
-    listener = routes.ProxyListener(
-        routes.HTTP_PORT, sites=virtual_hosts, certificates=certificates, tls_port=routes.HTTPS_PORT
-    )
-    return RoutesDocument((listener,), claims)

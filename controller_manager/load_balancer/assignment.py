@@ -91,22 +91,28 @@ class PortOwners:
         return "" if owner == key else owner
 
 
-def apply_port_limit(requests: Sequence[AddressRequest]) -> tuple[list[AddressRequest], dict[str, AddressAssignment]]:
+def apply_port_limit(
+    requests: Sequence[AddressRequest], port_owners: PortOwners
+) -> tuple[list[AddressRequest], dict[str, AddressAssignment]]:
     """Limits the total number of ports that LoadBalancer Services use to MAX_PORTS.
 
     Returns the accepted requests, and an assignment with an error for each rejected Service. `requests` must be in
-    order of precedence. The ports of Ingresses count first, or an older Service could displace and then take them.
+    order of precedence. Assigned ports and those of Ingresses count first, or an older Service could displace and then
+    take them.
     """
     ingress = f"{routes.NAMESPACE}/{routes.SERVICE}"
     ports = {port for request in requests if request.key == ingress for port in request.ports}
+    held = {(key, port) for (_, port), key in port_owners.assigned.items()}
+    ports.update(port for request in requests for port in request.ports if (request.key, port) in held)
     accepted: list[AddressRequest] = []
     rejected: dict[str, AddressAssignment] = {}
     for request in requests:
-        if len(ports.union(request.ports)) <= MAX_PORTS:
+        if ports.issuperset(request.ports) or len(ports.union(request.ports)) <= MAX_PORTS:
             ports.update(request.ports)
             accepted.append(request)
         else:
-            message = f"it has {len(request.ports)} ports; the nodes have {MAX_PORTS - len(ports)} left of {MAX_PORTS}"
+            free = max(MAX_PORTS - len(ports), 0)
+            message = f"it has {len(request.ports)} ports; the nodes have {free} left of {MAX_PORTS}"
             rejected[request.key] = AddressAssignment(error=f"{message} for load balancers")
     return accepted, rejected
 
@@ -121,14 +127,18 @@ def assign_node_ips(
     eligible = [host for host in eligible if host.is_ready] or [
         host for host in eligible if host.address in request.current_ips
     ]
+    # Nodes report their own addresses, so one must not grant a port at the address of another.
+    unconfirmed = {host.address for host in hosts if _withholds_new_port(request, host, port_owners)}
     granted = []
     conflicts = []
     for host in eligible:
         owners = [(port, _port_user(request, host, port, port_owners)) for port in request.ports]
         in_use = [(f"{number}/{protocol.upper()}", owner) for (protocol, number), owner in owners if owner]
         conflicts += [f"port {port} of node {host.name} is used by {owner}" for port, owner in in_use]
-        if not in_use and all(
-            host.port_annotations.get(port, CHECK_REQUEST) != CHECK_REQUEST for port in request.ports
+        if (
+            not in_use
+            and host.address not in unconfirmed
+            and all(host.port_annotations.get(port, CHECK_REQUEST) != CHECK_REQUEST for port in request.ports)
         ):
             granted.append(host.address)
     port_owners.assigned |= {(address, port): request.key for address in granted for port in request.ports}
@@ -136,6 +146,13 @@ def assign_node_ips(
     return AddressAssignment(
         tuple(sorted(set(granted))), error=error, waits_for="" if eligible else _waiting_reason(request)
     )
+
+
+def _withholds_new_port(request: AddressRequest, host: CandidateNode, port_owners: PortOwners) -> bool:
+    """Returns whether a node uses, or is about to check, a port that the Service does not have at its address yet."""
+    new_ports = (port for port in request.ports if port_owners.assigned.get((host.address, port)) != request.key)
+    responses = (host.port_annotations.get(port, CHECK_REQUEST) for port in new_ports)
+    return any(host.is_ready if text == CHECK_REQUEST else host_ports.parse_holder(text) for text in responses)
 
 
 def truncate_list(items: Sequence[str]) -> Sequence[str]:

@@ -94,7 +94,7 @@ class LoadBalancerController(Controller):
         hosts = [host for node_hosts in hosts_by_node.values() for host in node_hosts]
         if self._pool is None:
             port_owners = self._port_owners(ordered, requests)  # a Gateway over the limit still reserves its port
-            requests, results = assignment.apply_port_limit(requests)
+            requests, results = assignment.apply_port_limit(requests, port_owners)
             results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
         else:
             results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))
@@ -151,6 +151,11 @@ class LoadBalancerController(Controller):
         node_ips = {
             entry.address: f"node {name}" for name, node in self._nodes.items() for entry in node.status.addresses
         }
+        # A node can report any address, which must not take it from a Service.
+        for service in self._services.by_index("load balancer", SYNC_KEY):
+            if not any(entry.ports for entry in service.status.loadBalancer.ingress):  # only node IPs come with ports
+                for address in _ingress_ips(service):
+                    node_ips.pop(address, None)
         external_ips: dict[str, set[str]] = {}
         for service in self._services.by_index("external", SYNC_KEY):
             for address in service.spec.externalIPs:

@@ -298,6 +298,8 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     #: Set for rules with a wildcard or no host: they serve another namespace's host only if that trusts this one.
     namespace: str = ""
     nginx: NginxPath | None = None
+    #: An older Ingress of another namespace has the same path, and comes first wherever it applies.
+    is_shadowed: bool = False
 
     @property
     def protection(self) -> Protection:
@@ -314,11 +316,11 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
         return all(weighted.backend in (MISSING_BACKEND, INVALID_BACKEND) for weighted in self.shares)
 
     @property
-    def rank(self) -> tuple[bool, int]:
+    def rank(self) -> tuple[bool, int, bool]:
         """The sort key for routing rules from Ingresses or from merged route documents: exact paths first, then longer
         paths.
         """
-        return self.kind != "exact", -1 if self.any_service else -len(self.path)
+        return self.kind != "exact", -1 if self.any_service else -len(self.path), self.is_shadowed
 
 
 class VirtualHost(Struct, frozen=True, omit_defaults=True):

@@ -69,6 +69,10 @@ class LoadBalancerHarness(ControllerHarness):
         return self.objects[NODES, node]["metadata"].get("annotations") or {}
 
 
+def ports(*numbers: int) -> list[dict[str, Any]]:
+    return [{"port": number, "protocol": "TCP"} for number in numbers]
+
+
 def test_a_service_gets_the_addresses_of_the_nodes() -> None:
     world = LoadBalancerHarness()
     world.service("web")
@@ -507,9 +511,6 @@ def test_the_port_limit_does_not_take_its_ports_from_ingress(monkeypatch: pytest
     monkeypatch.setattr("controller_manager.load_balancer.assignment.MAX_PORTS", 3)
     world = LoadBalancerHarness(nodes="a")
 
-    def ports(*numbers: int) -> list[dict[str, Any]]:
-        return [{"port": number, "protocol": "TCP"} for number in numbers]
-
     world.service("older", 8000, namespace="a")
     world.service("ingress", namespace="skiff-ingress", ports=ports(80, 443))
     assert world.addresses("older") == world.addresses("ingress") == ["192.0.2.1"]
@@ -531,3 +532,44 @@ def test_a_terminating_service_never_has_the_address_of_another(pool: tuple[str,
     # Earlier versions gave the address to both.
     world.put(SERVICES, merge(world.objects[SERVICES, "ingress"], {"status": world.status(SERVICES, "old")}))
     assert (world.addresses("old"), world.addresses("ingress")) == ([], [address])
+
+
+def test_the_port_limit_does_not_hand_a_port_to_an_older_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("controller_manager.load_balancer.assignment.MAX_PORTS", 2)
+    world = LoadBalancerHarness(nodes="a")
+    world.service("older", 1000, namespace="a")
+    world.service("database", 5432, namespace="b")
+    world.turn()
+    for numbers in ((1000, 1001), (5432,)):
+        world.put(SERVICES, merge(world.objects[SERVICES, "older"], {"spec": {"ports": ports(*numbers)}}))
+        world.turn()
+    assert (world.addresses("older"), world.addresses("database")) == ([], ["192.0.2.1"])
+
+
+def test_a_node_that_reports_a_pool_address_does_not_evict_its_service() -> None:
+    world = LoadBalancerHarness("192.0.2.8/31")
+    world.service("web")
+    (address,) = world.addresses("web")
+    world.service("waiting", namespace="y", loadBalancerIP=address)
+    for reported in (address, "192.0.2.2"):
+        world.node("b", reported)
+        world.turn()
+    assert (world.addresses("web"), world.addresses("waiting")) == ([address], [])
+
+
+def test_a_new_pool_does_not_leave_a_service_the_address_of_a_node() -> None:
+    world = LoadBalancerHarness("192.0.2.2/31")
+    world.service("web")
+    status = {"loadBalancer": {"ingress": [{"ip": "192.0.2.1", "ports": ports(80)}, {"ip": "192.0.2.2"}]}}
+    world.put(SERVICES, merge(world.objects[SERVICES, "web"], {"status": status}))
+    assert world.addresses("web") == ["192.0.2.3"]
+
+
+def test_a_node_neither_grants_nor_revokes_the_ports_of_another_nodes_address() -> None:
+    world = LoadBalancerHarness()
+    world.service("web")
+    world.turn()
+    world.used = {"a:tcp-22": "sshd (pid 7)", "b:tcp-80": "nginx (pid 8)"}
+    world.node("b", "192.0.2.1")
+    world.service("shell", 22)
+    assert (world.addresses("shell"), world.addresses("web")) == ([], ["192.0.2.1"])

@@ -325,3 +325,28 @@ async def test_a_protected_ingress_that_is_too_large_to_close_fails_closed(sites
     sites.tenants.apply(INGRESSES, "a/large", PRIVATE, kind="Ingress", spec=spec)
     urls = "h/admin", "alias/admin", "x.wild/admin", "h/b", "other/"
     assert await sites.tenants.who(*urls) == ["503", "503", "503", "b", "a"]
+
+
+@pytest.mark.parametrize(("padding", "contested"), [(0, "b"), (1100, "401")])
+async def test_another_tenants_older_path_lifts_no_check(sites: Sites, padding: int, contested: str) -> None:
+    backend = {"service": {"name": "b", "port": {"number": 80}}}
+    names = "admin", *(f"{number:01000}" for number in range(padding))
+    paths = [{"path": f"/{name}", "pathType": "Prefix", "backend": backend} for name in names]
+    spec = {"ingressClassName": "skiff", "rules": [{"http": {"paths": paths}}]}
+    sites.tenants.apply(INGRESSES, "b/older", None, kind="Ingress", spec=spec)
+    sites.add("/")
+    sites.add("/admin", LOGIN)
+    sites.add("/admin", ALMOST_PUBLIC)
+    sites.add("owned/other")
+    published = sites.tenants.published()
+    with patch.object(sites.tenants, "published", lambda: dict(reversed(published.items()))):
+        urls = "any/admin", "any/admin.php", "owned/admin", "any/"
+        assert await sites.tenants.who(*urls) == [contested, "401", "401", "a"]
+
+
+async def test_another_tenants_older_path_does_not_cancel_use_regex(sites: Sites) -> None:
+    sites.add("/api/.*", REGEX, namespace="b")
+    sites.add("/api/.*", REGEX)
+    sites.add("/")
+    sites.add("/admin/.*", LOGIN)
+    assert await sites.tenants.who("any/admin/users", "any/api/x") == ["401", "b"]

@@ -32,7 +32,8 @@ def find_public_backend(
                 is_public &= filters.redirect is None or filters.redirect.only_plain
                 backend = rule.shares[0].backend if is_public and rule.shares else MISSING_BACKEND
                 # Anybody can make an alias of a host, which publishes none of that host's other rules.
-                return backend if (host == name and rule in own) or backend.namespace == namespace else MISSING_BACKEND
+                is_published = host != "" and host == name and rule in own
+                return backend if is_published or backend.namespace == namespace else MISSING_BACKEND
             if _may_match(rule, path, has_regex):
                 return MISSING_BACKEND  # the host's fallback backend might allow every request
     return MISSING_BACKEND

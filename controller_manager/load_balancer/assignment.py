@@ -131,6 +131,7 @@ def assign_node_ips(
     unconfirmed = {host.address for host in hosts if _withholds_new_port(request, host, port_owners)}
     granted = []
     conflicts = []
+    pending: list[tuple[str, Port]] = []
     for host in eligible:
         owners = [(port, _port_user(request, host, port, port_owners)) for port in request.ports]
         in_use = [(f"{number}/{protocol.upper()}", owner) for (protocol, number), owner in owners if owner]
@@ -141,7 +142,11 @@ def assign_node_ips(
             and all(host.port_annotations.get(port, CHECK_REQUEST) != CHECK_REQUEST for port in request.ports)
         ):
             granted.append(host.address)
+        elif not in_use and request.current_ips:  # no waiting Service may take its ports while a new one is checked
+            checked = (p for p in request.ports if host.port_annotations.get(p, CHECK_REQUEST) != CHECK_REQUEST)
+            pending += [(host.address, port) for port in checked]
     port_owners.assigned |= {(address, port): request.key for address in granted for port in request.ports}
+    port_owners.assigned |= dict.fromkeys(pending, request.key)
     error = "; ".join(truncate_list(list(dict.fromkeys(conflicts))))  # a node may have two addresses
     return AddressAssignment(
         tuple(sorted(set(granted))), error=error, waits_for="" if eligible else _waiting_reason(request)

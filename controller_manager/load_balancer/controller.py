@@ -182,11 +182,19 @@ class LoadBalancerController(Controller):
                 holders.append(key)
         return port_owners
 
+    def _only_adds_ports(self, service: Service) -> bool:
+        """Returns whether a Service still wants all its granted ports, and the nodes will be asked for the others."""
+        granted = {(p.protocol, p.port) for entry in service.status.loadBalancer.ingress for p in entry.ports or ()}
+        wanted = {(port.protocol, port.port) for port in service.spec.ports}
+        added = (f"{protocol.lower()}-{number}" for protocol, number in wanted - granted)
+        return bool(granted) and granted < wanted and not any(self._services.by_index("node port", p) for p in added)
+
     def _plan_status_update(self, service: Service, result: AddressAssignment, now: float) -> Batches:
         """The actions that update the Service's status, and then record events about the changes."""
         meta = service.metadata
         status = service.status
-        if not (result.addresses or result.error or result.waits_for or _ingress_ips(service)):
+        is_pending = not (result.addresses or result.error or result.waits_for)
+        if is_pending and (not _ingress_ips(service) or self._only_adds_ports(service)):
             return []  # the nodes have not checked their ports yet
         if result.error:
             reason = SYNC_FAILED

@@ -573,3 +573,17 @@ def test_a_node_neither_grants_nor_revokes_the_ports_of_another_nodes_address() 
     world.node("b", "192.0.2.1")
     world.service("shell", 22)
     assert (world.addresses("shell"), world.addresses("web")) == ([], ["192.0.2.1"])
+
+
+def test_a_service_keeps_its_port_while_the_nodes_check_another() -> None:
+    world = LoadBalancerHarness()
+    world.service("web")
+    world.turn()
+    world.service("waiting", namespace="y")
+    world.put(SERVICES, merge(world.objects[SERVICES, "web"], {"spec": {"ports": ports(80, 81)}}))
+    for name in "ab":
+        for _ in range(2):
+            world.step(SYNC_KEY)
+        response = {f"{PREFIX}tcp-81": format_response("")}
+        world.put(NODES, merge(world.objects[NODES, name], {"metadata": {"annotations": response}}))
+    assert (world.addresses("web"), world.addresses("waiting")) == (["192.0.2.1", "192.0.2.2"], [])

@@ -350,3 +350,11 @@ async def test_another_tenants_older_path_does_not_cancel_use_regex(sites: Sites
     sites.add("/")
     sites.add("/admin/.*", LOGIN)
     assert await sites.tenants.who("any/admin/users", "any/api/x") == ["401", "b"]
+
+
+async def test_another_tenants_rule_without_a_host_is_no_authentication_server(sites: Sites) -> None:
+    sites.add("/oauth2")
+    sites.add("/admin", nginx(auth_url="http://$host/oauth2/auth"))
+    assert await sites.tenants.who("any/admin") == ["a"]
+    sites.add("/oauth2/auth", namespace="b")
+    assert await sites.tenants.who("any/admin") == ["503"]

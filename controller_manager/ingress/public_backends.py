@@ -33,7 +33,9 @@ def find_public_backend(
                 backend = rule.shares[0].backend if is_public and rule.shares else MISSING_BACKEND
                 # Anybody can make an alias of a host, which publishes none of that host's other rules.
                 is_published = host != "" and host == name and rule in own
-                return backend if is_published or backend.namespace == namespace else MISSING_BACKEND
+                # Another namespace's rule can lead to a Service of this one, through an ExternalName.
+                is_own = backend.namespace == namespace and rule.namespace in ("", namespace)
+                return backend if is_published or is_own else MISSING_BACKEND
             if _may_match(rule, path, has_regex):
                 return MISSING_BACKEND  # the host's fallback backend might allow every request
     return MISSING_BACKEND

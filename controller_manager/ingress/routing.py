@@ -118,8 +118,11 @@ def translate_ingresses(
     _run_step(routings, lambda routing: routing.limit_aliases(aliases))
     owners.clear()  # breaks reference cycles
     all_rules: RulesByHost = {}
-    for host, rules in (pair for routing in routings for pair in routing.rules.items()):
-        all_rules.setdefault(host, []).extend(rules)
+    for routing in routings:
+        for host, rules in routing.rules.items():
+            if host[:1] in ("", "*"):
+                rules[:] = [replace(rule, namespace=routing.namespace) for rule in rules]
+            all_rules.setdefault(host, []).extend(rules)
     _run_step(
         routings,
         partial(
@@ -177,6 +180,8 @@ class IngressRouting:
         self.key = ingress.metadata.key
         self.namespace = ingress.metadata.namespace
         self.rules: RulesByHost = {}
+        #: The rules that it would have if there were no other namespaces.
+        self._claimed: RulesByHost = {}
         self.document = RoutesDocument()
         self.warnings: list[WarningEvent] = []
         #: The PEM of its certificates, by the name of the Secret.
@@ -253,12 +258,15 @@ class IngressRouting:
         for host, rule in self._iter_rules():
             owner = self._owners.setdefault((host, rule.path, rule.kind), self)
             first = in_namespace.setdefault((host, rule.path, rule.kind), self)
-            is_effective = first is self or _protects_other_spelling(rule, first.rules.get(host, ()))
+            is_effective = first is self or _protects_other_spelling(rule, first._claimed.get(host, ()))
+            if is_effective:
+                self._claimed.setdefault(host, []).append(rule)
             if is_effective and owner is first:
                 self.rules.setdefault(host, []).append(rule)
             else:
                 # The owner's rule may cover less, or be too large to publish. Open paths must not serve the rest.
-                if is_effective and (self._nginx.is_protected or (rule.nginx and rule.nginx.is_regex)):
+                is_limited = rule.filters and rule.filters.admission and rule.filters.admission.rate
+                if is_effective and (self._nginx.is_protected or is_limited or (rule.nginx and rule.nginx.is_regex)):
                     self.rules.setdefault(host, []).append(replace(rule, is_shadowed=True))
                 message = (
                     f"{host or 'any host'}, path {rule.path or '/'} belongs to Ingress {owner.key}, which is older"
@@ -371,8 +379,6 @@ class IngressRouting:
         """Resolves the backends that annotations name: error pages and external authentication."""
         for host, host_rules in self.rules.items():
             host_rules[:] = [self._resolve_rule_backends(host, rule, find_backend) for rule in host_rules]
-            if host[:1] in ("", "*"):
-                host_rules[:] = [replace(rule, namespace=self.namespace) for rule in host_rules]
 
     def _resolve_rule_backends(self, host: str, rule: RouteRule, find_backend: BackendLookup) -> RouteRule:
         filters = rule.filters or routes.RouteFilters()

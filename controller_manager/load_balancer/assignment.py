@@ -144,7 +144,7 @@ def assign_node_ips(
             granted.append(host.address)
         elif not in_use and request.current_ips:  # no waiting Service may take its ports while a new one is checked
             checked = (p for p in request.ports if host.port_annotations.get(p, CHECK_REQUEST) != CHECK_REQUEST)
-            pending += [(host.address, port) for port in checked]
+            pending += [(host.address, port) for port in checked if not port_owners.other_owner(port, request.key)]
     port_owners.assigned |= {(address, port): request.key for address in granted for port in request.ports}
     port_owners.assigned |= dict.fromkeys(pending, request.key)
     error = "; ".join(truncate_list(list(dict.fromkeys(conflicts))))  # a node may have two addresses

@@ -290,7 +290,8 @@ def _rule_entry(rule: routes.RouteRule, sections: dict[str, BackendSection]) -> 
         "protection": int(rule.protection),
         # A rule that was closed afterwards has no filters.
         "admits_strangers": bool(rule.nginx and rule.nginx.admits_strangers and rule.filters),
-        "nginx": rule.nginx and {"namespace": rule.nginx.namespace, "access": _access_key(rule)},
+        "nginx": rule.nginx
+        and {"namespace": rule.nginx.namespace, "host": rule.nginx.host, "access": _access_key(rule)},
     }
 
 

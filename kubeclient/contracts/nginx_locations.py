@@ -46,19 +46,29 @@ def location_lists(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) 
     protected = sorted(((source, rule) for source, rule in paths if source.protection), key=lambda pair: pair[1].rank)
     if not protected:
         return []
-    prefixes = tuple(Location("prefix", source.path, rule) for source, rule in protected if source.is_string_prefix)
     by_namespace: dict[str, list[tuple[NginxPath, RouteRule]]] = {}
     for source, rule in paths:
         by_namespace.setdefault(source.namespace, []).append((source, rule))
     # Each namespace also counts alone, so that the annotations of another one cannot reduce its protection.
     servers = [by_namespace[name] for name in sorted({source.namespace for source, _ in protected})]
-    lists = [LocationList(prefixes, is_fallback=True)] if prefixes else []
+    lists = _string_prefix_lists(protected)
     lists += [LocationList(_locations(server)) for server in servers]
     if host and len(by_namespace) > 1:  # rules without a host meet without anybody's consent
         # Another namespace's `use-regex` must not publish more of the backend behind a literal path.
         shared = (replace(item, only_checks=not _REGEX_SYNTAX.search(item.rule.path)) for item in _locations(paths))
         lists.append(LocationList(tuple(shared)))
     return lists
+
+
+def _string_prefix_lists(paths: Iterable[tuple[NginxPath, RouteRule]]) -> list[LocationList]:
+    """Groups the string prefixes so that one which does not take a request cannot hide another one's check."""
+    groups: dict[tuple[bool, int, str], list[Location]] = {}
+    for source, rule in paths:
+        if source.is_string_prefix:
+            tenant = source.namespace if source.admits_strangers else ""
+            key = not source.admits_strangers, source.protection, tenant
+            groups.setdefault(key, []).append(Location("prefix", source.path, rule))
+    return [LocationList(tuple(groups[key]), is_fallback=True) for key in sorted(groups)]
 
 
 def _server_paths(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) -> Iterator[tuple[NginxPath, RouteRule]]:
@@ -124,6 +134,9 @@ def protecting_rule(lists: Iterable[LocationList], path: str, rule: RouteRule | 
         found = location.rule
         if found.protection and (rule is None or _replaces(found, rule, entry.is_fallback)):
             is_open = rule is not None and not (rule.restricts_access or entry.is_fallback or location.only_checks)
+            # Without a host, any tenant can put an open rule in front of the stricter one that would keep the request.
+            if rule and found.nginx and not found.nginx.host and rule.namespace != found.namespace:
+                is_open = False
             if is_open or not (found.nginx and found.nginx.admits_strangers):
                 rule = found
     return rule

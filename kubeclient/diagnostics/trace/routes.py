@@ -200,7 +200,8 @@ def _proxy_rule(route: Route) -> RouteRule:
     kind = {"Exact": "exact", "RegularExpression": "regex"}.get(route.path_type, "prefix")
     backends = [MISSING_BACKEND if route.is_protected else RouteBackend(*backend[:2]) for backend in route.backends]
     path = route.path.rstrip("/") if kind == "prefix" else route.path
-    return RouteRule(path, kind, shares=tuple(map(WeightedBackend, backends)), nginx=route.nginx)
+    namespace = "" if route.host else ref(route.obj).namespace
+    return RouteRule(path, kind, shares=tuple(map(WeightedBackend, backends)), namespace=namespace, nginx=route.nginx)
 
 
 def _matches_path(route: Route, path: str) -> bool:

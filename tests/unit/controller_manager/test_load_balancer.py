@@ -587,3 +587,16 @@ def test_a_service_keeps_its_port_while_the_nodes_check_another() -> None:
         response = {f"{PREFIX}tcp-81": format_response("")}
         world.put(NODES, merge(world.objects[NODES, name], {"metadata": {"annotations": response}}))
     assert (world.addresses("web"), world.addresses("waiting")) == (["192.0.2.1", "192.0.2.2"], [])
+
+
+def test_a_node_does_not_hand_over_a_node_port_at_another_nodes_address() -> None:
+    world = LoadBalancerHarness()
+    world.service("shop", namespace="y", type="NodePort", ports=[{"port": 80, "protocol": "TCP", "nodePort": 30080}])
+    world.service("web")
+    world.turn()
+    world.node("b", "192.0.2.1")
+    world.put(NODES, merge(world.objects[NODES, "b"], {"metadata": {"annotations": {f"{PREFIX}tcp-30080": "free"}}}))
+    world.put(SERVICES, merge(world.objects[SERVICES, "web"], {"spec": {"ports": ports(80, 30080)}}))
+    world.step(SYNC_KEY)
+    assert f"{PREFIX}tcp-30080" not in world.notes("a"), "it would respond that the port is free"
+    assert world.addresses("web") == []

@@ -8,7 +8,8 @@ import pytest
 from controller_manager.ingress.views import INGRESSES
 from kubeclient.contracts.hostname_ownership import SHARE_HOSTS
 from kubeclient.diagnostics.trace.routes import best_route, ingress_routes
-from tests.unit.kube_proxy.tenants import Annotations, Tenants, listener, nginx
+from tests.unit.controller_manager.harness import merge
+from tests.unit.kube_proxy.tenants import SERVICES, Annotations, Tenants, listener, nginx
 from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
@@ -358,3 +359,50 @@ async def test_another_tenants_rule_without_a_host_is_no_authentication_server(s
     assert await sites.tenants.who("any/admin") == ["a"]
     sites.add("/oauth2/auth", namespace="b")
     assert await sites.tenants.who("any/admin") == ["503"]
+
+
+@pytest.mark.parametrize("namespace", ["a", "b"])
+async def test_a_longer_rate_limit_cancels_no_string_prefix(sites: Sites, namespace: str) -> None:
+    sites.add("/")
+    sites.add("/admin", LOGIN)
+    sites.add("/denied", nginx(denylist_source_range="127.0.0.0/8"))
+    sites.add("/admin.p", nginx(limit_rps="100"), namespace=namespace)
+    sites.add("/denied.p", nginx(limit_rps="100") if namespace == "a" else ALMOST_PUBLIC, namespace=namespace)
+    assert await sites.tenants.who("any/admin.php", "any/denied.php", "any/") == ["401", "403", "a"]
+
+
+async def test_another_tenants_older_path_cancels_no_other_spelling(sites: Sites) -> None:
+    sites.add("/admin", namespace="b")
+    sites.add("/")
+    sites.add("/admin")
+    sites.add("/admin/", LOGIN)
+    sites.add("owned/other")
+    assert await sites.tenants.who("owned/admin/users", "any/admin/users") == ["401", "b"]
+
+
+async def test_another_tenants_older_path_cancels_no_rate_limit(sites: Sites) -> None:
+    sites.add("/login", namespace="b")
+    sites.add("/")
+    sites.add("/login", nginx(limit_rps="1"))
+    assert "429" in await sites.tenants.who(*["any/login.php"] * 20)
+
+
+async def test_another_tenants_open_path_publishes_no_backend(sites: Sites) -> None:
+    sites.add("/", LOGIN | REGEX)
+    sites.add("/public", ALMOST_PUBLIC)
+    assert await sites.tenants.who("any/publicity") == ["401"]
+    sites.add("/p", REGEX, namespace="b")
+    await sites.expect({"any/publicity": "b"})
+
+
+async def test_another_tenant_does_not_choose_the_authentication_server(sites: Sites) -> None:
+    sites.add("/admin", nginx(auth_url="http://$host/oauth2/auth"))
+    sites.add("/oauth2/auth", namespace="b")
+    for service in list(sites.tenants.all(SERVICES).values()):
+        if service["metadata"]["name"] == "a":
+            service = merge(service, {"metadata": {"annotations": {"skiff.dev/allow-ingress-from": "*"}}})
+        else:
+            service = merge(service, {"spec": {"type": "ExternalName", "externalName": "a.a.svc.cluster.local"}})
+        sites.tenants.put(SERVICES, service)
+    sites.tenants.reconcile()
+    assert await sites.tenants.who("any/oauth2/auth", "any/admin") == ["a", "503"]

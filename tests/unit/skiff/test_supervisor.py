@@ -109,6 +109,7 @@ async def test_new_supervisor_adopts_components(layout: Layout) -> None:
     await until(lambda: state(layout, "server").restarts == 1 and state(layout, "server").state == "ready")
     known = state(layout, "server")
     pid = known.pid
+    await until(lambda: status.is_running(pid, list(SLEEP)))  # its command line is briefly empty during exec
     second = supervisor(layout, process)
     assert second.status.processes[0].restarts == 1, "an upgrade would take a later rise for new crashes"
     other = asyncio.ensure_future(second.run())

@@ -23,6 +23,7 @@ from controller_manager.ingress.published_route_cache import (
     PublishedRouteCache,
 )
 from controller_manager.ingress.routing import IngressReferenceLookups, IngressRouting
+from controller_manager.ingress.translation import translate_ingresses
 from controller_manager.ingress.views import (
     CLASSES,
     INGRESSES,
@@ -141,7 +142,7 @@ class IngressController(Controller):
         )
         self._external_names.begin(now, ingresses.values())
         expiry = CertificateExpiryCheck(now)
-        routings = routing.translate_ingresses(managed.values(), objects, self._first_published_version)
+        routings = translate_ingresses(managed.values(), objects, self._first_published_version)
         self._key_pairs.evict_unused()
         proxy_service = self._services.get(PROXY_SERVICE_KEY)
         events = self._warn_of_missing_classes(managed)

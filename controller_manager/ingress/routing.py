@@ -10,11 +10,10 @@
 - A path keeps its place if its Service does not exist: requests get status 503, and no other application sees them.
 """
 
-import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import cache, cached_property, partial
+from functools import cached_property
 from urllib.parse import unquote
 
 from msgspec.structs import replace
@@ -31,7 +30,6 @@ from controller_manager.ingress.certificates import dns_names, sni_names
 from controller_manager.ingress.documents import RulesByHost, new_document, remaining_bytes
 from controller_manager.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
 from controller_manager.ingress.passthrough import passthrough_listener
-from controller_manager.ingress.public_backends import find_public_backend
 from controller_manager.ingress.views import Ingress, IngressPort, ServiceBackend, ingress_class_name
 from controller_manager.views import Secret, Service
 from kubeclient.contracts import nginx, routes
@@ -46,8 +44,6 @@ from kubeclient.contracts.routes import MAX_BYTES, MISSING_BACKEND, RouteBackend
 #: Annotation of a Service: the other namespaces whose Ingresses may name it in `auth-url`.
 ALLOW_AUTH_FROM = "skiff.dev/allow-auth-from"
 
-
-log = logging.getLogger(__name__)
 
 INVALID_CERTIFICATE, ALREADY_TAKEN, INVALID_PATH = "InvalidCertificate", "AlreadyTaken", "InvalidPath"
 TOO_LARGE, SYNC_FAILED = "TooLarge", "SyncFailed"
@@ -85,86 +81,6 @@ class IngressReferenceLookups:
         return secret.data if secret is not None else {}
 
 
-def translate_ingresses(
-    ingresses: Iterable[Ingress], lookups: IngressReferenceLookups, since: Callable[[Ingress], int] = lambda ingress: 0
-) -> dict[str, "IngressRouting"]:
-    """Translates Ingresses into proxy routes and certificates, keyed by each Ingress's `namespace/name`.
-
-    Older Ingresses win conflicts; `since` breaks ties between equal creation timestamps.
-    """
-    ordered = sorted(ingresses, key=lambda ing: (ing.metadata.creationTimestamp or "", since(ing), ing.metadata.key))
-    owners: PathOwners = {}
-    routings = [IngressRouting(ingress, lookups, owners) for ingress in ordered]
-    # New hosts are claimed in order of the last write, since an old Ingress may have been edited after a newer one was
-    # created.
-    by_write = sorted(routings, key=lambda routing: routing.resource_version)
-    requests = (request for routing in by_write if not routing.is_acme_solver for request in routing.requests.values())
-    host_table = HostnameOwners(lookups.published, requests)
-    _run_step(routings, lambda routing: routing.check_hosts(host_table))
-    hosts = {
-        host
-        for routing in routings
-        if not routing.is_acme_solver
-        for host in routing.rule_hosts & routing.allowed_hosts
-    }
-    passwords: dict[str, dict[routes.BasicAuthUsers, float]] = {}
-    _run_step(routings, lambda routing: routing.read_annotations(hosts, passwords.setdefault(routing.namespace, {})))
-    closed = {(routing.namespace, host): routing.key for routing in routings for host in routing.closed_hosts}
-    by_namespace: dict[str, PathOwners] = {}
-    _run_step(routings, lambda routing: routing.claim_paths(by_namespace.setdefault(routing.namespace, {})))
-    _run_step(routings, IngressRouting.add_default_or_canary)
-    _run_step(routings, lambda routing: routing.close_hosts(closed))
-    aliases: dict[tuple[str, str], set[str]] = {}
-    _run_step(routings, lambda routing: routing.limit_aliases(aliases))
-    owners.clear()  # breaks reference cycles
-    all_rules: RulesByHost = {}
-    for routing in routings:
-        for host, rules in routing.rules.items():
-            if host[:1] in ("", "*"):
-                rules[:] = [replace(rule, namespace=routing.namespace) for rule in rules]
-            all_rules.setdefault(host, []).extend(rules)
-    _run_step(
-        routings,
-        partial(
-            IngressRouting.resolve_annotation_backends, find_backend=cache(partial(find_public_backend, all_rules))
-        ),
-    )
-    exposed: dict[tuple[str, str], str] = {}
-    _run_step(routings, lambda routing: routing.find_exposed_hosts(exposed))
-    _run_step(routings if exposed else (), lambda routing: routing.close_exposed_hosts(exposed))
-    certified: dict[str, tuple[str, str]] = {}
-    uncertified = _uncertified_hosts(routings)
-    _run_step(routings, lambda routing: routing.build_document(certified, uncertified))
-    _run_step(routings, lambda routing: routing.add_passthrough_and_endpoints(all_rules))
-    if (store := lookups.automatic) is not None:
-        excluded = set(certified).union(*(routing.manually_certified_hosts() for routing in routings))
-        _run_step(routings, lambda routing: routing.add_automatic_certificates(store, excluded))
-    return {routing.key: routing for routing in routings}
-
-
-def _uncertified_hosts(routings: list["IngressRouting"]) -> dict[tuple[str, str], set[str]]:
-    """Returns the hosts that have no certificate of their own, by namespace and the wildcard that would cover them."""
-    certified = {host for routing in routings for host in routing.tls_hosts}
-    uncertified: dict[tuple[str, str], set[str]] = {}
-    for routing in routings:
-        for host in routing.allowed_hosts - certified if not routing.is_acme_solver else ():
-            uncertified.setdefault((routing.namespace, f"*.{host.partition('.')[2]}"), set()).add(host)
-    return uncertified
-
-
-def _run_step(routings: Iterable["IngressRouting"], step: Callable[["IngressRouting"], None]) -> None:
-    """Runs a step for each Ingress. An unexpected error affects only that Ingress."""
-    for routing in routings:
-        try:
-            step(routing)
-        except Exception as error:  # isolates the failure to this Ingress
-            log.exception("Ingress %s is only partially served", routing.key)
-            routing.warnings.append(
-                (SYNC_FAILED, f"partially served: {type(error).__name__}: {error}"[:MAX_PATH_LENGTH])
-            )
-        routing.warnings = list(dict.fromkeys(routing.warnings))
-
-
 class IngressRouting:
     """The translation of one Ingress into proxy configuration (`document`) and `warnings`.
 
@@ -173,7 +89,7 @@ class IngressRouting:
 
     def __init__(self, ingress: Ingress, lookups: IngressReferenceLookups, owners: PathOwners) -> None:
         """`owners` is shared by all instances."""
-        self._ingress = ingress
+        self.ingress = ingress
         self._lookups = lookups
         self._owners = owners
         self._backends = BackendResolver(lookups.service, lookups.external_addresses)
@@ -182,6 +98,8 @@ class IngressRouting:
         self.rules: RulesByHost = {}
         #: The rules that it would have if there were no other namespaces.
         self._claimed: RulesByHost = {}
+        #: Its rules in a translation of its namespace alone, for the hosts where they differ from `rules`.
+        self.isolated_rules: RulesByHost = {}
         self.document = RoutesDocument()
         self.warnings: list[WarningEvent] = []
         #: The PEM of its certificates, by the name of the Secret.
@@ -200,6 +118,12 @@ class IngressRouting:
         self.tls_hosts: set[str] = set()
         #: The hosts on which it closes all of its namespace's Ingresses of class nginx.
         self.closed_hosts: set[str] = set()
+
+    @property
+    def may_depend_on_others(self) -> bool:
+        """Whether other Ingresses may have changed its rules. Losing a host, an alias or a path causes a warning."""
+        has_auth_url = f"{nginx.PREFIX}auth-url" in self.ingress.metadata.annotations
+        return bool(self.warnings or self.ingress.spec.defaultBackend or has_auth_url)
 
     def _host_request(self, host: str) -> HostnameUseRequest:
         return HostnameUseRequest(self.key, host_pattern(host, one_label=True), self.namespace, self._shared_with)
@@ -223,7 +147,7 @@ class IngressRouting:
             if notice := table.upgrade_notice(request):
                 self.warnings.append((host_owners.HOST_SHARED_SINCE_UPGRADE, notice))
         requested_tls_hosts = {
-            host for tls in self._ingress.spec.tls if tls.secretName for host in tls.hosts or self.rule_hosts
+            host for tls in self.ingress.spec.tls if tls.secretName for host in tls.hosts or self.rule_hosts
         }
         self.tls_hosts = set(filter(self._check_tls_host, sorted(requested_tls_hosts)))
 
@@ -238,8 +162,8 @@ class IngressRouting:
         `hosts` are the hosts of all Ingresses. `passwords` collects the namespace's basic-auth users, with their
         hashing cost in ms.
         """
-        ingress_annotations = self._ingress.metadata.annotations
-        is_nginx = ingress_class_name(self._ingress) == nginx.CLASS
+        ingress_annotations = self.ingress.metadata.annotations
+        is_nginx = ingress_class_name(self.ingress) == nginx.CLASS
         self._nginx = nginx.NginxAnnotations(self.key, ingress_annotations, is_nginx, self._lookups.secret_data, hosts)
         if (users := self._nginx.users) is not None and users not in passwords:
             cost = sum(routes.estimate_password_check_ms(line) for line in users.lines if routes.APR1 not in line)
@@ -249,7 +173,7 @@ class IngressRouting:
                 self._nginx.reject_users("this namespace has too many expensive hashes; use `htpasswd -B -C 5`")
         self.warnings += self._nginx.warnings
         if is_nginx and self._nginx.closes_hosts:
-            self.closed_hosts = {rule.host for rule in self._ingress.spec.rules}
+            self.closed_hosts = {rule.host for rule in self.ingress.spec.rules}
 
     def claim_paths(self, in_namespace: PathOwners) -> None:
         """Adds its rules. `in_namespace` collects who would own each path if there were no other namespaces."""
@@ -315,7 +239,7 @@ class IngressRouting:
 
     def _add_default_backend(self) -> None:
         """Adds spec.defaultBackend for each host for which no Ingress has a catch-all path."""
-        spec = self._ingress.spec
+        spec = self.ingress.spec
         if spec.defaultBackend is None:
             return
         backend = self._resolve_backend(self.namespace, spec.defaultBackend.service)
@@ -329,7 +253,7 @@ class IngressRouting:
                 self.warnings.append((ALREADY_TAKEN, message))
 
     def _iter_rules(self) -> Iterator[tuple[str, RouteRule]]:
-        for rule in self._ingress.spec.rules:
+        for rule in self.ingress.spec.rules:
             candidates = rule.host, *(self._nginx.aliases if rule.host else ())
             hosts = [host for host in candidates if host in self.allowed_hosts]
             if self._nginx.app_root:
@@ -358,14 +282,14 @@ class IngressRouting:
 
     def _with_source(self, rule: RouteRule, host: str, path: str, path_type: str) -> RouteRule:
         """Adds to a rule of class nginx how the Ingress spells it. Solvers have no say on the hosts that they use."""
-        if ingress_class_name(self._ingress) != nginx.CLASS or self.is_acme_solver:
+        if ingress_class_name(self.ingress) != nginx.CLASS or self.is_acme_solver:
             return rule
-        created = self._ingress.metadata.creationTimestamp or ""
+        created = self.ingress.metadata.creationTimestamp or ""
         return replace(rule, nginx=self._nginx.describe_path(host, path, path_type, created))
 
     def _has_tls(self, host: str) -> bool:
         covering = {host, f"*.{host.partition('.')[2]}"}
-        return any(not covering.isdisjoint(tls.hosts or [host]) for tls in self._ingress.spec.tls)
+        return any(not covering.isdisjoint(tls.hosts or [host]) for tls in self.ingress.spec.tls)
 
     def _resolve_backend(self, namespace: str, ref: ServiceBackend | None) -> RouteBackend:
         """Resolves a Service backend. Records a warning and returns MISSING_BACKEND on failure."""
@@ -474,9 +398,24 @@ class IngressRouting:
             # Without rules, an unprotected route of the host would serve the protected paths.
             rules = self._closed_rules() if self._nginx.is_protected else {}
         self.document = new_document(rules, truncated)  # this stays if the certificates fail
-        self.document = new_document(
-            rules, truncated, tuple(self._iter_certificates(certified, uncertified, max(free_bytes, 0)))
+        if free_bytes >= 0 and not self.is_acme_solver:
+            self._add_isolated_rules()
+            free_bytes = MAX_BYTES - routes.encoded_size(self.document)
+        certificates = tuple(self._iter_certificates(certified, uncertified, max(free_bytes, 0)))
+        self.document = replace(
+            self.document, listeners=(replace(self.document.listeners[0], certificates=certificates),)
         )
+
+    def _add_isolated_rules(self) -> None:
+        """Adds `isolated_rules` to the document. If they do not fit, protected ones are closed."""
+        closed = {host: list(map(_fail_closed, rules)) for host, rules in self.isolated_rules.items()}
+        for rules in (self.isolated_rules, closed if self._nginx.is_protected else {}):
+            if rules and remaining_bytes(rules, ()) < 0:
+                self.warnings.append((TOO_LARGE, f"its routes {_TOO_LARGE_HINT}"))
+                continue
+            sites = new_document(rules, ()).listeners[0].sites
+            if self._extend_document(replace(self.document, namespace=self.namespace, isolated_sites=sites)):
+                return
 
     def add_passthrough_and_endpoints(self, all_rules: RulesByHost) -> None:
         """Adds the listeners for `ssl-passthrough` and the addresses of ExternalName backends to the document."""
@@ -503,9 +442,9 @@ class IngressRouting:
         """Returns the hosts that must get no automatic certificate: they opt out, or their Secret exists."""
         if self.is_acme_solver:
             return set()
-        if is_opted_out(self._ingress.metadata.annotations) or self.document.listeners[1:]:  # TLS passthrough
+        if is_opted_out(self.ingress.metadata.annotations) or self.document.listeners[1:]:  # TLS passthrough
             return self.allowed_hosts
-        existing = [tls for tls in self._ingress.spec.tls if self._lookups.secret(f"{self.namespace}/{tls.secretName}")]
+        existing = [tls for tls in self.ingress.spec.tls if self._lookups.secret(f"{self.namespace}/{tls.secretName}")]
         return self.allowed_hosts & {host for tls in existing for host in tls.hosts or self.rule_hosts}
 
     def add_automatic_certificates(self, store: AutomaticCertificates, excluded: set[str]) -> None:
@@ -521,12 +460,12 @@ class IngressRouting:
             self.document,
             listeners=(replace(listener, certificates=(*listener.certificates, *issued.values())), *others),
             acme_hosts=store.requests(hosts),
-            source_uid=self._ingress.metadata.uid,
+            source_uid=self.ingress.metadata.uid,
         )
         if not self._extend_document(document):
             return
         self.certificates |= {key: certificate.pem for key, certificate in issued.items()}
-        replaced = {_secret_not_found(tls.secretName) for tls in self._ingress.spec.tls if hosts.issuperset(tls.hosts)}
+        replaced = {_secret_not_found(tls.secretName) for tls in self.ingress.spec.tls if hosts.issuperset(tls.hosts)}
         self.warnings = [warning for warning in self.warnings if warning not in replaced]
         if len(eligible) > MAX_HOSTS:
             self.warnings.append(TOO_MANY_HOSTS)
@@ -540,7 +479,7 @@ class IngressRouting:
         """
         key = self.key
         aliases = self._nginx.aliases
-        for tls in self._ingress.spec.tls:
+        for tls in self.ingress.spec.tls:
             if not tls.secretName:
                 continue
             secret = self._lookups.secret(f"{self.namespace}/{tls.secretName}")
@@ -549,7 +488,7 @@ class IngressRouting:
                 continue
             try:
                 pem = self._lookups.chain_and_key(secret.data)
-                hosts = tls.hosts or [rule.host for rule in self._ingress.spec.rules if rule.host] or dns_names(pem)
+                hosts = tls.hosts or [rule.host for rule in self.ingress.spec.rules if rule.host] or dns_names(pem)
             except ValueError as error:
                 self.warnings.append((INVALID_CERTIFICATE, f'secret "{tls.secretName}": {error}'))
                 continue

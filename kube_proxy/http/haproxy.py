@@ -146,7 +146,7 @@ def build_config(
     routing = build_routing_tables(documents, setup.directory)
     contents = {
         **routing.files,
-        LUA_FILE: Path(__file__).with_name(LUA_FILE).read_text(),
+        LUA_FILE: "".join(Path(__file__).with_name(name).read_text() for name in (LUA_FILE, "filters.lua")),
         ERROR_503_FILE: _RESPONSE_503,
     }
     if setup.ports_in_use:

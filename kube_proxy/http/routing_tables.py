@@ -14,6 +14,7 @@ from itertools import chain
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
+from kube_proxy.http.tenant_rules import TenantRules, hostless_listeners
 from kubeclient.contracts import routes
 from kubeclient.contracts.hostname_ownership import EVERY_NAMESPACE, HostClaim, host_pattern, trusted_namespaces
 from kubeclient.contracts.nginx_locations import LocationList, location_lists
@@ -83,10 +84,20 @@ def build_routing_tables(documents: Iterable[routes.RoutesDocument], directory: 
     paths = _challenge_responses(documents)
     ports: dict[int, object] = {}
     patterns: set[str] = set()
+    by_port = hostless_listeners(documents)
     first_ports: dict[object, int] = {}
     for number, port in routing.ports.items():
-        trusted = _trusted_table(port, claims.get(number, []))
-        routing.table_ports[number] = first_ports.setdefault((_table_key(port), to_lua(trusted)), number)
+        tenants = {host: TenantRules(by_port.get(number, ()), listener) for host, listener in port.items()}
+        contested = {
+            (key, name): own.rules(key, name)
+            for own in tenants.values()
+            for key in own.contested
+            for name in own.namespaces(key)
+        }
+        trusted = _trusted_table(port, claims.get(number, []), any(own.is_contested for own in tenants.values()))
+        routing.table_ports[number] = first_ports.setdefault(
+            (_table_key(port), to_lua(trusted), *contested.items()), number
+        )
         if routing.table_ports[number] != number:
             continue
         listeners = {}
@@ -97,25 +108,23 @@ def build_routing_tables(documents: Iterable[routes.RoutesDocument], directory: 
             needs_certificate = listener.clients is not None and listener.clients.required
             # A Gateway's wildcard is another site than an Ingress's of the same spelling.
             ingress_rules = {site.host: site.rules for site in listener.sites if site.one_label or "*" not in site.host}
-            for virtual_host in listener.sites:
-                key = host_pattern(virtual_host.host, virtual_host.one_label)
+            served = {host_pattern(site.host, site.one_label): site for site in listener.sites}
+            for key, virtual_host in (tenants[host].contested | served).items():
                 rules = [_with_whole_path_regex(rule) for rule in virtual_host.rules]
                 locations = location_lists(virtual_host.host, ingress_rules) if key[:1] != "*" else []
-                patterns.update(item.path for entry in locations for item in entry.locations if item.kind == "regex")
-                admissions = [rule.filters.admission for rule in rules if rule.filters is not None]
-                routing.users.update(a.users for a in admissions if a is not None and a.users is not None)
-                patterns.update(rule.path for rule in rules if rule.kind == "regex")
-                patterns.update(m.value for rule in rules for m in (*rule.headers, *rule.query) if m.is_regex)
-                site = _host_table(virtual_host.rules, locations, routing.backends)
+                site = _site_table(virtual_host.rules, locations, routing, patterns)
+                isolation, protected = _isolated_tables(virtual_host, locations, tenants[host], routing, patterns)
                 is_in_map = key[:1] not in ("", "*", "?") and not needs_certificate and not locations
+                # A closed rule names no tenant, and may only be closed because of another one.
+                is_in_map &= not protected or (protected | {""}).isdisjoint(map(_tenant, rules))
                 is_in_map &= listener.protocol == "http"  # connections have no path to look up
                 is_in_map = (
                     is_in_map
                     and _matching_listener(port, key) is listener
                     and _add_to_path_map(f"{number}:{key}", rules, paths)
                 )
-                if not is_in_map or shared:
-                    sites[key] = site
+                if not is_in_map or shared or protected:
+                    sites[key] = site | isolation
             listeners[host] = {
                 "sites": sites,
                 "needs_certificate": needs_certificate,
@@ -128,6 +137,51 @@ def build_routing_tables(documents: Iterable[routes.RoutesDocument], directory: 
     routing.files[TABLE_FILE] = f"return {to_lua({'ports': ports, 'expressions': expressions})}\n"
     routing.files[PATH_MAP_FILE] = "".join(f"{key} {value}\n" for key, value in sorted(paths.items()))
     return routing
+
+
+def _site_table(
+    rules: Sequence[routes.RouteRule], lists: Sequence[LocationList], routing: RoutingTables, patterns: set[str]
+) -> dict[str, object]:
+    """Returns a host's table, and records the backends, users and regular expressions that it needs."""
+    patterns.update(item.path for entry in lists for item in entry.locations if item.kind == "regex")
+    admissions = [rule.filters.admission for rule in rules if rule.filters is not None]
+    routing.users.update(a.users for a in admissions if a is not None and a.users is not None)
+    patterns.update(rule.path for rule in map(_with_whole_path_regex, rules) if rule.kind == "regex")
+    patterns.update(m.value for rule in rules for m in (*rule.headers, *rule.query) if m.is_regex)
+    return _host_table(rules, lists, routing.backends)
+
+
+def _isolated_tables(
+    site: routes.VirtualHost,
+    lists: Sequence[LocationList],
+    tenants: TenantRules,
+    routing: RoutingTables,
+    patterns: set[str],
+) -> tuple[dict[str, object], set[str]]:
+    """Returns a site's fields for `isolated_rule_of` in Lua, and the namespaces whose own table has checks."""
+    key = host_pattern(site.host, site.one_label)
+    names = tenants.namespaces(key)
+    tables, protected = {}, set()
+    for name in names:
+        rules = tenants.rules(key, name)
+        originals = {rule.nginx.host for rule in rules if rule.nginx} - {site.host}
+        if len(names) == 1 and key not in tenants.contested and not originals:
+            return {"tenant": name}, set()
+        by_host = {host: tenants.rules(host_pattern(host, one_label=True), name) for host in originals}
+        own_lists = location_lists(site.host, by_host | {site.host: rules})
+        if len(names) == 1 and (rules, own_lists) == (site.rules, lists):
+            return {"tenant": name}, set()
+        tables[name] = _site_table(rules, own_lists, routing, patterns)
+        if own_lists or any(rule.protection or (rule.filters and rule.filters.admission) for rule in rules):
+            protected.add(name)
+    return {"isolated": tables}, protected
+
+
+def _tenant(rule: routes.RouteRule) -> str:
+    """Returns the namespace to which a rule routes requests."""
+    if rule.nginx:
+        return rule.nginx.namespace
+    return rule.namespace or max((weighted.backend.namespace for weighted in rule.shares), default="")
 
 
 def _challenge_responses(documents: Iterable[routes.RoutesDocument]) -> dict[str, str]:
@@ -171,14 +225,14 @@ def _claims_by_port(documents: Sequence[routes.RoutesDocument]) -> dict[int, lis
     return by_port | dict.fromkeys(standard, shared)
 
 
-def _trusted_table(port: PortListeners, claims: Iterable[HostClaim]) -> dict[str, dict[str, bool]]:
+def _trusted_table(port: PortListeners, claims: Iterable[HostClaim], is_contested: bool) -> dict[str, dict[str, bool]]:
     """Returns `trusted_namespaces` for Lua. It is empty if it would exclude nothing: new hosts then need no reload."""
     catch_all = {
         rule.namespace for listener in port.values() for site in listener.sites for rule in site.rules if rule.namespace
     }
     catch_all.update(*(listener.namespaces for listener in port.values()))
-    trusted = trusted_namespaces(claims) if catch_all else {}
-    if all(catch_all <= names or EVERY_NAMESPACE in names for names in trusted.values()):
+    trusted = trusted_namespaces(claims) if catch_all or is_contested else {}
+    if not is_contested and all(catch_all <= names or EVERY_NAMESPACE in names for names in trusted.values()):
         return {}
     return {host: dict.fromkeys(sorted(names), True) for host, names in sorted(trusted.items())}
 
@@ -286,6 +340,8 @@ def _rule_entry(rule: routes.RouteRule, sections: dict[str, BackendSection]) -> 
         "path": rule.path.rstrip("/") if rule.kind == "prefix" else entry["path"],
         "length": len(rule.path),
         "way": _add_backend_sections(rule, sections),
+        "tenant": _tenant(rule),
+        "is_closed": {weighted.backend for weighted in rule.shares} == {routes.MISSING_BACKEND},
         "protects": rule.restricts_access,
         "protection": int(rule.protection),
         # A rule that was closed afterwards has no filters.
@@ -372,6 +428,8 @@ def to_lua(value: object) -> str:
             return to_lua(
                 {"list": short_sha256(repr(value)), "apr1": apr1_hashes, "costs": costs, "namespace": value.namespace}
             )
+        case routes.RouteAccessPolicy():
+            return to_lua(asdict(value) | {"id": short_sha256(repr(value))})
         case Struct():
             return to_lua(asdict(value))
         case Mapping():

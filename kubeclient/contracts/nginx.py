@@ -51,7 +51,7 @@ _SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
 _HOST, _PATH = r"[\w-]+(\.[\w-]+)*", r"/[\w./~!&'()*+,;=:@-]*"
 _ALIAS = rf"(\*\.)?{_HOST}"
 _ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,{MAX_ALIASES - 1}}}"
-#: Variables that `routes.lua` knows; others would stay in the address.
+#: Variables that `filters.lua` knows; others would stay in the address.
 _VARIABLES = (
     *("host", "http_host", "best_http_host", "server_name", "scheme", "pass_access_scheme"),
     *("request_uri", "escaped_request_uri", "request_method", "remote_addr"),

@@ -398,6 +398,10 @@ class RoutesDocument(Struct, frozen=True, omit_defaults=True):
     acme_hosts: tuple[AcmeHost, ...] = ()
     #: With `acme_hosts`: the UID of the Ingress or Gateway, for events.
     source_uid: str = ""
+    #: The namespace of an Ingress, unless that is an ACME solver.
+    namespace: str = ""
+    #: The sites that the Ingress would have without other namespaces, as far as they differ from its listener's.
+    isolated_sites: tuple[VirtualHost, ...] = ()
 
     @property
     def challenge_ports(self) -> set[int]:

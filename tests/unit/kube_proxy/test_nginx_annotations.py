@@ -20,7 +20,8 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from component_base.pki import CertificateAuthority, CertificateUsage
-from controller_manager.ingress.routing import IngressReferenceLookups, translate_ingresses
+from controller_manager.ingress.routing import IngressReferenceLookups
+from controller_manager.ingress.translation import translate_ingresses
 from controller_manager.ingress.views import Ingress
 from controller_manager.views import Secret, Service
 from kubeclient.contracts.nginx import PREFIX

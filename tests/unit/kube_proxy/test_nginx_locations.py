@@ -406,3 +406,10 @@ async def test_another_tenant_does_not_choose_the_authentication_server(sites: S
         sites.tenants.put(SERVICES, service)
     sites.tenants.reconcile()
     assert await sites.tenants.who("any/oauth2/auth", "any/admin") == ["a", "503"]
+
+
+async def test_an_alias_that_is_not_shared_has_no_paths_of_other_tenants(sites: Sites) -> None:
+    sites.add("h/", nginx(server_alias="alias"))
+    sites.add("h/other", SHARED)
+    sites.add("h/admin", PRIVATE, namespace="b")
+    assert await sites.tenants.who("h/admin", "alias/admin") == ["403", "a"]

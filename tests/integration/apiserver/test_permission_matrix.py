@@ -78,7 +78,7 @@ list - nodes : node-agent dns scheduler manager kubelet-client
 get - nodes/n1 : node join-token node-agent dns scheduler kubelet-client
 get - nodes/n1/proxy/ : few kubelet-client
 get - nodes/n2/proxy/ : -
-get kube-public configmaps/cluster-info : anonymous manager
+get kube-public configmaps/cluster-info : anonymous node other-node manager
 get kube-system configmaps/extension-apiserver-authentication : scheduler manager
 list - certificatesigningrequests : node other-node join-token manager
 create - certificatesigningrequests : node join-token

@@ -533,6 +533,6 @@ def _protects_other_spelling(rule: RouteRule, older_rules: Iterable[RouteRule]) 
     if (source := rule.nginx) is None or not source.protection:
         return False
     older = [other.nginx for other in older_rules if (other.path, other.kind) == (rule.path, rule.kind)]
-    if source.admits_strangers and any(other and other.protection and not other.admits_strangers for other in older):
+    if source.allows_by_default and any(other and other.protection and not other.allows_by_default for other in older):
         return False  # both have the same rank, so a proxy may prefer either
     return any(other and other.namespace == source.namespace and other.path != source.path for other in older)

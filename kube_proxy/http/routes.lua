@@ -139,7 +139,7 @@ local function protecting_rule(site, rule, txn, path, trusted, guards)
     if found and found.protection > 0 and (not rule or replaces(found, rule, list.is_fallback)) then
       if result ~= true then return { status = result } end
       local is_foreign = rule and not found.nginx.host and rule.namespace ~= found.namespace
-      if found.admits_strangers and (not rule or rule.protects or is_foreign or list.is_fallback or only_checks) then
+      if found.allows_by_default and (not rule or rule.protects or is_foreign or list.is_fallback or only_checks) then
         guards[#guards + 1] = found.filters -- serving the request would publish more of its backend
       elseif only_checks and is_same_tenant(found, rule) then
         checking[#checking + 1] = found

@@ -345,7 +345,7 @@ def _rule_entry(rule: routes.RouteRule, sections: dict[str, BackendSection]) -> 
         "protects": rule.restricts_access,
         "protection": int(rule.protection),
         # A rule that was closed afterwards has no filters.
-        "admits_strangers": bool(rule.nginx and rule.nginx.admits_strangers and rule.filters),
+        "allows_by_default": bool(rule.nginx and rule.nginx.allows_by_default and rule.filters),
         "nginx": rule.nginx
         and {"namespace": rule.nginx.namespace, "host": rule.nginx.host, "access": _access_key(rule)},
     }

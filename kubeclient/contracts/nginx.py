@@ -196,7 +196,7 @@ class NginxAnnotations:
         is_regex = self._use_regex or rewrites
         namespace = self._key.partition("/")[0]
         policy = self._filters.admission
-        is_lax = bool(protection and not self.is_closed and policy and policy.admits_strangers)
+        is_lax = bool(protection and not self.is_closed and policy and policy.allows_by_default)
         return NginxPath(namespace, host, path, path_type, is_regex, protection, created if protection else "", is_lax)
 
     def reject_users(self, reason: str) -> None:

@@ -65,8 +65,8 @@ def _string_prefix_lists(paths: Iterable[tuple[NginxPath, RouteRule]]) -> list[L
     groups: dict[tuple[bool, int, str], list[Location]] = {}
     for source, rule in paths:
         if source.is_string_prefix:
-            tenant = source.namespace if source.admits_strangers else ""
-            key = not source.admits_strangers, source.protection, tenant
+            tenant = source.namespace if source.allows_by_default else ""
+            key = not source.allows_by_default, source.protection, tenant
             groups.setdefault(key, []).append(Location("prefix", source.path, rule))
     return [LocationList(tuple(groups[key]), is_fallback=True) for key in sorted(groups)]
 
@@ -137,7 +137,7 @@ def protecting_rule(lists: Iterable[LocationList], path: str, rule: RouteRule | 
             # Without a host, any tenant can put an open rule in front of the stricter one that would keep the request.
             if rule and found.nginx and not found.nginx.host and rule.namespace != found.namespace:
                 is_open = False
-            if is_open or not (found.nginx and found.nginx.admits_strangers):
+            if is_open or not (found.nginx and found.nginx.allows_by_default):
                 rule = found
     return rule
 

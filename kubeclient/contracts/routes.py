@@ -201,7 +201,7 @@ class RouteAccessPolicy(Struct, frozen=True, omit_defaults=True):
         return bool(self.allowed or self.denied or self.users or self.auth)
 
     @property
-    def admits_strangers(self) -> bool:
+    def allows_by_default(self) -> bool:
         """Whether a client needs neither credentials nor a particular address."""
         is_for_all = not self.allowed or any(cidr.endswith("/0") for cidr in self.allowed)
         return is_for_all and not (self.users or self.auth)
@@ -265,7 +265,7 @@ class NginxPath(Struct, frozen=True, omit_defaults=True):
     #: The creationTimestamp of a protected Ingress.
     created: str = ""
     #: Its protection, such as a deny-list or a rate limit, lets in anonymous clients from almost anywhere.
-    admits_strangers: bool = False
+    allows_by_default: bool = False
 
     @property
     def is_string_prefix(self) -> bool:

@@ -244,7 +244,7 @@ async def test_a_rule_that_takes_a_request_does_not_lift_the_access_control_of_a
 
 
 @pytest.mark.parametrize("public", [ALMOST_PUBLIC, nginx(limit_rps="100"), nginx(allowlist_source_range="0.0.0.0/0")])
-async def test_a_path_that_admits_strangers_serves_nothing_that_was_denied(sites: Sites, public: Annotations) -> None:
+async def test_a_path_that_allows_by_default_serves_nothing_that_was_denied(sites: Sites, public: Annotations) -> None:
     sites.add("regex/", LOGIN | REGEX)
     sites.add("*.wild/", LOGIN)
     sites.add("class/", LOGIN, ingress_class="skiff")

@@ -26,6 +26,8 @@ def find_public_backend(
         rules.sort(key=lambda rule: (rule.kind != "exact" or rule.path != path, -len(rule.path)))
         # Rules with header matches belong to canaries.
         for rule in (r for r in rules if not r.headers):
+            if name and not host and not rule.path:
+                return MISSING_BACKEND  # it matches any URL, even an external one, and might allow every request
             filters = rule.filters or RouteFilters()
             if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
                 is_public = filters.admission is None and filters.path is None

@@ -331,7 +331,7 @@ class IngressRouting:
             backend = self._resolve_backend(labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
             is_public = False
         else:
-            backend = find_backend(host if name.startswith("$") else name, path, self.namespace)
+            backend = find_backend(host if name.startswith("$") else name.lower(), path, self.namespace)
             is_public = bool(_LITERAL_PATH.fullmatch(path))
         prefix = f"annotation {nginx.PREFIX}auth-url"
         if backend == MISSING_BACKEND:

@@ -101,7 +101,7 @@ def _isolate(routings: list[IngressRouting], lookups: IngressReferenceLookups, a
     allowed = {host for routing in routings for host in routing.allowed_hosts}
     served = Counter(host for routing in routings for host, rules in routing.rules.items() for _ in rules)
     urls = (routing.ingress.metadata.annotations.get(f"{nginx.PREFIX}auth-url", "") for routing in routings)
-    named = {url.strip().partition("://")[2].partition("/")[0].partition(":")[0] for url in urls}
+    named = {url.strip().lower().partition("://")[2].partition("/")[0].partition(":")[0] for url in urls}
 
     def has_others(host: str) -> bool:
         return bool(host) and len(all_rules.get(host, ())) > served[host]
@@ -109,7 +109,8 @@ def _isolate(routings: list[IngressRouting], lookups: IngressReferenceLookups, a
     def find_backend(host: str, path: str, namespace: str) -> RouteBackend:
         # An `auth-url` may lead to a shared host, or name another namespace's. An own catch-all must not answer then.
         if host in allowed:
-            is_joint = has_others(host)
+            originals = {rule.nginx.host for rule in own_rules.get(host, ()) if rule.nginx}  # of a `server-alias`
+            is_joint = any(map(has_others, {host} | (originals & allowed)))
         else:
             is_joint = host in named and (has_others(host) or has_others(f"*.{host.partition('.')[2]}"))
         return find_public_backend(all_rules if is_joint else own_rules, host, path, namespace)

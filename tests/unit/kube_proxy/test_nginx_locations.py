@@ -413,3 +413,27 @@ async def test_an_alias_that_is_not_shared_has_no_paths_of_other_tenants(sites: 
     sites.add("h/other", SHARED)
     sites.add("h/admin", PRIVATE, namespace="b")
     assert await sites.tenants.who("h/admin", "alias/admin") == ["403", "a"]
+
+
+async def test_an_application_does_not_replace_a_shared_authentication_server_on_an_alias(sites: Sites) -> None:
+    sites.add("h/", nginx(server_alias="alias"))
+    sites.add("h/other", SHARED)
+    sites.add("h/oauth2", namespace="b")
+    sites.add("h/admin", nginx(server_alias="alias", auth_url="http://$host/oauth2/auth"))
+    assert await sites.tenants.who("h/admin", "alias/admin", "alias/") == ["a", "503", "a"]
+
+
+async def test_an_own_catch_all_does_not_replace_an_authentication_server_without_a_host(sites: Sites) -> None:
+    sites.add("/")
+    sites.add("/oauth2", namespace="b")
+    sites.add("h/admin", nginx(auth_url="http://sso/oauth2/auth"))
+    assert await sites.tenants.who("sso/oauth2/auth", "h/admin") == ["b", "503"]
+
+
+async def test_an_own_catch_all_does_not_answer_for_other_hosts(sites: Sites) -> None:
+    sites.add("/")
+    sites.add("sso/", namespace="b")
+    sites.add("h/upper", nginx(auth_url="http://SSO/auth"))
+    sites.add("h/external", nginx(auth_url="https://sso.example.com/auth"))
+    assert await sites.tenants.who("h/upper", "h/external") == ["a", "503"]
+    assert [entry["path"] for entry in sites.tenants.outside.servers["b"].seen] == ["/auth"]

@@ -29,7 +29,7 @@ def test_no_acknowledged_data_are_lost(nodes: int, steps: str) -> None:
 
 def test_a_sequence_has_every_kind_of_step_and_can_be_replayed() -> None:
     steps = generate(1, 100, 3, 1)
-    assert {step.kind for step in steps} == set(kinds(3, 1))
+    assert {step.kind for step in steps if step.node < 4} == set(kinds(3, 1))
     assert {step.kind for step in steps if step.node == 4} == set(kinds(3, 1, host=4))
     assert {step.fault for step in steps} == {"", "kill", "power"}
     assert [parse(str(step), 3, 1) for step in steps[:80]] == generate(1, 80, 3, 1)

@@ -14,7 +14,7 @@ def find_public_backend(
 ) -> RouteBackend:
     """Returns the backend that serves a host and path to everybody, or MISSING_BACKEND.
 
-    A protected rule is never its own authentication server, and neither is another namespace's catch-all.
+    A protected rule is never its own authentication server, and neither is a catch-all for several hosts.
     """
     for host in (name, f"*.{name.partition('.')[2]}", ""):
         own = all_rules.get(host, ())
@@ -26,8 +26,8 @@ def find_public_backend(
         rules.sort(key=lambda rule: (rule.kind != "exact" or rule.path != path, -len(rule.path)))
         # Rules with header matches belong to canaries.
         for rule in (r for r in rules if not r.headers):
-            if name and not host and not rule.path:
-                return MISSING_BACKEND  # it matches any URL, even an external one, and might allow every request
+            if not rule.path and (not host or host != name):
+                return MISSING_BACKEND  # it matches URLs that were not meant for it, and might allow every request
             filters = rule.filters or RouteFilters()
             if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
                 is_public = filters.admission is None and filters.path is None

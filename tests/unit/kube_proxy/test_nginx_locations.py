@@ -437,3 +437,17 @@ async def test_an_own_catch_all_does_not_answer_for_other_hosts(sites: Sites) ->
     sites.add("h/external", nginx(auth_url="https://sso.example.com/auth"))
     assert await sites.tenants.who("h/upper", "h/external") == ["a", "503"]
     assert [entry["path"] for entry in sites.tenants.outside.servers["b"].seen] == ["/auth"]
+
+
+async def test_an_own_wildcard_does_not_answer_for_a_missing_authentication_server(sites: Sites) -> None:
+    sites.add("*.shop.test/")
+    sites.add("h/admin", nginx(auth_url="http://sso.shop.test/auth"))
+    assert await sites.tenants.who("h/admin") == ["503"]
+
+
+async def test_an_own_catch_all_does_not_answer_for_a_rule_without_a_host(sites: Sites) -> None:
+    sites.add("/")
+    sites.add("h/other")
+    sites.add("/oauth2", namespace="b")
+    sites.add("/admin", nginx(auth_url="http://$host/oauth2/auth"))
+    assert await sites.tenants.who("h/admin", "other/admin") == ["503", "503"]

@@ -6,6 +6,7 @@
 import re
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import count
 
 import msgspec
@@ -18,7 +19,7 @@ from kubeclient.contracts.hostname_ownership import (
     host_pattern,
     overlapping_patterns,
 )
-from kubeclient.contracts.routes import MAX_BYTES, RoutesDocument
+from kubeclient.contracts.routes import MAX_BYTES, RouteRule, RoutesDocument
 
 #: Reasons of events and conditions.
 HOST_NOT_SHARED, HOST_SHARED_SINCE_UPGRADE = "HostNotShared", "HostSharedSinceUpgrade"
@@ -61,7 +62,7 @@ class HostnameUseRequest:
     delegated_by: frozenset[tuple[str, str]] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class PublishedRoutes:
     """The routing configurations that the node proxies currently serve, by the `namespace/name` of their Ingress or
     Gateway.
@@ -70,6 +71,15 @@ class PublishedRoutes:
     own: Mapping[str, RoutesDocument] = field(default_factory=dict)
     #: Those of the other controller, at the same addresses.
     other: Mapping[str, RoutesDocument] = field(default_factory=dict)
+
+    @cached_property
+    def other_rules(self) -> Mapping[str, Sequence[RouteRule]]:
+        """The other controller's rules, by host."""
+        rules: dict[str, list[RouteRule]] = {}
+        for listener in (listener for document in self.other.values() for listener in document.listeners):
+            for site in listener.sites:
+                rules.setdefault(site.host or listener.host, []).extend(site.rules)
+        return rules
 
 
 class HostnameOwners:

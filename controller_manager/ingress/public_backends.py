@@ -3,10 +3,13 @@
 import re
 from collections.abc import Mapping, Sequence
 
+from kubeclient.contracts.nginx_locations import has_alternatives
 from kubeclient.contracts.routes import MISSING_BACKEND, RouteBackend, RouteFilters, RouteRule
 
 #: Matches the part of a regular expression after its literal prefix.
 _NON_LITERAL_SUFFIX = re.compile(r"([^\w/-]|.[?*{|]).*")
+#: Matches the part of a URL's path that expanding variables, decoding or normalizing may change.
+_UNCERTAIN_SUFFIX = re.compile(r"^.*/\.\.(/.*)?$|([$%]|(?<=/)\.?/).*")
 
 
 def find_public_backend(
@@ -16,6 +19,7 @@ def find_public_backend(
 
     A protected rule is never its own authentication server, and neither is a catch-all for several hosts.
     """
+    known = _UNCERTAIN_SUFFIX.sub("", path)
     for host in (name, f"*.{name.partition('.')[2]}", ""):
         own = all_rules.get(host, ())
         rules = list(own)
@@ -26,7 +30,7 @@ def find_public_backend(
         rules.sort(key=lambda rule: (rule.kind != "exact" or rule.path != path, -len(rule.path)))
         # Rules with header matches belong to canaries.
         for rule in (r for r in rules if not r.headers):
-            if not rule.path and (not host or host != name):
+            if (not rule.path or rule.path == path == "/") and host[:1] in ("", "*"):
                 return MISSING_BACKEND  # it matches URLs that were not meant for it, and might allow every request
             filters = rule.filters or RouteFilters()
             if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
@@ -38,13 +42,22 @@ def find_public_backend(
                 # Another namespace's rule can lead to a Service of this one, through an ExternalName.
                 is_own = backend.namespace == namespace and rule.namespace in ("", namespace)
                 return backend if is_published or is_own else MISSING_BACKEND
-            if _may_match(rule, path, has_regex):
+            if _may_match(rule, path, has_regex) or (known != path and rule.path.lower().startswith(known.lower())):
                 return MISSING_BACKEND  # the host's fallback backend might allow every request
     return MISSING_BACKEND
+
+
+def may_divert(rule: RouteRule, path: str, catch_all: RouteBackend) -> bool:
+    """Returns whether a Gateway's rule may send a path to another backend than its host's catch-all."""
+    if rule.path in ("", "/") or all(share.backend == catch_all for share in rule.shares):
+        return False
+    prefix = _NON_LITERAL_SUFFIX.sub("", rule.path) if rule.kind == "regex" else rule.path.rstrip("/")
+    known = _UNCERTAIN_SUFFIX.sub("", path)
+    return path.startswith(prefix) or (known != path and prefix.startswith(known)) or has_alternatives(rule.path)
 
 
 def _may_match(rule: RouteRule, path: str, has_regex: bool) -> bool:
     """Returns whether a rule may match as a regular expression or a string prefix, without evaluating expressions."""
     if rule.kind == "start" or (rule.nginx and has_regex):
-        return path.lower().startswith(_NON_LITERAL_SUFFIX.sub("", rule.path.lower()))
+        return has_alternatives(rule.path) or path.lower().startswith(_NON_LITERAL_SUFFIX.sub("", rule.path.lower()))
     return rule.nginx is not None and rule.nginx.is_string_prefix and path.startswith(rule.nginx.path)

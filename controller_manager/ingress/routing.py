@@ -13,7 +13,7 @@
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property, partial
 from urllib.parse import unquote
 
 from msgspec.structs import replace
@@ -30,6 +30,7 @@ from controller_manager.ingress.certificates import dns_names, sni_names
 from controller_manager.ingress.documents import RulesByHost, new_document, remaining_bytes
 from controller_manager.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
 from controller_manager.ingress.passthrough import passthrough_listener
+from controller_manager.ingress.public_backends import may_divert
 from controller_manager.ingress.views import Ingress, IngressPort, ServiceBackend, ingress_class_name
 from controller_manager.views import Secret, Service
 from kubeclient.contracts import nginx, routes
@@ -301,17 +302,20 @@ class IngressRouting:
 
     def resolve_annotation_backends(self, find_backend: BackendLookup) -> None:
         """Resolves the backends that annotations name: error pages and external authentication."""
+        resolve_auth = cache(partial(self._resolve_auth, find_backend=find_backend))
         for host, host_rules in self.rules.items():
-            host_rules[:] = [self._resolve_rule_backends(host, rule, find_backend) for rule in host_rules]
+            host_rules[:] = [self._resolve_rule_backends(host, rule, resolve_auth) for rule in host_rules]
 
-    def _resolve_rule_backends(self, host: str, rule: RouteRule, find_backend: BackendLookup) -> RouteRule:
+    def _resolve_rule_backends(
+        self, host: str, rule: RouteRule, resolve_auth: Callable[[routes.AuthRequest, str], routes.AuthRequest | None]
+    ) -> RouteRule:
         filters = rule.filters or routes.RouteFilters()
         if self._nginx.error_codes and self._nginx.error_backend and rule.shares:
             pages = self._resolve_backend(self.namespace, ServiceBackend(self._nginx.error_backend))
             errors = routes.ErrorPages(self._nginx.error_codes, pages) if pages != MISSING_BACKEND else None
             filters = replace(filters, errors=errors)
         if (admission := filters.admission) is not None and (auth := admission.auth) is not None:
-            if (resolved := self._resolve_auth(auth, host, find_backend)) is None:
+            if (resolved := resolve_auth(auth, host)) is None:
                 return replace(rule, filters=None, shares=_FAIL_CLOSED_BACKENDS)
             filters = replace(filters, admission=replace(admission, auth=resolved))
         return replace(rule, filters=filters) if filters != routes.RouteFilters() else rule
@@ -331,7 +335,7 @@ class IngressRouting:
             backend = self._resolve_backend(labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
             is_public = False
         else:
-            backend = find_backend(host if name.startswith("$") else name.lower(), path, self.namespace)
+            backend = self._find_auth_backend(host if name.startswith("$") else name.lower(), port, path, find_backend)
             is_public = bool(_LITERAL_PATH.fullmatch(path))
         prefix = f"annotation {nginx.PREFIX}auth-url"
         if backend == MISSING_BACKEND:
@@ -350,6 +354,20 @@ class IngressRouting:
             return replace(auth, adopted=True)
         self.warnings.append(("RefNotPermitted", f"{message}; {nginx.FAIL_CLOSED_HINT}"))
         return None
+
+    def _find_auth_backend(self, host: str, port: str, path: str, find_backend: BackendLookup) -> RouteBackend:
+        """Like `find_backend`, but returns MISSING_BACKEND for a catch-all if the URL may mean another server."""
+        backend = find_backend(host, path, self.namespace)
+        if backend == MISSING_BACKEND or backend != find_backend(host, "", self.namespace):
+            return backend
+        originals = self.rule_hosts & self.allowed_hosts - {""} if host in self._nginx.aliases else ()
+        is_same = all(find_backend(original, path, self.namespace) == backend for original in originals)
+        gateway_rules = self._lookups.published.other_rules
+        is_same &= not any(
+            may_divert(r, path, backend) for name in (host, *originals) for r in gateway_rules.get(name, ())
+        )
+        # A host that is only for authentication may be behind a forwarded port.
+        return backend if is_same and (port in ("80", "443") or host not in self.rules) else MISSING_BACKEND
 
     @cached_property
     def _adopted_auth(self) -> set[routes.AuthRequest]:

@@ -451,3 +451,54 @@ async def test_an_own_catch_all_does_not_answer_for_a_rule_without_a_host(sites:
     sites.add("/oauth2", namespace="b")
     sites.add("/admin", nginx(auth_url="http://$host/oauth2/auth"))
     assert await sites.tenants.who("h/admin", "other/admin") == ["503", "503"]
+
+
+async def test_a_wildcards_catch_all_does_not_replace_the_authentication_server_of_a_host(sites: Sites) -> None:
+    sites.add("x.shop.test/other", SHARED)
+    sites.add("x.shop.test/oauth2", namespace="b")
+    sites.add("*.shop.test/")
+    sites.add("*.shop.test/admin", nginx(auth_url="http://$host/oauth2/auth"))
+    assert await sites.tenants.who("x.shop.test/oauth2/auth", "x.shop.test/admin") == ["b", "503"]
+
+
+async def test_a_catch_all_does_not_answer_an_auth_url_that_leads_elsewhere(sites: Sites) -> None:
+    sites.add("h/", SHARED)
+    sites.add("h/auth", namespace="b")
+    sites.add("g/", SHARED)
+    sites.add("g/login|/auth", REGEX, namespace="b")
+    urls = "$host/auth$request_uri", "$host//auth", "h/%61uth", "h/x/../auth", "$host:9091/check", "h:9091/", "g/auth"
+    for number, url in enumerate(urls):
+        sites.add(f"h/{number}", nginx(auth_url=f"http://{url}"))
+    sites.add("h/own", nginx(auth_url="http://$host/check$request_uri"))
+    assert await sites.tenants.who("h/auth/0", "h//auth", "g/auth", "h/own") == ["b", "b", "b", "a"]
+    assert await sites.tenants.who(*(f"h/{number}" for number in range(len(urls)))) == ["503"] * len(urls)
+
+
+@pytest.mark.parametrize(("annotations", "path_type"), [(REGEX, "Prefix"), (None, "Exact")])
+async def test_no_spelling_of_the_root_answers_for_other_hosts(
+    sites: Sites, annotations: Annotations, path_type: str
+) -> None:
+    sites.add("/", annotations, path_type)
+    sites.add("h/admin", nginx(auth_url="https://sso.example.com"))
+    assert await sites.tenants.who("h/admin") == ["503"]
+
+
+@pytest.mark.parametrize("ingress_class", ["nginx", "skiff"])
+async def test_an_alias_does_not_replace_an_authentication_server_of_class_skiff(
+    sites: Sites, ingress_class: str
+) -> None:
+    sites.add("h/", SHARED | nginx(server_alias="alias"), ingress_class=ingress_class)
+    sites.add("h/oauth2", namespace="b", ingress_class="skiff")
+    for path, url in (("admin", "http://$host/oauth2/auth"), ("own", "http://$host/check")):
+        sites.add(f"h/{path}", nginx(server_alias="alias", auth_url=url), ingress_class=ingress_class)
+    assert await sites.tenants.who("h/admin", "alias/admin", "alias/own") == ["a", "503", "a"]
+
+
+async def test_a_catch_all_does_not_replace_an_authentication_server_behind_a_gateway(sites: Sites) -> None:
+    sites.add("h/", SHARED)
+    sites.add("h/admin", nginx(auth_url="http://$host/oauth2/auth"))
+    sites.add("h/own", nginx(auth_url="http://$host/check"))
+    sites.tenants.gateway("b/gateway", listener())
+    sites.tenants.route("b/login", "b/gateway", "h/other")
+    sites.tenants.route("b/login", "b/gateway", "h/oauth2")
+    assert await sites.tenants.who("h/oauth2/auth", "h/admin", "h/own") == ["b", "503", "a"]

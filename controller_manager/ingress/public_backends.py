@@ -21,6 +21,8 @@ def find_public_backend(
     """
     known = _UNCERTAIN_SUFFIX.sub("", path)
     for host in (name, f"*.{name.partition('.')[2]}", ""):
+        if not host and name not in all_rules:
+            break  # no Ingress names this server, so it may be outside the cluster
         own = all_rules.get(host, ())
         rules = list(own)
         for original in sorted({rule.nginx.host for rule in rules if rule.nginx} - {host}):  # of a `server-alias`

@@ -502,3 +502,9 @@ async def test_a_catch_all_does_not_replace_an_authentication_server_behind_a_ga
     sites.tenants.route("b/login", "b/gateway", "h/other")
     sites.tenants.route("b/login", "b/gateway", "h/oauth2")
     assert await sites.tenants.who("h/oauth2/auth", "h/admin", "h/own") == ["b", "503", "a"]
+
+
+async def test_a_path_without_a_host_does_not_answer_for_an_external_server(sites: Sites) -> None:
+    sites.add("/api")
+    sites.add("h/admin", nginx(auth_url="https://sso.example.com/api/verify"))
+    assert await sites.tenants.who("h/admin") == ["503"]

@@ -1,5 +1,6 @@
 """Measures work without a clock."""
 
+import gc
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -14,11 +15,15 @@ def lines_run(work: Callable[[], object]) -> int:
         count += event == "line"
         return trace
 
+    was_collecting = gc.isenabled()
+    gc.disable()  # the finalizers of other tests' garbage would count, too
     sys.settrace(trace)
     try:
         work()
     finally:
         sys.settrace(before)
+        if was_collecting:
+            gc.enable()
     return count
 
 

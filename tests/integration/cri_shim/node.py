@@ -338,6 +338,7 @@ async def running(node: Node) -> AsyncIterator[None]:
         node.start_shim()
         await node.ready()
         yield
+        await node.answering()  # a session's connection may have been closed while its event loop stood still
         await node.clear()
     finally:
         await node.disconnect()

@@ -102,7 +102,7 @@ lab-down:             ## remove the lab with its data
 CLIENT_TESTS := $(addprefix tests/integration/apiserver/test_,kubectl.py clients.py async_clients.py operators.py tools.py)
 compatibility: .venv/.ready      ## docs/compatibility.md from the results of tests with every kubectl of the machine and other clients
 	-KUBECTLS=all $(PY) -m pytest -q -o faulthandler_timeout=0 --junitxml=build/results/clients.xml $(CLIENT_TESTS)
-	$(PY) deploy/docs/compatibility.py build/results/clients.xml
+	$(PY) tools/docs/compatibility.py build/results/clients.xml
 
 release: release-packages release-images release-artifacts  ## build all release artifacts from the last commit into dist/ (buildah, qemu-user-static)
 
@@ -113,14 +113,14 @@ build/release-tools/.ready: requirements/release.txt
 
 release-packages: .venv/.ready build/release-tools/.ready   ## release step: the source archive, and wheels for the Python of .venv
 	@bash deploy/setup/system-packages.sh compiler
-	@bash deploy/release/packages.sh $(VERSION) $(ADDRESS) $(IMAGE)
+	@bash tools/release/packages.sh $(VERSION) $(ADDRESS) $(IMAGE)
 
 release-images: build/release-tools/.ready   ## release step: the node image for x86_64 and arm64; BASE=base image
-	@BASE=$(BASE) PLATFORMS="$(PLATFORMS)" bash deploy/release/images.sh $(VERSION)
+	@BASE=$(BASE) PLATFORMS="$(PLATFORMS)" bash tools/release/images.sh $(VERSION)
 
 release-artifacts: build/release-tools/.ready   ## release step: licences, bill of materials, notes, checksums
 	@image=$$(buildah from skiff.local/release:$(VERSION)-amd64) && \
-	build/release-tools/bin/python deploy/release/artifacts.py $(VERSION) "$$(buildah mount $$image)" $(ADDRESS); made=$$?; \
+	build/release-tools/bin/python tools/release/artifacts.py $(VERSION) "$$(buildah mount $$image)" $(ADDRESS); made=$$?; \
 	buildah rm $$image >/dev/null; exit $$made
 
 publish-image:        ## push the images in dist/ to IMAGE, as VERSION and latest (after `buildah login`)
@@ -138,7 +138,7 @@ audit: build/audit-tools/.ready   ## check the pinned Python and JavaScript depe
 	@failed=0; for file in requirements/*.txt; do \
 	  echo "$$file"; build/audit-tools/bin/pip-audit --strict --disable-pip --require-hashes -r "$$file" || failed=1; \
 	done; \
-	npm audit --package-lock-only --prefix deploy/dashboard || failed=1; exit $$failed
+	npm audit --package-lock-only --prefix tools/dashboard || failed=1; exit $$failed
 
 check-workflows: build/release-tools/.ready   ## validate the GitHub and GitLab CI files
 	build/release-tools/bin/check-jsonschema --builtin-schema vendor.github-workflows .github/workflows/*.yml
@@ -146,13 +146,13 @@ check-workflows: build/release-tools/.ready   ## validate the GitHub and GitLab 
 	if command -v actionlint; then actionlint; fi
 
 next: .venv/.ready    ## after a release: record its commands and flags, and bump the version to VERSION
-	$(PY) -m tests.tidy.test_released $(VERSION)
+	$(PY) -m tests.lint.test_released $(VERSION)
 
 reference: .venv/.ready  ## regenerate the reference pages in docs/ from the code
 	@$(PY) -m tools.reference
 
 docs:                 ## the documentation as a site: build/site/index.html
-	@bash deploy/docs/build.sh
+	@bash tools/docs/build.sh
 
 compiled: .venv/.ready           ## compile the datastore's hot modules with mypyc (two minutes)
 	@bash deploy/setup/system-packages.sh compiler
@@ -165,7 +165,7 @@ proto: .venv/.ready   ## regenerate skiff_pb from proto/
 	$(PY) proto/generate.py
 
 dashboard-libraries:  ## rebuild the dashboard's bundled libraries (npm)
-	@bash deploy/dashboard/build.sh
+	@bash tools/dashboard/build.sh
 
 clean:                ## remove build products, keep the environment
 	rm -rf build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis *.egg-info

@@ -14,7 +14,7 @@ from msgspec import Struct
 NO_HEARTBEATS = {"skiff.dev/heartbeats": "false"}
 #: The only label and the only taint that they have then.
 ZONE, TO_BE_DELETED_TAINT = "topology.kubernetes.io/zone", "ToBeDeletedByClusterAutoscaler"
-#: Their only annotation: the node's tunnel endpoint; see `kubeclient.contracts.pod_network`.
+#: Their only annotation: the node's tunnel endpoint; see `contracts.pod_network`.
 PEER_ANNOTATION = "networking.skiff.dev/peer"
 #: With this query parameter, a SelfSubjectReview has the client's address in an annotation of the same name.
 CLIENT_IP = "skiff.dev/client-ip"

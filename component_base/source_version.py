@@ -7,8 +7,9 @@ from functools import cache
 from pathlib import Path
 
 PACKAGES = (
-    "component_base", "skiff_pb", "apimachinery", "kinds", "kubeclient", "serving", "apiserver", "scheduler",
-    "controller_manager", "kubelet", "cri_shim", "kube_proxy", "cluster_dns", "etcd_raft", "skiff",
+    "component_base", "skiff_pb", "apimachinery", "kinds", "kubeclient", "contracts", "diagnostics", "serving",
+    "apiserver", "scheduler", "controller_manager", "kubelet", "cri_shim", "kube_proxy", "cluster_dns", "etcd_raft",
+    "skiff",
 )  # fmt: skip
 
 

@@ -6,10 +6,10 @@ from functools import partial
 
 from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagValues
+from controller_manager.addons.resource_metrics.api import ResourceMetricsApi
+from controller_manager.addons.resource_metrics.scraper import KubeletConnections, KubeletScraper
 from controller_manager.catalog import PROGRAM, ControllerManager, read_flag_file, run_controllers
 from controller_manager.options import flags
-from controller_manager.resource_metrics.api import ResourceMetricsApi
-from controller_manager.resource_metrics.scraper import KubeletConnections, KubeletScraper
 from kubeclient.rest import RestClient
 from kubeclient.service_account_clients import ServiceAccountClients
 from serving.component import load_client, run_component, run_main

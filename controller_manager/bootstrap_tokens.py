@@ -6,9 +6,9 @@ without its hash. Both controllers are off by default, as in upstream.
 
 from collections.abc import Callable
 
+from contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, parse_token
+from contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature
 from controller_manager.views import ConfigMap, Secret
-from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, parse_token
-from kubeclient.contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature
 from kubeclient.controller_runner import Controller, ImperativeController
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Delete, Plan

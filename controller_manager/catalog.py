@@ -11,9 +11,16 @@ from component_base.jwt import load_private_key
 from component_base.pki import CertificateAuthority
 from component_base.rng import system_rng
 from component_base.tasks import spawn, wait_for_clock_jump, wait_for_first
+from contracts.load_balancers import LoadBalancerIPPool
+from contracts.local_path_volumes import PROVISIONER
+from contracts.routes import NAMESPACE
 from controller_manager import storage_protection
+from controller_manager.addons.automatic_https.controller import AcmeController
+from controller_manager.addons.gateway.controller import GatewayController
+from controller_manager.addons.ingress.controller import IngressController
+from controller_manager.addons.load_balancer.controller import LoadBalancerController
+from controller_manager.addons.local_path.provisioner import LocalPathProvisioner
 from controller_manager.admission_policies.controller import PolicyStatusController
-from controller_manager.automatic_https.controller import AcmeController
 from controller_manager.bootstrap_tokens import OFF_BY_DEFAULT, BootstrapSigner, TokenCleaner
 from controller_manager.certificates.approval import SIGNERS, ApprovalController
 from controller_manager.certificates.root_ca import RootCaPublisher, TrustBundlePublisher
@@ -27,12 +34,9 @@ from controller_manager.endpointslice.endpoints import EndpointsController
 from controller_manager.endpointslice.host_endpoints import HostEndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
 from controller_manager.garbage_collector.controller import GarbageCollector
-from controller_manager.gateway.controller import GatewayController
 from controller_manager.horizontalpodautoscaler.controller import AutoscalerSettings, HorizontalPodAutoscalerController
 from controller_manager.horizontalpodautoscaler.replica_calculator import PodStartupDelays
-from controller_manager.ingress.controller import IngressController
 from controller_manager.job.controller import JobController, TtlAfterFinishedController
-from controller_manager.load_balancer.controller import LoadBalancerController
 from controller_manager.namespace.controller import NamespaceController
 from controller_manager.node.eviction_rate import EvictionRates
 from controller_manager.node.ipam import NodeIpamController
@@ -48,15 +52,11 @@ from controller_manager.serviceaccount.tokens import ServiceAccountsController, 
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.storage_version_migration import StorageVersionMigrator
 from controller_manager.volumes.attach_detach import AttachDetachController
-from controller_manager.volumes.local_path_provisioner import LocalPathProvisioner
 from controller_manager.volumes.pvc_controllers import (
     EphemeralVolumeController,
     ExpandController,
     PersistentVolumeBinder,
 )
-from kubeclient.contracts.load_balancers import LoadBalancerIPPool
-from kubeclient.contracts.local_path_volumes import PROVISIONER
-from kubeclient.contracts.routes import NAMESPACE
 from kubeclient.controller_runner import Controller, ControllerRunner, ImperativeController
 from kubeclient.events import EventRecorder
 from kubeclient.informer import InformerFactory

@@ -19,7 +19,7 @@ EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
     "node-controller": (("get", "coordination.k8s.io", "leases"),),
     "resourcequota-controller": (("get", "", "resourcequotas"),),
     "load-balancer-controller": (("create", "", "events"), ("patch", "", "services/status nodes/status events")),
-    # These three may also write in one namespace; see `skiff/cluster/addons/objects.yaml`.
+    # These three may also write in one namespace; see `skiff/node/addons/objects.yaml`.
     "acme-controller": (("create", "", "events"), ("patch", "", "events")),
     "gateway-controller": (
         ("create", "", "events"),

@@ -23,12 +23,12 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, modified, tolerate
 from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
+from contracts.devices import DEVICE_CLASSES
+from contracts.volumes import CLAIMS, PersistentVolumeClaim
 from controller_manager.views import ObjectList, Pod, ResourceQuota, Service
 from kinds.core import quota
 from kinds.podspec.resources import ResourceList, add_resources, parse_resource_list
 from kubeclient import discovery
-from kubeclient.contracts.devices import DEVICE_CLASSES
-from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
 from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import YIELD_EVERY, Informer, InformerFactory
 from kubeclient.rest import RestClient

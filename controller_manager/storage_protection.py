@@ -11,8 +11,7 @@ from collections.abc import Callable
 import msgspec
 
 from apimachinery import timestamps
-from controller_manager.views import ObjectList, Pod
-from kubeclient.contracts.volumes import (
+from contracts.volumes import (
     ATTRIBUTES_CLASSES,
     CLAIMS,
     VOLUMES,
@@ -20,6 +19,7 @@ from kubeclient.contracts.volumes import (
     PersistentVolume,
     PersistentVolumeClaim,
 )
+from controller_manager.views import ObjectList, Pod
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Patch, Plan

@@ -10,11 +10,11 @@ from msgspec import Struct
 
 from apimachinery import timestamps
 from apimachinery.integers import parse_unsigned
+from contracts.devices import PodClaim, PodClaimStatus
+from contracts.pod_network import host_ips
 from kinds.podspec import node_matching
 from kinds.podspec.node_matching import NodeSelector, Toleration
 from kubeclient import views
-from kubeclient.contracts.devices import PodClaim, PodClaimStatus
-from kubeclient.contracts.pod_network import host_ips
 from kubeclient.views import ClaimSource, EndpointConditions, EndpointHints, LabelSelector, Meta
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

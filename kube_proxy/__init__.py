@@ -1,5 +1,7 @@
-"""Makes Services reachable on a node, with nftables and routes between nodes, and enforces NetworkPolicies.
+"""Runs a node's networking.
 
-Begin with `rules/`, which turns Services into text and does nothing else; `proxier.py` is the loop that applies it.
-`policies/` does the same for NetworkPolicies.
+- `services/` makes Services reachable. Begin with `rules/`, its pure core, which turns them into nftables rules.
+- `network_policy/` enforces NetworkPolicies.
+- `ingress/` runs HAProxy for Ingresses and Gateways.
+- `pod_network/` connects the pods of different nodes, by routes or tunnels.
 """

@@ -16,21 +16,22 @@ from component_base.clock import SystemClock
 from component_base.flags import Flag, FlagSet, FlagValues, fail
 from component_base.nft_monitor import watch_chain
 from component_base.tasks import restart_on_failure, run_until
-from kube_proxy import cleanup, conntrack
+from kube_proxy import cleanup
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
-from kube_proxy.apiserver_endpoints import ApiServersFile
-from kube_proxy.health import ServiceHealthServer, create_healthz_app, create_metrics_app
-from kube_proxy.http.service import create_http_proxy
-from kube_proxy.load_balancer_ips import LoadBalancerIPs
+from kube_proxy.ingress.service import create_http_proxy
+from kube_proxy.network_policy import new_pod_notifications
+from kube_proxy.network_policy.service import NetworkPolicyController
+from kube_proxy.network_policy.table import TABLE as POLICY_TABLE
+from kube_proxy.network_policy.views import PodAddress
 from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import options as pod_network
-from kube_proxy.policies import new_pod_notifications
-from kube_proxy.policies.service import NetworkPolicyController
-from kube_proxy.policies.table import TABLE as POLICY_TABLE
-from kube_proxy.policies.views import PodAddress
-from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.listener_guard import SOCKET_MATCH_PROBE
+from kube_proxy.services import conntrack
+from kube_proxy.services.apiserver_endpoints import ApiServersFile
+from kube_proxy.services.health import ServiceHealthServer, create_healthz_app, create_metrics_app
+from kube_proxy.services.load_balancer_ips import LoadBalancerIPs
+from kube_proxy.services.proxier import Proxier
 from kube_proxy.views import EndpointSlice
 from kubeclient.informer import InformerFactory
 from serving import component_flags, config_file

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from component_base.flags import FlagValues, fail
 from kube_proxy import anti_spoofing
-from kube_proxy.load_balancer_ips import LoadBalancerIPs
+from kube_proxy.network_policy.table import TABLE as POLICY_TABLE
 from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network import options as pod_network
 from kube_proxy.pod_network import packet_filter
-from kube_proxy.policies.table import TABLE as POLICY_TABLE
 from kube_proxy.rules import transaction
 from kube_proxy.rules.base import NODE_TABLE, TABLE, NetworkConfig
+from kube_proxy.services.load_balancer_ips import LoadBalancerIPs
 
 log = logging.getLogger(__name__)
 

@@ -3,11 +3,11 @@
 from msgspec import Struct, field
 
 from apimachinery.selectable import PEER_ANNOTATION
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
+from contracts.pod_network import host_ips
+from contracts.routes import WEIGHT_ANNOTATION
 from kinds.podspec.node_matching import Taint
 from kubeclient import views
-from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
-from kubeclient.contracts.pod_network import host_ips
-from kubeclient.contracts.routes import WEIGHT_ANNOTATION
 from kubeclient.views import TRIGGER_TIME, BriefMeta
 
 #: A Service with this label belongs to another proxy, and this one ignores it.

@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
+from contracts.devices import PodClaim
 from kinds.podspec.node_matching import Toleration
-from kubeclient.contracts.devices import PodClaim
 from kubeclient.views import OwnerReference
 
 Amount = str | int | float

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from msgspec import convert, to_builtins
 
 from apimachinery import Obj, timestamps
-from kubeclient.contracts.devices import EXTENDED_RESOURCE_ANNOTATION, FINALIZER, ResourceClaim, ResourceClaimConsumer
-from kubeclient.contracts.volumes import BOUND_BY_CONTROLLER, SELECTED_NODE
+from contracts.devices import EXTENDED_RESOURCE_ANNOTATION, FINALIZER, ResourceClaim, ResourceClaimConsumer
+from contracts.volumes import BOUND_BY_CONTROLLER, SELECTED_NODE
 from kubeclient.event_series import EventSeriesRecorder
 from kubeclient.events import build_object_reference
 from kubeclient.rest import MERGE_PATCH, STRATEGIC_MERGE_PATCH, RestClient

@@ -18,7 +18,7 @@ from component_base.error_isolation import ErrorIsolator
 from component_base.prometheus import DEFAULT_BUCKETS, Counter, Gauge, Histogram
 from component_base.rng import Rng
 from component_base.tasks import spawn, wait_at_most, wait_for_first
-from kubeclient.contracts.devices import ResourceClaim
+from contracts.devices import ResourceClaim
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.views import Namespace

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from component_base.tasks import wait_for_first
-from kubeclient.contracts import volumes
+from contracts import volumes
 from kubeclient.informer import InformerFactory
 
 

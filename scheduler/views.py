@@ -6,8 +6,8 @@ from functools import lru_cache
 
 from msgspec import Struct, structs
 
+from contracts.devices import PodClaim, PodClaimStatus
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Taint, Toleration
-from kubeclient.contracts.devices import PodClaim, PodClaimStatus
 from kubeclient.views import BriefMeta, ClaimSource, Condition, LabelSelector, intern_fields
 
 Requests = dict[str, str | int | float]

@@ -18,7 +18,7 @@ from apimachinery.user import ANONYMOUS, User
 from component_base.clock import Clock
 from component_base.listening.request_headers import join_header_fields
 from component_base.ttl_cache import TtlCache
-from kubeclient.contracts import revocations
+from contracts import revocations
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from serving.client_certificates import ClientCertificateError

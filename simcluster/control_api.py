@@ -15,7 +15,6 @@ from apiserver.request import traffic_recorder
 from component_base.logs import TextFormatter
 from component_base.rng import seeded
 from component_base.tasks import wait_for_first
-from kubeclient.object_client import InvalidRequestError, ObjectClient
 from kubeclient.rest import RestClient
 from simcluster import pod_behavior
 from simcluster.clock import ClusterClock
@@ -23,6 +22,7 @@ from simcluster.control_plane import ControlPlane
 from simcluster.fake_nodes import HEARTBEAT_SECONDS, FakeNodes
 from simcluster.fault_injection import READS, WRITES, Fault
 from simcluster.memory_transport import cluster_loop
+from simcluster.object_client import InvalidRequestError, ObjectClient
 from simcluster.rbac_recorder import Record
 
 OWNER = "skiff-testing"
@@ -217,8 +217,8 @@ class ControlApi(ObjectClient):
     async def why(self, reference: str, namespace: str, probe: bool) -> Obj:
         """Returns an object's diagnosis as JSON data, with the formatted text under "report"."""
         # Imported here because passing tests rarely need it.
-        from kubeclient.diagnostics.client import Reader
-        from kubeclient.diagnostics.why import diagnose, format_diagnosis
+        from diagnostics.client import Reader
+        from diagnostics.why import diagnose, format_diagnosis
 
         obj = await self._client.get(await self._path(reference, namespace))
         diagnosis = await diagnose(Reader(self._client, timeout=WHY_SECONDS), obj, self._clock.now(), probe)

@@ -19,13 +19,13 @@ from component_base.clock import Clock
 from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rng import seeded, system_rng
 from component_base.tasks import restart_on_failure, spawn
+from contracts import local_path_volumes, routes
+from contracts.volumes import CLASSES, DEFAULT_CLASS
 from controller_manager.catalog import CONTROLLER_DESCRIPTORS, ControllerManager
 from controller_manager.entry import ROLES, extra_rbac_objects
 from controller_manager.options import flags
 from controller_manager.service_cidrs import SERVICE_CIDRS, readiness_patches
 from etcd_raft.store.machine import StoreMachine
-from kubeclient.contracts import local_path_volumes, routes
-from kubeclient.contracts.volumes import CLASSES, DEFAULT_CLASS
 from kubeclient.event_series import EventSeriesRecorder
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 from apimachinery import Obj, features, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.tasks import spawn
+from contracts import local_path_volumes, node_features
 from controller_manager.views import MetadataOnlyObject, Node
-from kubeclient.contracts import local_path_volumes, node_features
 from kubeclient.events import EventRecorder, build_object_reference
 from kubeclient.informer import Informer
 from kubeclient.request_errors import failures

@@ -29,7 +29,6 @@ from component_base import logs
 from component_base.lazy_httpx import httpx
 from component_base.portability import exit_with_parent
 from component_base.tasks import spawn
-from kubeclient.object_client import InvalidRequestError
 from kubeclient.rest import RestClient
 from simcluster.bootstrap_cache import BootstrapCache
 from simcluster.clock import ClusterClock
@@ -37,6 +36,7 @@ from simcluster.control_api import ControlApi, RecentLogHandler
 from simcluster.control_plane import ADDRESS, ControlPlane, freeze_gc
 from simcluster.fake_nodes import NODE_NETWORK, POD_NETWORK, FakeNodes
 from simcluster.memory_transport import ForkableEventLoop
+from simcluster.object_client import InvalidRequestError
 from simcluster.pod_ports import PodPorts
 
 #: A test may apply large files.

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from apimachinery.conditions import is_condition_true
 from component_base.clock import Clock
-from controller_manager.resource_metrics.api import ResourceMetricsApi
-from controller_manager.resource_metrics.responses import GROUP, VERSIONS
-from controller_manager.resource_metrics.scraper import NodeUsage, ResourceUsage
+from controller_manager.addons.resource_metrics.api import ResourceMetricsApi
+from controller_manager.addons.resource_metrics.responses import GROUP, VERSIONS
+from controller_manager.addons.resource_metrics.scraper import NodeUsage, ResourceUsage
 from kubeclient.rest import RestClient
 from serving.health import HealthApp
 from serving.http_server import HttpsServer

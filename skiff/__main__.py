@@ -75,7 +75,7 @@ class LazyCommandGroup(click.Group):
             return super().invoke(ctx)
         except Exception as error:
             from kubeclient.kubeconfig import KubeConfigError  # lazy: not every command needs it
-            from skiff.cluster.config.settings import SettingsError
+            from skiff.node.config.settings import SettingsError
 
             if not isinstance(error, SettingsError | KubeConfigError):
                 raise

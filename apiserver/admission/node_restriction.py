@@ -15,8 +15,8 @@ from apiserver.authz import references
 from apiserver.authz.node import LEASE_NAMESPACE, NODE_PREFIX, node_identity
 from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Operation
 from component_base.pki import common_name
+from contracts.node_labels import is_forbidden_for_kubelet
 from kinds.resources import require
-from kubeclient.contracts.node_labels import is_forbidden_for_kubelet
 
 NODE_SIGNERS = ("kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet")
 Check = Callable[[str, AdmissionRequest], Awaitable[None]]

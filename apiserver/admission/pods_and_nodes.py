@@ -10,10 +10,10 @@ from apiserver.admission.chain import CORE, PODS, Plugin, admission_denied
 from apiserver.admission.namespaces import find_namespace
 from apiserver.admission.tolerations import NOT_READY
 from apiserver.interfaces import AdmissionRequest, Operation
+from contracts.node_features import RESIZE_INIT_CONTAINERS, RESIZE_POD
 from kinds.parts.fields import semantic_equal
 from kinds.podspec.resources import is_sidecar, parse_resource_list, requests
 from kinds.resources import require
-from kubeclient.contracts.node_features import RESIZE_INIT_CONTAINERS, RESIZE_POD
 from serving.config_file import decode_legacy_config_field
 
 NODES = require("v1", "nodes")

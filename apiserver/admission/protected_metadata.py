@@ -12,7 +12,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.admission.chain import Plugin, admission_denied
 from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Operation
-from kubeclient.contracts.third_party_ingress_annotations import restricts_access
+from contracts.third_party_ingress_annotations import restricts_access
 
 
 class ProtectedKeys(NamedTuple):

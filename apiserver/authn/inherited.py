@@ -7,8 +7,8 @@ from apimachinery.errors import StatusError
 from apiserver.authn.certificates import X509Authenticator
 from apiserver.authn.chain import parse_bearer_token
 from apiserver.interfaces import Credentials, User
-from kubeclient.contracts.incarnation import ADOPTION_MARKER, NOT_ADOPTED
-from kubeclient.contracts.revocations import SUPER_ADMIN
+from contracts.incarnation import ADOPTION_MARKER, NOT_ADOPTED
+from contracts.revocations import SUPER_ADMIN
 
 _MESSAGE = (
     "this apiserver belongs to a copy of the cluster that was restored on another host, and has not adopted this node; "

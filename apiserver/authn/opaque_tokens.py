@@ -16,8 +16,8 @@ from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.clock import Clock
 from component_base.ttl_cache import TtlCache
+from contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN_PATTERN, parse_token
 from kinds.resources import require
-from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN_PATTERN, parse_token
 
 log = logging.getLogger(__name__)
 

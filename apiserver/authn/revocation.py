@@ -12,7 +12,7 @@ from apimachinery import errors
 from apiserver.authn.chain import InvalidTokenError, TokenAuthenticator, TokenIdentity
 from apiserver.interfaces import User
 from apiserver.storage.watch_cache import DELETED, WatchCacheEvent
-from kubeclient.contracts.revocations import NAME, NAMESPACE, RevocationList
+from contracts.revocations import NAME, NAMESPACE, RevocationList
 
 log = logging.getLogger(__name__)
 

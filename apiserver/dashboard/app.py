@@ -20,7 +20,7 @@ from apiserver.dashboard.diagnostics.pool import WorkerPool
 from apiserver.dashboard.sessions import COOKIE, ROOT, create_session
 from apiserver.dashboard.static_files import serve_static
 from apiserver.interfaces import Scope
-from kubeclient.diagnostics.client import Client
+from diagnostics.client import Client
 from serving.fastapi_factory import create_fastapi_app
 
 #: Size limit of a request body.

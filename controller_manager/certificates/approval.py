@@ -10,10 +10,10 @@ from ipaddress import ip_address
 
 from apimachinery import Obj, timestamps
 from apimachinery.names import dns1123_subdomain
+from contracts.bootstrap_tokens import node_group
 from controller_manager.certificates import subjects
 from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, Service
 from kubeclient.certificate_request import WAIT_SECONDS
-from kubeclient.contracts.bootstrap_tokens import node_group
 from kubeclient.controller_runner import ImperativeController
 from kubeclient.informer import InformerFactory
 from kubeclient.paths import path_segment

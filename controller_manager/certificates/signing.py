@@ -11,6 +11,8 @@ from cryptography import x509
 from apimachinery import timestamps
 from apimachinery.user import User
 from component_base.pki import CertificateAuthority, PublicKey, subject_alt_names, subject_name
+from contracts import revocations
+from contracts.revocations import RevocationList
 from controller_manager.certificates import approval
 from controller_manager.certificates.approval import COLLECTION, add_condition
 from controller_manager.certificates.subjects import (
@@ -21,8 +23,6 @@ from controller_manager.certificates.subjects import (
     parse_subject,
 )
 from controller_manager.views import CertificateSigningRequest, ConfigMap
-from kubeclient.contracts import revocations
-from kubeclient.contracts.revocations import RevocationList
 from kubeclient.controller_runner import Controller, ImperativeController
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Delete, Plan

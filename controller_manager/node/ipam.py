@@ -7,9 +7,9 @@ import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 
+from contracts.pod_network import SETTINGS, control_plane_records
 from controller_manager.views import ConfigMap, Node
 from kinds.networking.service_ranges import Network
-from kubeclient.contracts.pod_network import SETTINGS, control_plane_records
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Event, Patch, Plan

@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterable, Sequence
 from math import inf
 
 from apimachinery import Obj, timestamps
+from contracts import devices
 from controller_manager.resourceclaim.controller import claim_keys
 from controller_manager.views import Node, Pod, Taint, index_pod_by_node
 from kinds.podspec.node_matching import Toleration, tolerates
-from kubeclient.contracts import devices
 from kubeclient.controller_runner import Controller
 from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory

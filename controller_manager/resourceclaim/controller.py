@@ -10,10 +10,10 @@ from typing import Any
 
 from msgspec import to_builtins
 
+from contracts import devices
 from controller_manager.ownership import ControllerOwner
 from controller_manager.storage_protection import set_finalizer
 from controller_manager.views import Pod
-from kubeclient.contracts import devices
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import (

@@ -10,6 +10,7 @@
 
 from collections.abc import Callable, Sequence
 
+from contracts.volumes import CLAIMS, PersistentVolumeClaim
 from controller_manager import conditions, controller_revisions
 from controller_manager.controller_revisions import ControllerRevision
 from controller_manager.ownership import (
@@ -29,7 +30,6 @@ from controller_manager.statefulset.rollout import (
     compute_pod_changes,
 )
 from controller_manager.views import Pod, decode_raw, seconds_until_next_available
-from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, OutcomeEvents, Patch, Plan

@@ -3,9 +3,9 @@
 from msgspec import Struct, to_builtins
 
 from apimachinery import Obj
+from contracts.volumes import PersistentVolumeClaim
 from controller_manager.ownership import ControllerOwner
 from controller_manager.views import Pod, ReplicaSetSpec, ReplicasStatus, WorkloadUpdateStrategy
-from kubeclient.contracts.volumes import PersistentVolumeClaim
 from kubeclient.reconcile_plan import Patch
 from kubeclient.rest import MERGE_PATCH
 from kubeclient.views import Meta, OwnerReference

@@ -9,9 +9,9 @@ import re
 from collections.abc import Callable, Iterable
 
 from apimachinery import Obj, timestamps
+from contracts import volumes
 from controller_manager.storage_protection import pvc_keys
 from controller_manager.views import Node, Pod, is_condition_true
-from kubeclient.contracts import volumes
 from kubeclient.controller_runner import Controller
 from kubeclient.events import build_object_reference
 from kubeclient.informer import InformerFactory

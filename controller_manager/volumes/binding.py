@@ -1,7 +1,7 @@
 """Binds PVs to PVCs in a crash-safe order, and moves PVs through Available, Bound, Released and reclaim."""
 
 from apimachinery import Obj
-from kubeclient.contracts import volumes
+from contracts import volumes
 from kubeclient.events import build_object_reference
 from kubeclient.informer import Informer
 from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Event, Patch, Plan, merge_status

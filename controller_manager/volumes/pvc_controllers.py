@@ -9,11 +9,11 @@ from bisect import bisect_left, insort
 from collections.abc import Callable, Iterator
 
 from apimachinery import Obj
+from contracts import volumes
 from controller_manager.ownership import ControllerOwner
 from controller_manager.storage_protection import pvc_keys
 from controller_manager.views import Pod
 from controller_manager.volumes.binding import bind_volume_to_claim, claim_reference, sync_volume
-from kubeclient.contracts import volumes
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Create, Event, OutcomeEvents, Patch, Plan, merge_status

@@ -1,7 +1,7 @@
 """`make compiled`: compiles the datastore's hot modules with mypyc.
 
 It takes a C compiler, Python's headers and some minutes. `component_base/compiled.py` says when the result is used.
-`deploy/release/packages.sh` gives the argument `wheel`, and names compilers for other processors in the environment.
+`tools/release/packages.sh` gives the argument `wheel`, and names compilers for other processors in the environment.
 
 What mypyc cannot translate stands in modules of its own, which are not listed: asynchronous generators (`streaming`,
 `parts`), msgspec's structs with options (`record`, `ports`). What it translates wrongly is rejected (`check`).

@@ -13,15 +13,8 @@ from msgspec.structs import replace
 from component_base.clock import Clock
 from component_base.durability import write_file
 from component_base.tasks import wait_at_most
-from kube_proxy.nft import NftablesClient, NftError
-from kube_proxy.pod_network import packet_filter, wireguard, wireguard_keys
-from kube_proxy.pod_network.dataplane import Dataplane
-from kube_proxy.pod_network.node_reporter import NodeReporter
-from kube_proxy.pod_network.peers import Peer, find_peers
-from kube_proxy.pod_network.plan import NetworkPlan, plan_network
-from kube_proxy.views import Node
-from kubeclient.contracts import pod_network
-from kubeclient.contracts.pod_network import (
+from contracts import pod_network
+from contracts.pod_network import (
     BACKEND_KEY,
     HOST_GW,
     NFT_TABLE,
@@ -30,6 +23,13 @@ from kubeclient.contracts.pod_network import (
     PeerRecord,
     PodNetworkStatus,
 )
+from kube_proxy.nft import NftablesClient, NftError
+from kube_proxy.pod_network import packet_filter, wireguard, wireguard_keys
+from kube_proxy.pod_network.dataplane import Dataplane
+from kube_proxy.pod_network.node_reporter import NodeReporter
+from kube_proxy.pod_network.peers import Peer, find_peers
+from kube_proxy.pod_network.plan import NetworkPlan, plan_network
+from kube_proxy.views import Node
 from kubeclient.informer import Informer
 from kubeclient.views import BriefMeta
 

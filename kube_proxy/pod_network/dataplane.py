@@ -8,12 +8,12 @@ from collections.abc import Iterable
 from pyroute2 import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
+from contracts import pod_network
+from contracts.pod_network import HOST_GW, VXLAN, VXLAN_DEVICE, WIREGUARD, PeerStatus, PodNetworkStatus
 from kube_proxy.pod_network import links, vxlan
 from kube_proxy.pod_network.plan import NetworkPlan, NextHop, PeerPath, encapsulation_overhead
 from kube_proxy.pod_network.routes import Route, reconcile_routes
 from kube_proxy.pod_network.wireguard import WireGuardDevice
-from kubeclient.contracts import pod_network
-from kubeclient.contracts.pod_network import HOST_GW, VXLAN, VXLAN_DEVICE, WIREGUARD, PeerStatus, PodNetworkStatus
 
 
 class Dataplane:

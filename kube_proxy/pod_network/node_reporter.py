@@ -11,7 +11,7 @@ from apimachinery import timestamps
 from apimachinery.conditions import find_condition
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.clock import Clock
-from kubeclient.contracts.pod_network import CONDITION
+from contracts.pod_network import CONDITION
 from kubeclient.events import EventRecorder
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures

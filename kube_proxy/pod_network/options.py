@@ -9,13 +9,13 @@ from apimachinery.selectable import NO_HEARTBEATS
 from component_base.clock import Clock
 from component_base.flags import FlagSet, FlagValues
 from component_base.nft_monitor import watch_chain
+from contracts.pod_network import NFT_TABLE, SETTINGS, WIREGUARD_DEVICE, PeerRecord
 from kube_proxy.nft import NftablesClient
 from kube_proxy.pod_network.controller import ConfigMap, HostConfig, PodNetworkController
 from kube_proxy.pod_network.dataplane import Dataplane
 from kube_proxy.pod_network.node_reporter import NodeReporter
 from kube_proxy.pod_network.wireguard import WireGuardDevice
 from kube_proxy.views import Node
-from kubeclient.contracts.pod_network import NFT_TABLE, SETTINGS, WIREGUARD_DEVICE, PeerRecord
 from kubeclient.events import EventRecorder
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Sequence
 
+from contracts.pod_network import HOST_GW, NFT_TABLE, VXLAN, VXLAN_DEVICE, VXLAN_ID, VXLAN_PORT, WIREGUARD
 from kube_proxy.pod_network.plan import NetworkPlan, is_relayable
 from kube_proxy.pod_network.wireguard import PROBE_PORT
-from kubeclient.contracts.pod_network import HOST_GW, NFT_TABLE, VXLAN, VXLAN_DEVICE, VXLAN_ID, VXLAN_PORT, WIREGUARD
 
 DELETE_TABLE_SCRIPT = f"add table {NFT_TABLE}\ndelete table {NFT_TABLE}\n"
 #: The VNI follows 8 bytes of UDP and 4 of VXLAN. Other overlays may share the port.

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from ipaddress import ip_address, ip_network
 
+from contracts.pod_network import REVOKED, PeerRecord, is_unicast, parse_record, tunnel_ips
 from kube_proxy.intervals import Span, cidr_span
 from kube_proxy.views import Node
-from kubeclient.contracts.pod_network import REVOKED, PeerRecord, is_unicast, parse_record, tunnel_ips
 
 
 @dataclass(frozen=True)

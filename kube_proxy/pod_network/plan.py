@@ -8,8 +8,8 @@ the peer has no record        a direct route, which is all that earlier versions
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
 
+from contracts.pod_network import HOST_GW, INSTALL_WIREGUARD, VXLAN, WIREGUARD, PeerRecord
 from kube_proxy.pod_network.peers import Peer, is_ip_in_cidrs
-from kubeclient.contracts.pod_network import HOST_GW, INSTALL_WIREGUARD, VXLAN, WIREGUARD, PeerRecord
 
 #: RFC 1918, carrier-grade NAT (which Tailscale uses), link-local and unique local addresses.
 PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16", "fc00::/7", "fe80::/10")

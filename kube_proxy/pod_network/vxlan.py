@@ -12,8 +12,8 @@ from ipaddress import IPv6Address
 
 from pyroute2 import IPRoute
 
+from contracts.pod_network import VXLAN_DEVICE, VXLAN_ID, VXLAN_PORT
 from kube_proxy.pod_network import links
-from kubeclient.contracts.pod_network import VXLAN_DEVICE, VXLAN_ID, VXLAN_PORT
 
 NUD_PERMANENT = 0x80
 

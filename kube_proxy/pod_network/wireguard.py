@@ -17,9 +17,9 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from component_base import subprocesses
 from component_base.hosts import join_host_port
+from contracts.pod_network import WIREGUARD, WIREGUARD_PORT
 from kube_proxy.pod_network import links
 from kube_proxy.pod_network.plan import NetworkPlan
-from kubeclient.contracts.pod_network import WIREGUARD, WIREGUARD_PORT
 
 KEEPALIVE_SECONDS = 15
 #: A peer acknowledges a probe within 10 s. Without any traffic for this long, the tunnel counts as broken.

@@ -19,7 +19,7 @@ one changes, the kernel checks all chains of the table.
 
 from dataclasses import dataclass
 
-from kubeclient.contracts.packet_marks import FORWARD_MARK
+from contracts.packet_marks import FORWARD_MARK
 
 TABLE = "kube-proxy"
 #: The table's name while another proxy implements Services. It then has only the rules that pods need.

@@ -16,8 +16,8 @@ from zlib import crc32
 from msgspec import Struct
 from msgspec.structs import replace
 
+from contracts.routes import MAX_WEIGHT, NAMESPACE
 from kube_proxy import views
-from kubeclient.contracts.routes import MAX_WEIGHT, NAMESPACE
 from kubeclient.views import LABEL_HEADLESS, BalancerPort, EndpointHints
 from kubeclient.views import ServicePort as Port
 

@@ -20,7 +20,7 @@ from component_base.grpcio.channel import GrpcioChannel
 from component_base.processes import unix_listener_pid
 from component_base.rpc import RpcError, service_in_package
 from component_base.tasks import wait_for_all
-from kubeclient.contracts.devices import SLICES, ClaimNotCreatedError, PodClaim, PodClaimStatus, claim_name
+from contracts.devices import SLICES, ClaimNotCreatedError, PodClaim, PodClaimStatus, claim_name
 from kubeclient.paths import path_segment
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient

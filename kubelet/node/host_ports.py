@@ -1,6 +1,6 @@
 """Reports whether ports of this node are free, for Services of type LoadBalancer.
 
-Requests and results are Node annotations (`kubeclient/contracts/host_ports.py`). A port in use is rechecked every
+Requests and results are Node annotations (`contracts/host_ports.py`). A port in use is rechecked every
 `PERIOD` seconds, so that a Service gets it soon after it is freed. Without requests this costs nothing.
 """
 
@@ -12,8 +12,8 @@ from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.port_owners import find_listening_process
 from component_base.tasks import wait_at_most
-from kubeclient.contracts import host_ports
-from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, Port
+from contracts import host_ports
+from contracts.host_ports import CHECK_REQUEST, FREE, Port
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient, node_path
 from kubelet.pod import Pod

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from component_base.async_subprocesses import run_subprocess
 from component_base.durability import write_file
-from kubeclient.contracts.packet_marks import forward_matches
+from contracts.packet_marks import forward_matches
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from kubelet.node import pod_mtu
 from kubelet.node.bridge import repair_pod_bridge

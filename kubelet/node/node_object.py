@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from apimachinery import RELEASE, Obj, timestamps
 from apimachinery.quantity import Quantity
-from kubeclient.contracts import node_features
+from contracts import node_features
 from kubelet.containers.quantities import quantity_to_int
 from kubelet.eviction_thresholds import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE, resolve_threshold_value
 from kubelet.machine_info import FilesystemStats, MachineInfo

@@ -10,8 +10,8 @@ from apimachinery.selectable import PEER_ANNOTATION
 from component_base.nft_monitor import watch_chain
 from component_base.source_version import source_hash
 from component_base.tasks import wait_at_most
+from contracts.pod_network import parse_record, tunnel_ips
 from kinds.parts.resource_validation import is_extended_resource
-from kubeclient.contracts.pod_network import parse_record, tunnel_ips
 from kubeclient.informer import Informer
 from kubeclient.request_errors import failures
 from kubelet.agent import KubeletAgent

@@ -8,7 +8,7 @@ from apimachinery import Obj, timestamps
 from component_base.clock import Clock
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most
-from kubeclient.contracts.volumes import ResourceList, storage_bytes
+from contracts.volumes import ResourceList, storage_bytes
 from kubeclient.paths import path_segment
 from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH

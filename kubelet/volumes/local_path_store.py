@@ -19,8 +19,8 @@ import msgspec
 from apimachinery import Obj
 from component_base.durability import rename, write_private
 from component_base.safe_paths import remove_tree
-from kubeclient.contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
-from kubeclient.contracts.volumes import PROVISIONED_BY
+from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
+from contracts.volumes import PROVISIONED_BY
 
 #: The directory's name below the kubelet's root, unless --volumes-dir is given.
 DEFAULT_DIRECTORY = "node-folders"

@@ -1,6 +1,6 @@
 """Creates and deletes this node's `standard` volumes on request of the provisioner, and empties their trash.
 
-Requests are annotations of the Node (`kubeclient/contracts/local_path_volumes.py`) until the response replaces them, so
+Requests are annotations of the Node (`contracts/local_path_volumes.py`) until the response replaces them, so
 a restarted kubelet continues with them. Only entries of the volumes directory that are named like volumes are touched.
 """
 
@@ -15,8 +15,8 @@ from component_base.clock import Clock
 from component_base.durability import sync_directory
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.safe_paths import remove_tree
-from kubeclient.contracts import local_path_volumes
-from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REQUESTS
+from contracts import local_path_volumes
+from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REQUESTS
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient, node_path
 from kubelet.volumes.local_path_store import LocalPathVolumeStore, TrashedVolume

@@ -13,7 +13,7 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.quantity import ZERO, Quantity
 from component_base.rng import uuid4
-from kubeclient.contracts.devices import DeviceClass, DeviceConstraint, DeviceSubRequest, ResourceClaim
+from contracts.devices import DeviceClass, DeviceConstraint, DeviceSubRequest, ResourceClaim
 from scheduler.devices.pools import (
     AllocatedDevices,
     CandidateDevice,

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from msgspec import convert
 
 from apimachinery import Obj
-from kubeclient.contracts.devices import EXTENDED_RESOURCE_ANNOTATION, FINALIZER, ResourceClaim
+from contracts.devices import EXTENDED_RESOURCE_ANNOTATION, FINALIZER, ResourceClaim
 from scheduler.resource_requests import to_int_resources
 from scheduler.views import Container, Pod
 

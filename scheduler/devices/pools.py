@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from apimachinery.quantity import ZERO, Quantity
-from kubeclient.contracts.devices import Device, DeviceId, DeviceResult, ResourceSlice, SliceSpec
+from contracts.devices import Device, DeviceId, DeviceResult, ResourceSlice, SliceSpec
 
 #: By the names of a set and of a counter in it.
 Counters = Mapping[tuple[str, str], Quantity]

@@ -9,7 +9,7 @@ from itertools import chain
 from msgspec import convert, structs
 
 from apimachinery import Obj
-from kubeclient.contracts import devices
+from contracts import devices
 from kubeclient.informer import InformerFactory
 from scheduler.arrays import Mask
 from scheduler.devices.allocator import SelectedDevice

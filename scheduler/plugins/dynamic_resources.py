@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec import json
 
 from component_base.lazy import lazy_import
-from kubeclient.contracts import devices
+from contracts import devices
 from scheduler.arrays import Mask, Scores, np
 from scheduler.devices.allocator import (
     MAX_TRIES,

@@ -5,8 +5,8 @@ from typing import Any
 
 from msgspec import convert
 
+from contracts.node_features import RESTART_ALL
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Taint, tolerates
-from kubeclient.contracts.node_features import RESTART_ALL
 from scheduler import selectors, views
 from scheduler.arrays import Mask, Scores, np
 from scheduler.node_table import NodeTable

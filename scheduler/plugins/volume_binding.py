@@ -12,8 +12,8 @@ from itertools import chain
 
 import msgspec
 
+from contracts import volumes
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, SelectorRequirement
-from kubeclient.contracts import volumes
 from scheduler import selectors
 from scheduler.arrays import Mask, Scores, np
 from scheduler.node_table import NodeTable

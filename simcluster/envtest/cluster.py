@@ -101,7 +101,7 @@ async def serve(
 
 async def _set_up_rbac(plane: ControlPlane, directory: Path) -> None:
     """Applies the objects in `objects.json`, and appends RBAC records to a file at once: tests may be killed."""
-    from kubeclient.object_client import InvalidRequestError, ObjectClient
+    from simcluster.object_client import InvalidRequestError, ObjectClient
 
     def append(record: tuple[str, ...]) -> None:
         with (directory / f"{os.getpid()}.jsonl").open("a") as file:

@@ -1,7 +1,5 @@
-"""Creates, runs and removes a cluster on this host: settings, certificates, processes, add-ons.
+"""The names in the command lines of a running node, which must not change. The code is in `skiff.node`.
 
-Start with `config/component_processes.py` (the components, their flags and their order), `supervisor/daemon.py` (keeps
-them running) and the lists of phases at the end of `phases/startup.py`, `phases/join.py` and `phases/teardown.py`.
+Other versions of skiff recognize the supervisor and the sandbox launcher by their module names.
+After an update in place, the previous supervisor also still starts components with the files in `config`.
 """
-
-from skiff import bundled_packages  # noqa: F401 - makes sibling packages importable in a wheel

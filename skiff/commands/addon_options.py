@@ -2,7 +2,7 @@
 
 import click
 
-from kubeclient.contracts.addons import ADDONS
+from contracts.addons import ADDONS
 
 #: The names of k3s and of the usual replacements.
 _OTHER_NAMES = {

@@ -7,16 +7,16 @@ import click
 import msgspec
 
 from component_base.clock import SystemClock
-from kubeclient.contracts.addons import ADDONS
-from skiff.cluster import workflow
-from skiff.cluster.addons.class_addons import CLASS_ADDONS
-from skiff.cluster.config import settings
-from skiff.cluster.host import preflight
-from skiff.cluster.phases import addon_changes, startup
-from skiff.cluster.supervisor import launch
+from contracts.addons import ADDONS
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter
 from skiff.commands.token import call_api, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.node import workflow
+from skiff.node.addons.class_addons import CLASS_ADDONS
+from skiff.node.config import settings
+from skiff.node.host import preflight
+from skiff.node.phases import addon_changes, startup
+from skiff.node.supervisor import launch
 
 NAMES = click.argument("names", nargs=-1, required=True, type=click.Choice(list(ADDONS)))
 

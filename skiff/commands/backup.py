@@ -14,19 +14,19 @@ from component_base.clock import SystemClock
 from component_base.durability import make_directories
 from component_base.safe_paths import disk_usage
 from kubeclient.kubeconfig import KubeConfigError
-from skiff.cluster import workflow
-from skiff.cluster.backup import archive, catalog, datastore, file_move_journal, retention, schedules, worker_passwords
-from skiff.cluster.backup.node_backup import BackupRun
-from skiff.cluster.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
-from skiff.cluster.backup.schedules import RepositorySchedule, backup_lock
-from skiff.cluster.config import backup_schedule, settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import storage_checks
-from skiff.cluster.supervisor import launch
-from skiff.cluster.workflow import Reporter
+from skiff.backup import archive, catalog, datastore, file_move_journal, retention, schedules, worker_passwords
+from skiff.backup.node_backup import BackupRun
+from skiff.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
+from skiff.backup.schedules import RepositorySchedule, backup_lock
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.node import workflow
+from skiff.node.config import backup_schedule, settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import storage_checks
+from skiff.node.supervisor import launch
+from skiff.node.workflow import Reporter
 
 MIN_INTERVAL_SECONDS = 300.0
 REPOSITORY = click.option(

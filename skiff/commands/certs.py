@@ -10,18 +10,18 @@ import click
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from kubeclient.request_errors import failures
-from skiff.cluster import workflow
-from skiff.cluster.config import settings, user_kubeconfig
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases import key_rotation_on_node, startup
-from skiff.cluster.phases.key_rotation import KeyRotationCoordinator
-from skiff.cluster.pki import ca_rotation, certificates, encryption, external_etcd, worker_certificates
-from skiff.cluster.pki.certificates import RENEW_DAYS
-from skiff.cluster.pki.rotation_record import Rotation
-from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.node import workflow
+from skiff.node.config import settings, user_kubeconfig
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.phases import startup
+from skiff.node.supervisor import launch
+from skiff.pki import ca_rotation, certificates, encryption, external_etcd, key_rotation_on_node, worker_certificates
+from skiff.pki.certificates import RENEW_DAYS
+from skiff.pki.key_rotation import KeyRotationCoordinator
+from skiff.pki.rotation_record import Rotation
 
 TIMEOUT = click.option("--timeout", default="5m", show_default=True, help="How long to wait for a node in each step.")
 

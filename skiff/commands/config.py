@@ -6,15 +6,15 @@ from pathlib import Path
 import click
 import yaml
 
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import node_ip
-from skiff.cluster.host.unapplied_config import check_config_file
-from skiff.cluster.membership.token_discovery import server_url
-from skiff.cluster.pki import preset_tokens
 from skiff.commands.config_file import command, parser, saved_settings, schema
 from skiff.commands.conventions import STATE_DIR
 from skiff.commands.up import parse_overrides
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import node_ip
+from skiff.node.host.unapplied_config import check_config_file
+from skiff.node.membership.token_discovery import server_url
+from skiff.pki import preset_tokens
 
 
 @click.group(short_help="Show this node's configuration, or validate a file.")

@@ -9,8 +9,8 @@ from typing import NoReturn
 import click
 
 from component_base.clock import Clock
-from skiff.cluster.config.settings import DEFAULT_STATE
-from skiff.cluster.supervisor import status
+from skiff.node.config.settings import DEFAULT_STATE
+from skiff.node.supervisor import status
 
 
 class ProgressPrinter:
@@ -69,7 +69,7 @@ def require_state_dir_access(directory: Path, command: str) -> None:
         (path for path in (directory.absolute(), *directory.absolute().parents) if os.path.exists(path)), directory
     )
     if not os.access(nearest, os.R_OK | os.W_OK | os.X_OK):
-        from skiff.cluster.host import preflight
+        from skiff.node.host import preflight
 
         if nearest == directory.absolute() or not os.access(nearest, os.X_OK):
             fail(f"the cluster in {directory} belongs to root; run {preflight.sudo_command()}")

@@ -10,9 +10,9 @@ import click
 from apimachinery import timestamps
 from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
-from skiff.cluster.pki.forced_deletion import force_delete
 from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
 from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
+from skiff.pki.forced_deletion import force_delete
 
 ACCOUNTS = "/api/v1/namespaces/{}/serviceaccounts"
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"

@@ -7,15 +7,15 @@ from urllib.parse import urlsplit
 import click
 
 from component_base.clock import SystemClock
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import created_resources, directories, node_file_removal, preflight, storage_checks, systemd
-from skiff.cluster.membership import etcd_members
-from skiff.cluster.phases import teardown
-from skiff.cluster.sandbox import volume_access
-from skiff.cluster.sandbox.volume_access import Confinement
-from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, confirm_deletion
+from skiff.node.config import settings
+from skiff.node.config.settings import Layout
+from skiff.node.host import created_resources, directories, node_file_removal, preflight, storage_checks, systemd
+from skiff.node.membership import etcd_members
+from skiff.node.phases import teardown
+from skiff.node.sandbox import volume_access
+from skiff.node.sandbox.volume_access import Confinement
+from skiff.node.supervisor import launch
 
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 GRACE_PERIOD = click.option(

@@ -93,7 +93,7 @@ def envtest(
 
 def _read_rbac_objects(path: Path) -> list[tuple[str, Obj]]:
     """Returns (location, object) for the RBAC objects in a file or directory, and skips other kinds."""
-    from kubeclient.object_client import InvalidRequestError, parse_manifests  # slow to import
+    from simcluster.object_client import InvalidRequestError, parse_manifests  # slow to import
 
     files = [file for file in sorted(path.rglob("*")) if file.suffix in (".yaml", ".yml", ".json")]
     try:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 import click
 
-from skiff.cluster.host.preflight import Finding
+from skiff.node.host.preflight import Finding
 
 MARKS = {"ok": "ok", "warning": "warn", "problem": "FAIL", "unknown": "?"}
 

@@ -11,15 +11,15 @@ import click
 
 from component_base.clock import SystemClock
 from kinds.parts import ages
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.health import registry
-from skiff.cluster.health.report import EXIT_CODES, HealthReport, not_checked
-from skiff.cluster.host import preflight
 from skiff.commands.conventions import STATE_DIR
 from skiff.commands.findings import print_findings
 from skiff.commands.token import parse_duration_flag
 from skiff.ctl.printing.columns import print_table
+from skiff.node.config import settings
+from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.health import registry
+from skiff.node.health.report import EXIT_CODES, HealthReport, not_checked
+from skiff.node.host import preflight
 
 #: The subjects that `skiff status` also shows when they are fine.
 SUMMARY_SUBJECTS = ("nodes", "certificates", "datastore backups", "volume backups")

@@ -29,14 +29,14 @@ from cri_shim.images.image_store import ImageStore, open_images
 from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 from kubeclient.rest import RestClient
 from kubelet.entry import docker_logins
-from skiff.cluster.config import image_pull_environment, settings
-from skiff.cluster.config.settings import Layout
 from skiff.commands import image_targets
 from skiff.commands.cluster import ENGINE, complete_cluster
 from skiff.commands.conventions import STATE_DIR, confirm_deletion, fail
 from skiff.commands.image_targets import Target
 from skiff.container_cluster.engine import TRANSFER_SECONDS, EngineError, find_engine
 from skiff.ctl.printing.columns import print_table
+from skiff.node.config import image_pull_environment, settings
+from skiff.node.config.settings import Layout
 
 PROGRESS_SECONDS = 2.0
 #: Collections whose objects name images that pods may need later, also after a rollback.
@@ -333,8 +333,8 @@ def prune(target: Target, include_named: bool, dry_run: bool, yes: bool) -> None
 
 
 def _prune_local(target: Target, include_named: bool, dry_run: bool) -> None:
-    from skiff.cluster.supervisor import launch  # these need Linux
     from skiff.commands.token import call_api
+    from skiff.node.supervisor import launch  # these need Linux
 
     layout = Layout.of(target.state_dir)
     if not dry_run:

@@ -21,10 +21,10 @@ from component_base import subprocesses
 from component_base.portability import IS_LINUX
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from kubeclient.kubeconfig import KubeConfigError
-from skiff.cluster.config import user_kubeconfig
 from skiff.commands.cluster import engine_for
 from skiff.commands.conventions import fail, require_state_dir_access
 from skiff.container_cluster import contexts, lifecycle
+from skiff.node.config import user_kubeconfig
 
 SKIFFCTL = subprocesses.python_command("skiff.ctl", f"--context={user_kubeconfig.CONTEXT}", "--namespace=kube-system")
 #: Ends the helper pod even if this process is killed.

@@ -7,8 +7,8 @@ from ipaddress import ip_network
 
 import click
 
-from skiff.cluster.addons.ingress_settings import read_ca_bundle
-from skiff.cluster.config.settings import SettingsError
+from skiff.node.addons.ingress_settings import read_ca_bundle
+from skiff.node.config.settings import SettingsError
 
 
 def _email(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:

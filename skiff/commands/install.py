@@ -4,11 +4,11 @@ from pathlib import Path
 
 import click
 
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import preflight, systemd
-from skiff.cluster.phases import startup
-from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, fail
+from skiff.node.config.settings import Layout
+from skiff.node.host import preflight, systemd
+from skiff.node.phases import startup
+from skiff.node.supervisor import launch
 
 
 @click.command(short_help="Install a systemd unit that starts this node at boot.")

@@ -10,19 +10,8 @@ import msgspec
 
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
-from kubeclient.contracts import addons
-from skiff.cluster import workflow
-from skiff.cluster.backup import volume_data
-from skiff.cluster.config import component_processes, profiles, settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.connectivity import checks, diagnosis
-from skiff.cluster.host import node_ip, preflight
-from skiff.cluster.membership import pod_network
-from skiff.cluster.membership.token_discovery import server_url
-from skiff.cluster.phases.join import JoinOptions, await_server, join_node
-from skiff.cluster.phases.startup import StartContext
-from skiff.cluster.pki import preset_tokens
-from skiff.cluster.pki.shared_keys import check_key
+from contracts import addons
+from skiff.backup import volume_data
 from skiff.commands import up
 from skiff.commands.addon_options import STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
 from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, ConfigurableCommand
@@ -31,6 +20,17 @@ from skiff.commands.findings import print_findings
 from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.node_options import MANIFESTS_DIR, NODE_LABEL, NODE_TAINT, TOKEN_FILE, parse_seconds, read_token
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, WRITE_CONTEXT
+from skiff.node import workflow
+from skiff.node.config import component_processes, profiles, settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.connectivity import checks, diagnosis
+from skiff.node.host import node_ip, preflight
+from skiff.node.membership import pod_network
+from skiff.node.membership.token_discovery import server_url
+from skiff.node.phases.join import JoinOptions, await_server, join_node
+from skiff.node.phases.startup import StartContext
+from skiff.pki import preset_tokens
+from skiff.pki.shared_keys import check_key
 
 
 @click.command(cls=ConfigurableCommand, short_help="Join a cluster as a worker or control-plane node.")

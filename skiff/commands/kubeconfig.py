@@ -11,15 +11,15 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.pki import CA_DAYS
 from component_base.processes import read_text_or_empty
-from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN
+from contracts.revocations import ADMIN, SUPER_ADMIN
 from kubeclient.rest import RestClient
-from skiff.cluster.config import user_kubeconfig
-from skiff.cluster.config.settings import INHERITED_CAS, SettingsError
-from skiff.cluster.pki import certificates, revocation, user_credentials
-from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
 from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.node.config import user_kubeconfig
+from skiff.node.config.settings import INHERITED_CAS, SettingsError
+from skiff.node.supervisor import launch
+from skiff.pki import certificates, revocation, user_credentials
 
 
 @click.group(short_help="Print, issue, list and revoke kubeconfigs.", invoke_without_command=True)

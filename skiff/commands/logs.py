@@ -6,9 +6,9 @@ from pathlib import Path
 import click
 
 from component_base import subprocesses
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import systemd
 from skiff.commands.conventions import STATE_DIR, fail
+from skiff.node.config.settings import Layout
+from skiff.node.host import systemd
 
 
 @click.command(short_help="Print a component's log.")

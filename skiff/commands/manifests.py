@@ -13,14 +13,14 @@ from component_base.clock import SystemClock
 from component_base.durability import write_private
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.config import image_pull_environment, settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.manifests import files, report, sync
-from skiff.cluster.manifests.helm_release import Helm
-from skiff.cluster.manifests.lock import lock_manifests
-from skiff.cluster.manifests.report import Report, Result
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.ctl.printing.columns import print_table
+from skiff.manifests import files, report, sync
+from skiff.manifests.helm_release import Helm
+from skiff.manifests.lock import lock_manifests
+from skiff.manifests.report import Report, Result
+from skiff.node.config import image_pull_environment, settings
+from skiff.node.config.settings import ClusterSettings, Layout
 
 
 @click.group(short_help="Show or apply the manifests directory.")

@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 import click
 
-from kubeclient.contracts.pod_network import BACKENDS, MAX_MTU, MIN_MTU, is_unicast
+from contracts.pod_network import BACKENDS, MAX_MTU, MIN_MTU, is_unicast
 
 
 def _external_ip(_context: click.Context, _option: click.Parameter, given: str | None) -> str | None:

@@ -10,15 +10,15 @@ from apimachinery.conditions import is_condition_true
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
-from skiff.cluster import workflow
-from skiff.cluster.addons.bootstrap_manifests import CLUSTER_SETTINGS
-from skiff.cluster.config.settings import DELETE_HINT, SettingsError
-from skiff.cluster.membership import etcd_members, node_versions, pod_network, quorum_recovery
-from skiff.cluster.pki import config_maps, revocation
-from skiff.cluster.pki.forced_deletion import force_delete
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
 from skiff.commands.down import YES
 from skiff.commands.token import call_api, require_control_plane
+from skiff.node import workflow
+from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
+from skiff.node.config.settings import DELETE_HINT, SettingsError
+from skiff.node.membership import etcd_members, node_versions, pod_network, quorum_recovery
+from skiff.pki import config_maps, revocation
+from skiff.pki.forced_deletion import force_delete
 
 #: How long controllers have to finalize a removed Node.
 FINALIZER_GRACE_SECONDS = 10.0

@@ -6,10 +6,10 @@ from pathlib import Path
 import click
 
 from apimachinery.names import label_value, qualified_name
-from kubeclient.contracts.node_labels import is_forbidden_for_kubelet
-from skiff.cluster.config.settings import SettingsError, parse_taint
-from skiff.cluster.host import file_permissions
-from skiff.cluster.pki.bootstrap_tokens import parse_ttl
+from contracts.node_labels import is_forbidden_for_kubelet
+from skiff.node.config.settings import SettingsError, parse_taint
+from skiff.node.host import file_permissions
+from skiff.pki.bootstrap_tokens import parse_ttl
 
 MAX_TOKEN_BYTES = 4096
 

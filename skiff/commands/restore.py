@@ -9,17 +9,17 @@ from typing import Any
 import click
 
 from component_base.clock import SystemClock
-from skiff.cluster import workflow
-from skiff.cluster.backup.restic import RepositoryAccess
-from skiff.cluster.backup.schedules import backup_lock
-from skiff.cluster.config.settings import DEFAULT_STATE, Layout
-from skiff.cluster.host import preflight
-from skiff.cluster.membership import cluster_identity
-from skiff.cluster.phases import restore as phases
-from skiff.cluster.supervisor import launch
+from skiff.backup import restore_phases as phases
+from skiff.backup.restic import RepositoryAccess
+from skiff.backup.schedules import backup_lock
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import call_api, require_control_plane
+from skiff.node import workflow
+from skiff.node.config.settings import DEFAULT_STATE, Layout
+from skiff.node.host import preflight
+from skiff.node.membership import cluster_identity
+from skiff.node.supervisor import launch
 
 
 @dataclass(frozen=True)

@@ -11,10 +11,10 @@ from pathlib import Path
 import click
 
 from component_base.clock import SystemClock
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.support_bundle import collection
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.commands.health import TIMEOUT, print_progress
+from skiff.node.config.settings import Layout
+from skiff.node.support_bundle import collection
 
 
 @click.command("support-bundle", short_help="Collect logs and state for a bug report, without secrets.")

@@ -17,20 +17,20 @@ from component_base.clock import SystemClock
 from component_base.flags import parse_strings
 from component_base.pki import spki_hash
 from component_base.rng import system_rng
+from contracts.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken, node_group
 from kinds.parts import ages
-from kubeclient.contracts.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken, node_group
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster import workflow
-from skiff.cluster.addons import bootstrap_manifests
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.membership import control_plane_join, etcd_exposure, token_discovery
-from skiff.cluster.phases.key_rotation import pending_rotation
-from skiff.cluster.pki import bootstrap_tokens, preset_tokens, shared_keys
-from skiff.cluster.pki.bootstrap_tokens import SECRETS
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.ctl.printing.columns import print_table
+from skiff.node import workflow
+from skiff.node.addons import bootstrap_manifests
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.membership import control_plane_join, etcd_exposure, token_discovery
+from skiff.pki import bootstrap_tokens, preset_tokens, shared_keys
+from skiff.pki.bootstrap_tokens import SECRETS
+from skiff.pki.key_rotation import pending_rotation
 
 T = TypeVar("T")
 

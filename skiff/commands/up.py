@@ -18,21 +18,8 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import check_docker
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from skiff.cluster import workflow
-from skiff.cluster.backup import volume_data
-from skiff.cluster.backup.file_move_journal import check_finished
-from skiff.cluster.config import component_processes, node_state, settings, user_kubeconfig
-from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
-from skiff.cluster.config.user_kubeconfig import CONTEXT
-from skiff.cluster.connectivity import diagnosis
-from skiff.cluster.host import cidr_conflicts, node_ip, preflight
-from skiff.cluster.manifests.documents import unreadable_files
-from skiff.cluster.manifests.files import directory_of
-from skiff.cluster.membership import pod_network
-from skiff.cluster.phases import preset_token, startup
-from skiff.cluster.pki import encryption, external_etcd, preset_tokens
-from skiff.cluster.pki.bootstrap_tokens import parse_ttl
-from skiff.cluster.supervisor import launch, status
+from skiff.backup import volume_data
+from skiff.backup.file_move_journal import check_finished
 from skiff.commands.addon_options import DISABLE, STANDARD_CONTAINERD_SOCKET, STANDARD_PATHS
 from skiff.commands.config_file import saved_settings
 from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, ConfigurableCommand
@@ -40,6 +27,19 @@ from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.ingress_options import ACME_CA_FILE, ACME_EMAIL, ACME_SERVER, TRUSTED_PROXIES
 from skiff.commands.network_options import BEHIND_NAT, NETWORK_BACKEND, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.node_options import MANIFESTS_DIR, NODE_LABEL, NODE_TAINT, TOKEN_FILE, parse_seconds, read_token
+from skiff.manifests.documents import unreadable_files
+from skiff.manifests.files import directory_of
+from skiff.node import workflow
+from skiff.node.config import component_processes, node_state, settings, user_kubeconfig
+from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
+from skiff.node.config.user_kubeconfig import CONTEXT
+from skiff.node.connectivity import diagnosis
+from skiff.node.host import cidr_conflicts, node_ip, preflight
+from skiff.node.membership import pod_network
+from skiff.node.phases import preset_token, startup
+from skiff.node.supervisor import launch, status
+from skiff.pki import encryption, external_etcd, preset_tokens
+from skiff.pki.bootstrap_tokens import parse_ttl
 
 #: Seconds for --history.
 MIN_HISTORY_SECONDS, MAX_HISTORY_SECONDS = 60, 86_400

@@ -8,15 +8,15 @@ import click
 
 from component_base import subprocesses
 from component_base.clock import Clock, SystemClock
-from skiff.cluster import workflow
-from skiff.cluster.config import component_processes, protections, settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import preflight, storage_checks, systemd
-from skiff.cluster.membership import cluster_identity, etcd_exposure, node_versions
-from skiff.cluster.phases import post_start, startup
-from skiff.cluster.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
-from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from skiff.node import workflow
+from skiff.node.config import component_processes, protections, settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host import preflight, storage_checks, systemd
+from skiff.node.membership import cluster_identity, etcd_exposure, node_versions
+from skiff.node.phases import post_start, startup
+from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
+from skiff.node.supervisor import launch
 
 
 @click.command(short_help="Upgrade the running node to this version.")

@@ -12,22 +12,22 @@ from apimachinery.errors import tolerate
 from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from component_base.safe_paths import disk_usage
-from kubeclient.contracts.local_path_volumes import PROVISIONER
-from kubeclient.contracts.volumes import PROVISIONED_BY, VOLUMES
+from contracts.local_path_volumes import PROVISIONER
+from contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, TrashedVolume
-from skiff.cluster import restrictions, workflow
-from skiff.cluster.backup import file_move_journal, inventory, volume_data
-from skiff.cluster.backup.schedules import backup_lock
-from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import storage_checks
-from skiff.cluster.phases import startup, teardown
-from skiff.cluster.supervisor import launch
+from skiff.backup import file_move_journal, inventory, volume_data
+from skiff.backup.schedules import backup_lock
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.yaml_json import to_yaml
+from skiff.node import restrictions, workflow
+from skiff.node.config import node_state, settings
+from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.host import storage_checks
+from skiff.node.phases import startup, teardown
+from skiff.node.supervisor import launch
 
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from component_base.file_locks import file_lock
 from kubeclient.kubeconfig import KubeConfigError
-from skiff.cluster.config import user_kubeconfig
 from skiff.container_cluster.engine import PROGRAMS
+from skiff.node.config import user_kubeconfig
 
 PREFIX = "skiff-"
 EXTENSION = "skiff.dev/container-cluster"

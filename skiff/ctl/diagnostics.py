@@ -1,7 +1,7 @@
 """Connects the shared diagnostics to a skiffctl session."""
 
-from kubeclient.diagnostics.client import Reader
-from kubeclient.diagnostics.streams import streaming_reader
+from diagnostics.client import Reader
+from diagnostics.streams import streaming_reader
 from skiff.ctl.session import Session
 
 

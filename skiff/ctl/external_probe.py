@@ -7,7 +7,7 @@ import socket
 import ssl
 from urllib.parse import quote
 
-from kubeclient.diagnostics.trace.attempts import TIMEOUT_SECONDS, Attempt, Request
+from diagnostics.trace.attempts import TIMEOUT_SECONDS, Attempt, Request
 
 RESPONSE_TIMEOUT_SECONDS = 8
 

@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterable, Iterator
 from urllib.parse import urlsplit
 
 from apimachinery import Obj
-from kubeclient.contracts import nginx
-from kubeclient.contracts.hostname_ownership import SHARE_HOSTS
-from kubeclient.contracts.routes import RouteBackend, RouteFilters, RouteRule
-from kubeclient.contracts.third_party_ingress_annotations import restricts_access
+from contracts import nginx
+from contracts.hostname_ownership import SHARE_HOSTS
+from contracts.routes import RouteBackend, RouteFilters, RouteRule
+from contracts.third_party_ingress_annotations import restricts_access
 
 GROUP = "gateway.networking.k8s.io"
 _MAX_RULES = 16  # of a route

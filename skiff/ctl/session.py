@@ -13,8 +13,8 @@ from component_base.clock import SystemClock
 from component_base.durations import parse_duration
 from component_base.http_proxies import from_environment
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
-from skiff.cluster.config import user_kubeconfig
 from skiff.ctl.failures import ErrorCollector
+from skiff.node.config import user_kubeconfig
 
 if TYPE_CHECKING:
     from kubeclient.rest_mapper import RESTMapper

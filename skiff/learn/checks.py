@@ -11,9 +11,9 @@ import yaml
 
 from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
-from kubeclient.diagnostics.trace.model import ref, title
-from kubeclient.diagnostics.trace.policies import container_ports
-from kubeclient.diagnostics.trace.services import is_active
+from diagnostics.trace.model import ref, title
+from diagnostics.trace.policies import container_ports
+from diagnostics.trace.services import is_active
 from skiff.learn import pod_specs
 from skiff.learn.cluster import FIELD_MANAGER, KubeconfigCluster
 from skiff.testing import ClusterError

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from apimachinery.errors import StatusError
+from diagnostics.client import ExecResult, Reader, UnavailableError
+from diagnostics.streams import streaming_reader
 from kubeclient import exec_credentials
-from kubeclient.diagnostics.client import ExecResult, Reader, UnavailableError
-from kubeclient.diagnostics.streams import streaming_reader
 from kubeclient.kubeconfig import KubeConfig
-from kubeclient.object_client import InvalidRequestError, ObjectClient
+from simcluster.object_client import InvalidRequestError, ObjectClient
 from skiff.testing.cluster import Cluster, ClusterError, Obj
 from skiff.testing.rbac import Permission
 
@@ -105,7 +105,7 @@ class KubeconfigCluster(Cluster):
 
     def install_gateway_api(self) -> None:
         """Installs the Gateway API CRDs and the GatewayClass, which a simulated cluster starts without."""
-        from skiff.cluster.addons import gateway_api  # slow to import
+        from skiff.node.addons import gateway_api  # slow to import
 
         self._run(gateway_api.install(self._client))
 

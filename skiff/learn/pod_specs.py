@@ -6,8 +6,8 @@ from pathlib import PurePosixPath
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import from_label_selector, from_labels
+from diagnostics.trace.policies import serving_containers
 from kinds.batch import cron
-from kubeclient.diagnostics.trace.policies import serving_containers
 
 #: More than a year of daily runs.
 _COMPARED_RUNS = 400

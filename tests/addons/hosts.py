@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 from component_base.processes import child_pids
-from skiff.cluster.config.settings import DEFAULT_STATE
+from skiff.node.config.settings import DEFAULT_STATE
 from tests.networks.topology import Host, Topology
 
 _BOOT = """

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from tests import csi_driver
 from tests.addons.hosts import Lan
 from tests.e2e.cluster import ROOT, TIMEOUT, eventually
+from tests.support import csi_driver
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT)
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
@@ -44,7 +44,7 @@ def test_new_node_uses_free_paths_and_leaves_the_users_files(lan: Lan) -> None:
     host = lan.machine("first", "192.168.1.10")
     lan.up(host, "--standard-containerd-socket")
     host.write("/etc/kubernetes/manifests/static.yaml", pod("static", {}))
-    host.sh(f"cd {ROOT}; {sys.executable} -m tests.csi_driver /var/lib/kubelet > /var/log/csi.log 2>&1 &")
+    host.sh(f"cd {ROOT}; {sys.executable} -m tests.support.csi_driver /var/lib/kubelet > /var/log/csi.log 2>&1 &")
     driver = {"attachRequired": False, "volumeLifecycleModes": ["Ephemeral"]}
     volumes: dict[str, Obj] = {
         "kubelet": {"hostPath": {"path": "/var/lib/kubelet", "type": "Directory"}},

@@ -20,7 +20,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.commands.dashboard import create_temporary_admin, delete_temporary_admin
 from tests.browser.fake_kubelet import run_fake_kubelet
-from tests.integration.cluster_parts import ApiServer, Certificates, caught_up, start_apiserver, start_store
+from tests.integration.components import ApiServer, Certificates, caught_up, start_apiserver, start_store
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 T = TypeVar("T")

@@ -11,7 +11,7 @@ from playwright.sync_api import Browser, Page, Route, expect
 from component_base.pki import CertificateAuthority
 from tests.browser.conftest import TIMEOUT_MS, Shop, log_in, log_in_as_admin
 from tests.integration.apiserver.crd_helpers import collection, crontab, definition, establish, version
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 expect.set_options(timeout=TIMEOUT_MS)
 

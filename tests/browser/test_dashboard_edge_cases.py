@@ -17,7 +17,7 @@ from tests.integration.apiserver.crd_helpers import (
     version,
     wait_until_gone,
 )
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 
 expect.set_options(timeout=TIMEOUT_MS)
 

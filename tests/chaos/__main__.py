@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from tests.chaos import masters, stores, workers
-from tests.chaos.writing import Writing
+from tests.chaos import control_plane_nodes, external_etcd, workers
+from tests.chaos.write_load import Writing
 from tools.lab.cluster import Lab
 from tools.lab.hosts import Lan
 from tools.lab.installations import get_installation
@@ -53,9 +53,9 @@ def main(name: str, only: str = "") -> int:
             workers.break_all(lab)
         writing = Writing(lab)
         if "etcd" in expected and lab.etcd_hosts:
-            stores.break_all(writing)
+            external_etcd.break_all(writing)
         if "control-plane" in expected:
-            masters.break_all(writing)
+            control_plane_nodes.break_all(writing)
     return 0
 
 

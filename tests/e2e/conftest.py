@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import TIMEOUT, Cluster, Kubectl, kubectls, need
-from tests.e2e.machine import Machine
+from tests.e2e.virtual_machine import Machine
 
 _numbers = itertools.count(1)
 #: Tests that take minutes or need the docker engine run only if their suite in tests/suites.toml sets these.

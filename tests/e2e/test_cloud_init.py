@@ -22,7 +22,7 @@ from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.e2e.cloud_host import CloudHost
 from tests.e2e.cluster import ROOT, SKIFF, TIMEOUT, eventually, kubectls
 from tests.networks.topology import Host, Topology
-from tests.pebble import Pebble
+from tests.support.pebble import Pebble
 
 pytestmark = pytest.mark.timeout(900 * TIMEOUT)
 

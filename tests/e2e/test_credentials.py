@@ -22,12 +22,12 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import spki_hash
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.pki import certificates, rotation_record
-from skiff.cluster.pki.rotation_record import RotationPhase
+from skiff.node.config.settings import Layout
+from skiff.pki import certificates, rotation_record
+from skiff.pki.rotation_record import RotationPhase
 from tests.e2e.cluster import TIMEOUT, kubectls
-from tests.expired_pki import expire
-from tests.integration.masters import clients
+from tests.integration.high_availability import clients
+from tests.support.expired_pki import expire
 from tools.lab.hosts import SKIFF, Host, Lan, connect, disconnect
 
 pytestmark = pytest.mark.timeout(1200 * TIMEOUT)

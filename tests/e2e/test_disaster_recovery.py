@@ -22,7 +22,7 @@ import pytest
 import yaml
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from skiff.cluster.config.settings import Layout
+from skiff.node.config.settings import Layout
 from tests.e2e.cluster import TIMEOUT, eventually, kubectls
 from tests.e2e.test_backup import APPLICATION
 from tools.lab.hosts import COMMAND_TIMEOUT, SKIFF, Host, Lan, connect, disconnect

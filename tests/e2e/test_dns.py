@@ -26,7 +26,7 @@ forward tcp.test {LINK_LOCAL} {{
 @pytest.fixture
 def local_resolvers(cluster: Cluster, newest: Kubectl) -> Iterator[None]:
     cluster.run("ip", "address", "add", "fe80::53/64", "dev", "lo", "nodad")
-    with cluster.popen(sys.executable, "-m", "tests.fake_resolver", NODE_IP, LINK_LOCAL, cwd=ROOT) as resolver:
+    with cluster.popen(sys.executable, "-m", "tests.support.fake_resolver", NODE_IP, LINK_LOCAL, cwd=ROOT) as resolver:
         yield
         resolver.terminate()
     cluster.run("ip", "address", "delete", "fe80::53/64", "dev", "lo")

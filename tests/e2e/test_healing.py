@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import mounts as host_mounts
-from skiff.cluster.host import systemd
+from skiff.node.config.settings import Layout
+from skiff.node.host import mounts as host_mounts
+from skiff.node.host import systemd
 from tests.e2e.cluster import Cluster, Kubectl, eventually, is_ready
 
 SERVICES = (

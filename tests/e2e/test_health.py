@@ -19,8 +19,8 @@ import pytest
 
 from component_base.processes import child_pids
 from kube_proxy.entry import http_proxy_pid
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.supervisor import hang_detection, launch, liveness
+from skiff.node.config.settings import Layout
+from skiff.node.supervisor import hang_detection, launch, liveness
 from tests.e2e.cluster import TIMEOUT, eventually, kubectls
 from tests.e2e.test_healing import web
 from tests.unit.skiff.test_support_bundle import read_bundle

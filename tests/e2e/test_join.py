@@ -25,9 +25,9 @@ from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from kubeclient import certificate_files
 from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, eventually, fetch_responses, is_ready, kubectls
 from tests.e2e.worker import Worker
-from tests.manual_clock import ManualClock
 from tests.networks.checks import Checks
 from tests.networks.topology import Topology
+from tests.support.manual_clock import ManualClock
 
 IMAGE = "skiff.local/toolbox"
 MIRROR = "registry.example=http://10.89.77.1:5000"

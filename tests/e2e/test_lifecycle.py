@@ -9,7 +9,7 @@ import signal
 from pathlib import Path
 from typing import Any
 
-from skiff.cluster.config import settings
+from skiff.node.config import settings
 from tests.e2e.cluster import SKIFF, Cluster, Kubectl, eventually
 
 

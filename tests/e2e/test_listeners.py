@@ -29,7 +29,7 @@ from pyroute2 import netns
 
 from component_base import processes
 from kubeclient.kubeconfig import KubeConfig
-from skiff.cluster.supervisor import control_plane_discovery as discovery
+from skiff.node.supervisor import control_plane_discovery as discovery
 from tests.e2e.cluster import TIMEOUT as PATIENCE
 from tests.e2e.cluster import Cluster, eventually
 from tests.hostile import attacks

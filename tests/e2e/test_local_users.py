@@ -9,7 +9,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
-from skiff.cluster.config.settings import Layout
+from skiff.node.config.settings import Layout
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
 from tests.hostile.local_user import access_below
 

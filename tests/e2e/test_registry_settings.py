@@ -14,7 +14,7 @@ PROXY = """
 import asyncio, sys, time
 from tests.integration.cri_shim.registry import started_registry
 from tests.integration.cri_shim.test_images import small_image
-from tests.registries.front import Response, serve
+from tests.registries.reverse_proxy import Response, serve
 
 delays = [20]
 

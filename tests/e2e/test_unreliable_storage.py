@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.cluster import Kubectl, eventually
-from tests.fake_nas import fake_nas
+from tests.support.fake_nas import fake_nas
 
 #: The container exits when /tmp/exit appears.
 SCRIPT = "echo started; until [ -e /tmp/exit ]; do sleep 1; done"

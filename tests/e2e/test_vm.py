@@ -14,11 +14,11 @@ import yaml
 
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
-from tests.device_plugin import DevicePlugin
 from tests.e2e.cluster import Kubectl, eventually
-from tests.e2e.machine import Machine
 from tests.e2e.test_healing import ready_pods, web
 from tests.e2e.test_pods import apply
+from tests.e2e.virtual_machine import Machine
+from tests.support.device_plugin import DevicePlugin
 
 LIMITED = """
 apiVersion: v1

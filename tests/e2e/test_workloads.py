@@ -9,9 +9,9 @@ from typing import Any
 
 import yaml
 
-from kubeclient.contracts.volumes import CsiVolume
-from tests import csi_driver
+from contracts.volumes import CsiVolume
 from tests.e2e.cluster import ROOT, Cluster, Kubectl, eventually, is_ready
+from tests.support import csi_driver
 
 IMAGE = {"image": "skiff.local/toolbox:latest", "imagePullPolicy": "IfNotPresent"}
 SLEEP = {"name": "main", **IMAGE, "command": ["sleep", "3600"]}
@@ -212,7 +212,7 @@ def test_volumes_of_a_csi_driver_are_attached_mounted_and_given_back(
 ) -> None:
     """A directory and a raw device. The driver runs on the host; the test simulates its attacher sidecar."""
     kubelet = cluster.directory / "kubelet"
-    driver = cluster.popen(sys.executable, "-m", "tests.csi_driver", kubelet, cwd=ROOT)
+    driver = cluster.popen(sys.executable, "-m", "tests.support.csi_driver", kubelet, cwd=ROOT)
     modes = {f"{namespace}-folder": "Filesystem", f"{namespace}-raw": "Block"}
     objects: list[dict[str, Any]] = []
     for name, mode in modes.items():

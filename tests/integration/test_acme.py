@@ -12,15 +12,15 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from component_base.clock import SystemClock
 from component_base.pki import private_pem
-from controller_manager.automatic_https import self_check
-from controller_manager.automatic_https.order import Failed, Issued, OrderRequest, run_order
-from kubeclient.contracts.ingress_settings import AcmeSettings
-from kubeclient.contracts.routes import AcmeHost
+from contracts.ingress_settings import AcmeSettings
+from contracts.routes import AcmeHost
+from controller_manager.addons.automatic_https import self_check
+from controller_manager.addons.automatic_https.order import Failed, Issued, OrderRequest, run_order
 from tests.e2e.cluster import need
-from tests.pebble import Pebble
+from tests.support.pebble import Pebble
 from tests.unit.kube_proxy import conftest
 from tests.unit.kube_proxy.automatic_https import AcmeHarness
-from tests.unit.kube_proxy.outside import WEB, Outside, Server
+from tests.unit.kube_proxy.ingress_harness import WEB, Outside, Server
 from tests.unit.kube_proxy.tenants import Tenants, nginx
 
 outside = conftest.outside

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from component_base.processes import child_pids
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 from tools.bench.large import Load
 
 

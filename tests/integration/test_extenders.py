@@ -16,9 +16,9 @@ from kubeclient.informer import InformerFactory
 from scheduler.__main__ import flags
 from scheduler.service import SchedulerService
 from tests.integration.https_server import HttpsServer, Request, StubResponse
+from tests.support.waiting import until
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.scheduler.worlds import RecordingCluster, make_node, make_pod
-from tests.waiting import until
+from tests.unit.scheduler.builders import RecordingCluster, make_node, make_pod
 
 NODES = ["a", "b", "c"]
 NOT_HELPFUL = (

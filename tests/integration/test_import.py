@@ -16,11 +16,11 @@ from apimachinery import Obj
 from apiserver.encryption.offline import OfflineCodec
 from etcd_raft.entry import write_snapshot
 from skiff.__main__ import root
-from skiff.cluster.backup import etcd_snapshot, file_move_journal
-from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.phases import cluster_import
-from tests.waiting import eventually
+from skiff.backup import etcd_snapshot, file_move_journal
+from skiff.migration import cluster_import
+from skiff.node.config import node_state, settings
+from skiff.node.config.settings import Layout, SettingsError
+from tests.support.waiting import eventually
 from tools.compare.stored import RECORDING
 
 

@@ -21,7 +21,7 @@ umount disk; mount -o loop image disk
 cat disk/$2
 """
 WRITERS = {
-    ".kube/config": "from skiff.cluster.config.user_kubeconfig import write\n"
+    ".kube/config": "from skiff.node.config.user_kubeconfig import write\n"
     "write(Path('disk/.kube/config'), {'current-context': sys.argv[1]})",
     ".claims/pvc-new": "from kubelet.volumes.local_path_store import *\n"
     "LocalPathVolumeStore(Path('disk')).record_claim('pvc-' + sys.argv[1], ClaimRecord('shop', sys.argv[1]))",

@@ -21,14 +21,14 @@ from component_base.clock import SystemClock
 from component_base.durability import write_private
 from component_base.processes import read_text_or_empty
 from component_base.subprocesses import supervised_python_command
-from skiff.cluster.config.component_processes import ComponentProcess, Probe, component_uid
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.sandbox import installation, ownership
-from skiff.cluster.sandbox.manager import AUDIT_SOCKET, SandboxManager
-from skiff.cluster.supervisor import status
+from skiff.node.config.component_processes import ComponentProcess, Probe, component_uid
+from skiff.node.config.settings import Layout
+from skiff.node.sandbox import installation, ownership
+from skiff.node.sandbox.manager import AUDIT_SOCKET, SandboxManager
+from skiff.node.supervisor import status
 from tests.e2e.cluster import need
+from tests.support.waiting import until
 from tests.unit.skiff.test_supervisor import state, supervisor
-from tests.waiting import until
 
 pytestmark = pytest.mark.root
 

@@ -27,8 +27,8 @@ from component_base.async_subprocesses import run_subprocess
 from component_base.clock import SystemClock
 from component_base.grpcio.channel import GrpcioChannel
 from component_base.rpc import RpcError
+from controller_manager.addons.resource_metrics.scraper import KubeletConnections
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
-from controller_manager.resource_metrics.scraper import KubeletConnections
 from cri_shim.images.image_documents import BlobDescriptor
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_client import RegistryClient
@@ -42,7 +42,7 @@ from kubelet.prober.probes import check_grpc
 from scheduler.extenders import Extender, ExtenderError
 from skiff_pb.etcd import health_pb2 as health
 from tests.integration.https_server import HttpsServer, StubResponse
-from tests.waiting import SECONDS
+from tests.support.waiting import SECONDS
 
 MIB = 1 << 20
 GZIP = "Content-Encoding: gzip"

@@ -16,15 +16,15 @@ import pytest
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
-from kubeclient.contracts.bootstrap_tokens import BootstrapToken
-from kubeclient.contracts.revocations import ADMIN, Revocation
+from contracts.bootstrap_tokens import BootstrapToken
+from contracts.revocations import ADMIN, Revocation
 from kubeclient.kubeconfig import KubeConfig
-from skiff.cluster.config import component_processes, settings
-from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout
-from skiff.cluster.pki import bootstrap_tokens, ca_rotation, certificates, encryption, file_transaction, revocation
-from skiff.cluster.pki.bootstrap_tokens import SECRETS
-from skiff.cluster.pki.rotation_record import RotationPhase
-from tests.integration.cluster_parts import launch
+from skiff.node.config import component_processes, settings
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout
+from skiff.pki import bootstrap_tokens, ca_rotation, certificates, encryption, file_transaction, revocation
+from skiff.pki.bootstrap_tokens import SECRETS
+from skiff.pki.rotation_record import RotationPhase
+from tests.integration.components import launch
 from tests.integration.etcd_raft.test_cluster_backup import START_SECONDS, query_datastore, read, running, skiff
 from tests.integration.ports import free_ports
 

@@ -14,8 +14,8 @@ import pytest
 
 from component_base import mounting
 from component_base.processes import child_pids
-from skiff.cluster.backup import file_move_journal, restic
-from skiff.cluster.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.backup import file_move_journal, restic
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from tests.e2e.cluster import eventually, need
 
 pytestmark = pytest.mark.root
@@ -169,8 +169,8 @@ repository(Path({str(tmp_path)!r})).backup(Path({str(volumes)!r}), ["pvc-b"], "a
 )
 def test_older_kernels(volumes: Path, kernel: str, output: str) -> None:
     script = f"""
-from skiff.cluster.sandbox.volume_access import *
-from skiff.cluster.sandbox.volume_launcher import *
+from skiff.node.sandbox.volume_access import *
+from skiff.node.sandbox.volume_launcher import *
 mounting._set_attributes = lambda *_: False
 {kernel}
 spec = Confinement(sources=[sys.argv[1]], working_directory=sys.argv[1])

@@ -6,8 +6,8 @@ import signal
 import pytest
 
 from apimachinery.conditions import find_condition
-from kubeclient.contracts.pod_network import CONDITION, WIREGUARD_PORT
-from skiff.cluster.config.settings import Layout
+from contracts.pod_network import CONDITION, WIREGUARD_PORT
+from skiff.node.config.settings import Layout
 from tests.e2e.cluster import TIMEOUT, eventually
 from tests.networks import layouts
 from tests.networks.checks import Checks

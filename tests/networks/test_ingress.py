@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.phases.teardown import stop_http_proxy
+from skiff.node.config.settings import Layout
+from skiff.node.phases.teardown import stop_http_proxy
 from tests.e2e.cluster import TIMEOUT, eventually, need
 from tests.networks.topology import Topology
-from tests.pebble import Pebble
+from tests.support.pebble import Pebble
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT)
 

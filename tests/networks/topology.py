@@ -7,8 +7,8 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from kubeclient.contracts.pod_network import PodNetworkStatus, read_status
-from skiff.cluster.config.settings import Layout
+from contracts.pod_network import PodNetworkStatus, read_status
+from skiff.node.config.settings import Layout
 from tests.e2e.cluster import Cluster, Kubectl, kubectls
 
 

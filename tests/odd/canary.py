@@ -11,8 +11,8 @@ import dns.query
 import httpx
 
 from apimachinery import Obj
-from kubeclient.contracts import routes
-from skiff.cluster.addons import bootstrap_manifests
+from contracts import routes
+from skiff.node.addons import bootstrap_manifests
 from tests.odd.target_clusters import TargetCluster
 
 NAMESPACE = "canary"

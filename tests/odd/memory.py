@@ -29,10 +29,10 @@ from controller_manager.catalog import ControllerManager
 from controller_manager.options import flags
 from kinds import validation, write_strategy
 from kinds.resources import RESOURCES
-from kube_proxy import conntrack
 from kube_proxy.nft import NftablesClient
-from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.services import conntrack
+from kube_proxy.services.proxier import Proxier
 from kubeclient.controller_runner import Controller, ControllerRunner
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.rest import WatchEvent
@@ -41,7 +41,7 @@ from simcluster.fake_nodes import new_node
 from tests.odd import logs, values
 from tests.odd.hunt import NAMESPACES
 from tests.odd.objects import Odd
-from tests.unit.scheduler.worlds import RecordingCluster
+from tests.unit.scheduler.builders import RecordingCluster
 
 TRIES = 12
 #: Objects that are there at the same time.

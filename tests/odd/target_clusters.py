@@ -25,7 +25,7 @@ from apimachinery import Obj
 from skiff.testing import Cluster as Played
 from skiff.testing import fork_server
 from tests.e2e.cluster import NODE_IP, Cluster
-from tests.integration.cluster_parts import launch, wait_for_port
+from tests.integration.components import launch, wait_for_port
 from tests.integration.ports import free_port
 
 REST_SECONDS = 120.0
@@ -115,7 +115,7 @@ class _LoggingHost(fork_server.ForkServer):
         with socket.socket(socket.AF_UNIX) as listener, self._log.open("wb") as log:
             listener.bind(str(self._address))
             listener.listen(64)
-            argv = [sys.executable, "-m", "tests.odd.plane", str(listener.fileno()), str(self._directory)]
+            argv = [sys.executable, "-m", "tests.odd.control_plane", str(listener.fileno()), str(self._directory)]
             return subprocess.Popen(
                 argv, stdin=until, stdout=log, stderr=log, pass_fds=[listener.fileno()], cwd=Path(__file__).parents[2]
             )

@@ -198,6 +198,8 @@ def note_keys() -> tuple[str, ...]:
         "kube_proxy",
         "cluster_dns",
         "kubeclient",
+        "contracts",
+        "diagnostics",
         "kinds",
         "scheduler",
         "simcluster",

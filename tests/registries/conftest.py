@@ -12,8 +12,8 @@ import pytest_asyncio
 from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.integration.cri_shim.node import Node, new_directory, running
 from tests.integration.cri_shim.registry import Registry, started_registry
-from tests.registries.front import Request, serve
-from tests.registries.scene import ADDRESS, HOST, OTHER_HOST, SUBDOMAIN, Scene, new_image
+from tests.registries.environment import ADDRESS, HOST, OTHER_HOST, SUBDOMAIN, Scene, new_image
+from tests.registries.reverse_proxy import Request, serve
 
 RUNTIMES = ("shim", "containerd")
 

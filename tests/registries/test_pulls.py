@@ -19,8 +19,17 @@ from cri_shim.images.registry_hosts import RegistryHosts
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.node import Node, until
 from tests.integration.cri_shim.test_images import busybox_layer, image_status
-from tests.registries.front import Handler, Request, Response
-from tests.registries.scene import ARCHITECTURE, HOST, OTHER_HOST, SUBDOMAIN, Scene, descriptor, index_of, new_image
+from tests.registries.environment import (
+    ARCHITECTURE,
+    HOST,
+    OTHER_HOST,
+    SUBDOMAIN,
+    Scene,
+    descriptor,
+    index_of,
+    new_image,
+)
+from tests.registries.reverse_proxy import Handler, Request, Response
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 LOGIN = {"username": "ada", "password": "secret"}

@@ -16,10 +16,11 @@ from kubelet.config_object_cache import fetch_secret
 from kubelet.pod import Volume
 from kubelet.volumes import persistent_volumes
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
-from skiff.cluster.backup import inventory
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.phases import containers, key_rotation_on_node
-from skiff.cluster.support_bundle.objects import strings
+from skiff.backup import inventory
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.phases import containers
+from skiff.node.support_bundle.objects import strings
+from skiff.pki import key_rotation_on_node
 
 DEPTH = 1100
 

@@ -11,7 +11,7 @@ mkdir -p "$machine"
 
 inside() {
   KEEP=$root ARCH=$arch MORE=apparmor,busybox-static,ifupdown,linux-image-$kernel,openssh-server,systemd-sysv \
-    bash deploy/setup/fresh-machine.sh "$release" "$1"
+    bash tests/installation/fresh-machine.sh "$release" "$1"
 }
 
 # Where the programs of $arch are emulated, pip would take a quarter of an hour. So this host's does its work, but for skiff.

@@ -1,5 +1,5 @@
 """The kinds of the Gateway API: `python -m tools.api_data.gateway_api DIR`, where DIR is `config/crd/standard` of a
-release's sources. Writes `skiff/cluster/addons/gateway_api.json`.
+release's sources. Writes `skiff/node/addons/gateway_api.json`.
 
 Types, limits, defaults, patterns and CEL rules stay as they are. Descriptions and messages are left out, and the lines
 of a rule are joined, since the API wants a message for rules of several lines.
@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-TARGET = Path(__file__).resolve().parents[2] / "skiff" / "cluster" / "addons" / "gateway_api.json"
+TARGET = Path(__file__).resolve().parents[2] / "skiff" / "node" / "addons" / "gateway_api.json"
 #: The message of the admission policy that denies CRDs of other releases.
 DENIAL_MESSAGE = (
     "older or experimental definitions would replace those of skiff; first run: skiff addons disable gateway"

@@ -22,9 +22,9 @@ import dns.exception
 import dns.message
 
 from component_base.processes import cpu_seconds
-from tests.fake_resolver import FakeResolver
-from tests.integration.cluster_parts import launch, wait_for_port
+from tests.integration.components import launch, wait_for_port
 from tests.integration.ports import free_port
+from tests.support.fake_resolver import FakeResolver
 from tools.bench.control_plane import ControlPlane
 
 SERVICES = [f"{name}.bench.svc.cluster.local" for name in ("web", "api", "db")]

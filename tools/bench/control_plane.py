@@ -13,7 +13,7 @@ from component_base.pki import CertificateAuthority
 from component_base.processes import child_pids, cpu_seconds
 from controller_manager.entry import ROLES, extra_rbac_objects
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
-from tests.integration.cluster_parts import (
+from tests.integration.components import (
     MASTERS,
     START_SECONDS,
     ApiServer,
@@ -24,7 +24,7 @@ from tests.integration.cluster_parts import (
     start_store,
 )
 from tests.integration.ports import free_port
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 #: Upstream's clients limit themselves to 20 to 100 requests a second by default.
 UNLIMITED = ("--kube-api-qps=5000", "--kube-api-burst=5000")

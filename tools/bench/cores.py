@@ -14,7 +14,7 @@ import uvloop
 from component_base.processes import child_pids
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.resources import CFS_PERIOD, MAX_SHARES, PodCgroup
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 from tools.bench import comparison, lean_http
 from tools.bench.applications import MAPS
 from tools.bench.control_plane import ControlPlane

@@ -18,7 +18,7 @@ from scheduler.plugins.dynamic_resources import DynamicResources
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
 from scheduler.views import Node, Pod
-from tests.unit.scheduler.worlds import MemoryStorage
+from tests.unit.scheduler.builders import MemoryStorage
 from tools.bench.scheduling import KINDS, pod
 from tools.bench.simulated_nodes import node
 

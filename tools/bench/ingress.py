@@ -23,11 +23,7 @@ import msgspec
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.processes import child_pids, cpu_seconds
-from kube_proxy.http.haproxy import HaproxySetup
-from kube_proxy.http.process import HaproxyProcess, worker_identity
-from kube_proxy.http.service import HttpProxy, route_secrets_informer
-from kube_proxy.views import EndpointSlice
-from kubeclient.contracts.routes import (
+from contracts.routes import (
     HeaderChanges,
     ProxyListener,
     RouteBackend,
@@ -39,10 +35,14 @@ from kubeclient.contracts.routes import (
     WeightedBackend,
     encode_routes_secret,
 )
+from kube_proxy.ingress.haproxy import HaproxySetup
+from kube_proxy.ingress.process import HaproxyProcess, worker_identity
+from kube_proxy.ingress.service import HttpProxy, route_secrets_informer
+from kube_proxy.views import EndpointSlice
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy.network_namespaces import Place
 from tools.bench.comparison import medians
 
 ROUNDS, SECONDS, CONNECTIONS = 5, 2, 32

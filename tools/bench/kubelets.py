@@ -8,9 +8,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from skiff.cluster.config.component_processes import cni_directory
+from skiff.node.config.component_processes import cni_directory
 from tests.e2e.cluster import NODE_IP
-from tests.integration.cluster_parts import RunningProcess
+from tests.integration.components import RunningProcess
 from tests.integration.ports import free_port
 from tools.bench.control_plane import ControlPlane
 from tools.bench.node_environment import OURS, NodeEnvironment

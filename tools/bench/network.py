@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from statistics import median
 
-from kubeclient.contracts.pod_network import BACKEND_KEY, HOST_GW, SETTINGS, VXLAN, WIREGUARD
+from contracts.pod_network import BACKEND_KEY, HOST_GW, SETTINGS, VXLAN, WIREGUARD
 from tests.e2e.cluster import eventually
 from tests.networks.checks import Checks, Pod
 from tests.networks.layouts import one_switch

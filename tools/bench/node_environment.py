@@ -24,9 +24,9 @@ from cri_shim.images.image_store import ImageStore
 from cri_shim.settings import NAMESPACE
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.resources import PodCgroup
-from skiff.cluster.config.component_processes import cni_directory
+from skiff.node.config.component_processes import cni_directory
 from tests.e2e.cluster import Cluster
-from tests.integration.cluster_parts import RunningProcess, launch
+from tests.integration.components import RunningProcess, launch
 
 #: The containerd namespace of our shim; containerd's own CRI plugin uses another one, so neither sees the other's pods.
 OURS = "skiff"

@@ -11,7 +11,7 @@ import uvloop
 from component_base.processes import cpu_seconds
 from kubeclient.rest import RestClient
 from tests.e2e.cluster import NODE_IP
-from tests.integration.cluster_parts import RunningProcess
+from tests.integration.components import RunningProcess
 from tests.integration.ports import free_port
 from tools.bench import fast_clock
 from tools.bench.applications import PODS

@@ -12,7 +12,7 @@ from typing import cast
 
 import uvloop
 
-from tests.integration.cluster_parts import START_SECONDS, launch
+from tests.integration.components import START_SECONDS, launch
 from tools.bench import comparison, lean_http
 from tools.bench.applications import PODS
 from tools.bench.control_plane import NO_HEARTBEATS, ControlPlane, started

@@ -19,18 +19,18 @@ from typing import Any
 import msgspec
 
 from component_base.clock import SystemClock
+from contracts import routes
+from kube_proxy.network_policy import table
+from kube_proxy.network_policy.pods import PodIPTracker
+from kube_proxy.network_policy.views import NetworkPolicy, PodAddress
 from kube_proxy.nft import NftablesClient, NftablesTableWriter
-from kube_proxy.policies import table
-from kube_proxy.policies.pods import PodIPTracker
-from kube_proxy.policies.views import NetworkPolicy, PodAddress
-from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.services.proxier import Proxier
 from kube_proxy.views import Service
-from kubeclient.contracts import routes
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy.network_namespaces import Place
 from tools.bench import ingress
 
 NETWORK = NetworkConfig("node", cluster_cidr="10.128.0.0/9", pod_cidr="10.128.0.0/16")

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.processes import cpu_seconds
-from kubeclient.contracts.routes import encode_routes_secret
+from contracts.routes import encode_routes_secret
 from tests.integration.ports import free_ports
 from tools.bench import ingress
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from component_base.processes import child_pids
-from tests.integration.cluster_parts import MASTERS, Certificates
+from tests.integration.components import MASTERS, Certificates
 from tools.bench.control_plane import ControlPlane
 from tools.compare.exchange import Peer
 

@@ -20,8 +20,8 @@ import yaml
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient
-from tests.integration.cluster_parts import start_apiserver, start_store
-from tests.waiting import eventually
+from tests.integration.components import start_apiserver, start_store
+from tests.support.waiting import eventually
 from tools.compare import bodies
 
 RECORDING = Path(__file__).parents[2] / "tests/integration/apiserver/upstream_storage.jsonl"

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from skiff.cluster.config import user_kubeconfig
+from skiff.node.config import user_kubeconfig
 from tools.lab import store
 from tools.lab.hosts import Host, Lan, connect, disconnect
 from tools.lab.installations import Installation, host_octets

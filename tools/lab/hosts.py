@@ -19,9 +19,9 @@ from pathlib import Path
 
 from component_base.processes import child_pids, start_ticks
 from kube_proxy.entry import http_proxy_pid
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.phases.containers import containerd_shim_pids
-from skiff.cluster.supervisor import launch, status
+from skiff.node.config.settings import Layout
+from skiff.node.phases.containers import containerd_shim_pids
+from skiff.node.supervisor import launch, status
 
 SKIFF = Path(sys.executable).with_name("skiff")
 #: Gives a process, and all that it starts, a host name of its own.

@@ -17,10 +17,10 @@ import yaml
 import skiff.testing
 from skiff.__main__ import ALIASES
 from skiff.__main__ import root as skiff_root
-from skiff.cluster.config.settings import IMMUTABLE_FIELDS, ClusterSettings
 from skiff.commands.config_file import saved_settings
 from skiff.commands.config_file import schema as config_schema
 from skiff.ctl.__main__ import root as skiffctl_root
+from skiff.node.config.settings import IMMUTABLE_FIELDS, ClusterSettings
 from skiff.testing import plugin
 
 ROOT = Path(__file__).parents[2]

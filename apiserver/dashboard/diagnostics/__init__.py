@@ -1,4 +1,4 @@
-"""Runs `kubeclient.diagnostics`, the code behind `skiffctl why` and `trace`, for the dashboard.
+"""Runs `diagnostics`, the code behind `skiffctl why` and `trace`, for the dashboard.
 
 The rules match patterns against logs and objects that users control, so they never run in the apiserver's process.
 `pool.py` starts `worker.py`, which evaluates `queries.py`. A worker gets no credentials: `relay.py` checks its API

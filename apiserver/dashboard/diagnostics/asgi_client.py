@@ -23,7 +23,7 @@ _KEPT_EXTENSIONS = ("skiff.tls", "skiff.guard")
 
 
 class AsgiClient:
-    """Implements `kubeclient.diagnostics.client.Client`.
+    """Implements `diagnostics.client.Client`.
 
     Each request passes authentication, flow control, authorization and auditing, like one from the network.
     """

@@ -5,7 +5,7 @@ import msgspec
 from apimachinery import errors
 from apiserver.dashboard.diagnostics.pool import WorkerPool
 from apiserver.dashboard.diagnostics.protocol import Query, Result
-from kubeclient.diagnostics.client import Client
+from diagnostics.client import Client
 from kubeclient.request_errors import failures
 
 _REVIEWS = "/apis/authentication.k8s.io/v1/selfsubjectreviews"

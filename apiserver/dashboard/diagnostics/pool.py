@@ -21,7 +21,7 @@ from apiserver.dashboard.diagnostics.protocol import (
 from apiserver.dashboard.diagnostics.relay import Relay
 from component_base import compiled, subprocesses
 from component_base.tasks import spawn
-from kubeclient.diagnostics.client import Client
+from diagnostics.client import Client
 
 MAX_WORKERS = 3
 MAX_WORKERS_PER_USER = 2

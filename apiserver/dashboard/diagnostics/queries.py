@@ -8,13 +8,13 @@ from apimachinery import Obj, errors
 from apimachinery.errors import StatusError
 from apiserver.dashboard.diagnostics import protocol
 from component_base.clock import SystemClock
-from kubeclient.diagnostics import nodes
-from kubeclient.diagnostics.client import Client, Reader, UnavailableError
-from kubeclient.diagnostics.graph import application_graph
-from kubeclient.diagnostics.trace.collector import trace
-from kubeclient.diagnostics.trace.model import TraceError
-from kubeclient.diagnostics.trace.policies import describe_policy
-from kubeclient.diagnostics.why import diagnose
+from diagnostics import nodes
+from diagnostics.client import Client, Reader, UnavailableError
+from diagnostics.graph import application_graph
+from diagnostics.trace.collector import trace
+from diagnostics.trace.model import TraceError
+from diagnostics.trace.policies import describe_policy
+from diagnostics.why import diagnose
 
 #: Shorter than the query's time limit, so that slow evidence becomes "not checked" instead of an error.
 READ_SECONDS = 15.0

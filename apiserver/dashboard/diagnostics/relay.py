@@ -9,7 +9,7 @@ from apimachinery.errors import StatusError
 from apiserver.dashboard.diagnostics.protocol import ApiRequest, ApiResponse
 from apiserver.request import request_info
 from component_base.size_limits import SizeLimitExceededError
-from kubeclient.diagnostics.client import Client
+from diagnostics.client import Client
 from kubeclient.request_errors import failures
 
 MAX_REQUESTS = 400

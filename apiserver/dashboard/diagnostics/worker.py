@@ -36,7 +36,7 @@ NICENESS = 5
 
 
 class _RelayedClient:
-    """Implements `kubeclient.diagnostics.client.Client` for one query, by passing requests to the server."""
+    """Implements `diagnostics.client.Client` for one query, by passing requests to the server."""
 
     def __init__(self, writer: asyncio.StreamWriter, ids: Iterator[int]) -> None:
         self._writer = writer

@@ -1,4 +1,4 @@
-// Draws an application from route to volume. Nodes, edges and their states come from kubeclient/diagnostics/graph.py.
+// Draws an application from route to volume. Nodes, edges and their states come from diagnostics/graph.py.
 import { Alert, Anchor, Card, Group, Stack, Text, Title } from "./libraries/core.js";
 import { useQuery } from "./diagnostics.js";
 import { html } from "./html.js";

@@ -1,4 +1,4 @@
-// Which pods a NetworkPolicy selects, and what it allows them. The text comes from kubeclient/diagnostics/trace.
+// Which pods a NetworkPolicy selects, and what it allows them. The text comes from diagnostics/trace.
 import { Anchor, Group, SimpleGrid, Table, Text } from "./libraries/core.js";
 import { useQuery } from "./diagnostics.js";
 import { capitalized } from "./format.js";

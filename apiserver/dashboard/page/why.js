@@ -1,4 +1,4 @@
-// Shows the diagnosis of `skiffctl why`. The rules are in kubeclient/diagnostics/why.
+// Shows the diagnosis of `skiffctl why`. The rules are in diagnostics/why.
 import { Badge, Button, Card, Code, Group, Stack, Text, useEffect } from "./libraries/core.js";
 import { useManualQuery, useQuery } from "./diagnostics.js";
 import { html } from "./html.js";

@@ -21,7 +21,7 @@ from component_base.isolated_io import run_isolated
 from component_base.locks import KeyedLocks
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most, wait_for_all
-from kubeclient.contracts.volumes import CsiVolume
+from contracts.volumes import CsiVolume
 from kubeclient.paths import path_segment
 from kubelet.api import ApiServerClient
 from kubelet.pod import Pod

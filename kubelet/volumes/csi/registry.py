@@ -18,7 +18,7 @@ from component_base.grpcio.channel import GrpcioChannel
 from component_base.linux import watch_directories
 from component_base.rpc import RpcError
 from component_base.tasks import wait_at_most
-from kubeclient.contracts.volumes import CSI_DRIVERS, CSI_NODES, CsiDriver
+from contracts.volumes import CSI_DRIVERS, CSI_NODES, CsiDriver
 from kubeclient.informer import Informer, ListerWatcher
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient, node_path

@@ -14,7 +14,7 @@ from component_base.durability import write_private
 from component_base.isolated_io import run_isolated
 from component_base.locks import KeyedLocks
 from component_base.rpc import Code
-from kubeclient.contracts.volumes import CsiVolume
+from contracts.volumes import CsiVolume
 from kubelet.volumes.csi.driver import CsiCallError, CsiNodeClient
 from kubelet.volumes.mounts import MountOperations, unmount_all
 from kubelet.volumes.projected_files import VolumeError

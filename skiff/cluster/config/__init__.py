@@ -1,1 +1,1 @@
-"""Configuration of a node: file layout, settings, and the components' command lines."""
+"""Holds the files that the flags of the hardened profile name; see `skiff.node.config.profiles`."""

@@ -9,12 +9,12 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import file_permissions, preflight
-from skiff.cluster.supervisor import launch
 from skiff.commands.config_file import parser, saved_settings, schema
 from skiff.commands.config_file.parser import ConfigFile
+from skiff.node.config import node_state, settings
+from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
+from skiff.node.host import file_permissions, preflight
+from skiff.node.supervisor import launch
 
 CONFIG = click.option(
     "--config",

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import yaml
 
-from skiff.cluster.config.settings import SettingsError
 from skiff.commands.config_file import schema
+from skiff.node.config.settings import SettingsError
 
 MAX_BYTES = 1 << 20
 #: A list has the arguments of a repeated flag, so the entries of a mapping become `NAME=VALUE`.

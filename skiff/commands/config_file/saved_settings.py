@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from component_base.durations import format_duration
 from component_base.hosts import join_host_port
-from kubeclient.contracts import pod_network
-from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, IMMUTABLE_FIELDS, ClusterSettings, ComponentPorts, Layout
+from contracts import pod_network
 from skiff.commands.config_file import schema
+from skiff.node.config.settings import EXTERNAL_ETCD_FILES, IMMUTABLE_FIELDS, ClusterSettings, ComponentPorts, Layout
 
 REDACTED = "REDACTED"
 SECRET_KEYS = ("token", "certificate-key")

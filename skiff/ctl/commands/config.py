@@ -9,7 +9,6 @@ from typing import Any
 
 import click
 
-from skiff.cluster.config import user_kubeconfig
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.completion import complete_context
 from skiff.ctl.failures import CommandError
@@ -18,6 +17,7 @@ from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.formats import get_printer
 from skiff.ctl.printing.yaml_json import to_yaml
 from skiff.ctl.session import GlobalFlags, Session, kubeconfig_paths, load_merged_kubeconfig
+from skiff.node.config import user_kubeconfig
 
 config_command = CommandGroup("config", help="View and modify kubeconfig files.")
 _EMPTY: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "clusters": [], "contexts": [], "users": []}

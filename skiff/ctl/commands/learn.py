@@ -16,7 +16,6 @@ import click
 
 from component_base import subprocesses
 from component_base.durability import write_file
-from skiff.cluster.config.user_kubeconfig import CONTEXT
 from skiff.ctl.command_line import CommandEntry
 from skiff.ctl.commands.config import edit_kubeconfig
 from skiff.ctl.failures import AlreadyReportedError, CommandError
@@ -25,6 +24,7 @@ from skiff.ctl.session import Session, load_merged_kubeconfig
 from skiff.learn.cluster import KubeconfigCluster
 from skiff.learn.environment import LessonEnvironment
 from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, course
+from skiff.node.config.user_kubeconfig import CONTEXT
 from skiff.testing.cluster import Cluster
 from skiff.testing.fork_server import ForkServer
 

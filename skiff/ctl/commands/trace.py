@@ -6,8 +6,8 @@ import sys
 import click
 import msgspec
 
-from kubeclient.diagnostics.trace.collector import PROTOCOLS, trace
-from kubeclient.diagnostics.trace.model import Trace, TraceError, TraceUsageError
+from diagnostics.trace.collector import PROTOCOLS, trace
+from diagnostics.trace.model import Trace, TraceError, TraceUsageError
 from skiff.ctl.diagnostics import new_reader
 from skiff.ctl.external_probe import probe_from_here
 from skiff.ctl.failures import CommandError

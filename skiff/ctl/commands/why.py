@@ -1,4 +1,4 @@
-"""`why`: prints the diagnosis of `kubeclient.diagnostics.why`."""
+"""`why`: prints the diagnosis of `diagnostics.why`."""
 
 import json
 
@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from kubeclient.diagnostics.client import resource_path
-from kubeclient.diagnostics.why import Diagnosis, diagnose_all, format_diagnosis
+from diagnostics.client import resource_path
+from diagnostics.why import Diagnosis, diagnose_all, format_diagnosis
 from skiff.ctl.diagnostics import new_reader
 from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command

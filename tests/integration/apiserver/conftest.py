@@ -12,7 +12,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
+from tests.integration.components import ApiServer, Store, start_apiserver, start_store
 
 _numbers = itertools.count(1)
 

@@ -20,7 +20,7 @@ from apiserver.websocket_response import BASE64, BINARY
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair
 from serving.http_server import HttpsServer
-from tests.integration.cluster_parts import ApiServer, Certificates, caught_up, start_apiserver, start_store
+from tests.integration.components import ApiServer, Certificates, caught_up, start_apiserver, start_store
 from tests.unit.apiserver.test_authn import between
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

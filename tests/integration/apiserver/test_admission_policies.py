@@ -21,7 +21,7 @@ from tests.integration.apiserver.test_admission_webhooks import (
     webhook,
 )
 from tests.integration.apiserver.test_verbs import config_map, pod
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 
 __all__ = ["maps"]
 

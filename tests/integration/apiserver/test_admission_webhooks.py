@@ -14,7 +14,7 @@ import pytest
 from apimachinery import Obj
 from tests.integration.apiserver.crd_helpers import collection, crontab, definition, establish, version
 from tests.integration.apiserver.test_verbs import config_map, pod
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.integration.ports import free_port
 

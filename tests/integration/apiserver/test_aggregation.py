@@ -12,9 +12,9 @@ import httpx
 import pytest
 
 from apimachinery import Obj
-from tests.integration.cluster_parts import ApiServer
+from tests.integration.components import ApiServer
 from tests.integration.https_server import HttpsServer, Request, StubResponse
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 APISERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 GROUP, VERSION = "wardle.example.com", "v1alpha1"

@@ -16,7 +16,7 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import ConfigMap, Namespace
 from lightkube.types import CascadeType, PatchType
 
-from tests.integration.cluster_parts import ApiServer
+from tests.integration.components import ApiServer
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 

@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 from apimachinery import Obj
-from tests.integration.cluster_parts import ApiServer, Store, start_apiserver
+from tests.integration.components import ApiServer, Store, start_apiserver
 
 POLICY = """
 apiVersion: audit.k8s.io/v1

@@ -15,7 +15,7 @@ import yaml
 from kr8s.asyncio.objects import ConfigMap, Deployment, Pod, Service
 
 from tests.integration.apiserver.test_tools import BINARIES, MANIFEST
-from tests.integration.cluster_parts import ApiServer
+from tests.integration.components import ApiServer
 
 #: The number of objects in the bulk apply; kubectl needs half a minute for 200.
 RELEASE = int(os.environ.get("RELEASE_SIZE") or 20)

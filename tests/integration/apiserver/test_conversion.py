@@ -22,7 +22,7 @@ from tests.integration.apiserver.crd_helpers import (
     establish,
     version,
 )
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 
 SPECS = {
     "v1": {"type": "object", "properties": {"cron": {"type": "string"}, "color": {"type": "string"}}},

@@ -22,7 +22,7 @@ from tests.integration.apiserver.crd_helpers import (
     wait_for,
     wait_until_gone,
 )
-from tests.integration.cluster_parts import ApiServer, Store, caught_up, start_apiserver
+from tests.integration.components import ApiServer, Store, caught_up, start_apiserver
 
 TABLE = {"accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
 AGGREGATED = {"accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}

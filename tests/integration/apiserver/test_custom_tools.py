@@ -15,7 +15,7 @@ from kubernetes import client, config, watch
 
 from tests.e2e.cluster import kubectls
 from tests.integration.apiserver.crd_helpers import DEFINITIONS, crontab, definition, establish, wait_until_gone
-from tests.integration.cluster_parts import ApiServer
+from tests.integration.components import ApiServer
 
 BINARIES = kubectls()
 Run = Callable[..., str]

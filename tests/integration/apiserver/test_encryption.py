@@ -8,7 +8,7 @@ import json
 import httpx
 
 from kubeclient.etcd3 import EtcdClient, KeyValue
-from tests.integration.cluster_parts import Store, caught_up
+from tests.integration.components import Store, caught_up
 from tests.integration.etcd3.etcd_process import delete
 
 SEALED = b"k8s:enc:aesgcm:v1:one:"

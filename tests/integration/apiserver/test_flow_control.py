@@ -11,9 +11,9 @@ import httpx
 import pytest
 
 from tests.integration.apiserver.test_verbs import config_map
-from tests.integration.cluster_parts import MASTERS, ApiServer, caught_up
+from tests.integration.components import MASTERS, ApiServer, caught_up
 from tests.integration.https_server import HttpsServer, Request, StubResponse
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 FLOWS = "/apis/flowcontrol.apiserver.k8s.io/v1"
 USER = "crowd"

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.integration.cluster_parts import start_apiserver, start_store
+from tests.integration.components import start_apiserver, start_store
 
 MAPS, PODS = "/api/v1/namespaces/default/configmaps", "/api/v1/namespaces/default/pods"
 

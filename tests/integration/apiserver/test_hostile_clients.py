@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from apiserver.dashboard.static_files import serve_static
-from tests.integration.cluster_parts import ApiServer, start_apiserver, start_store
+from tests.integration.components import ApiServer, start_apiserver, start_store
 
 COUNT = int(os.environ.get("HOSTILE_N") or 10)
 #: A megabyte for each client: for one that stops reading, the server keeps one chunk, and what TLS has already

@@ -24,7 +24,7 @@ import pytest
 
 from tests.e2e.cluster import all_kubectls, kubectls, need
 from tests.integration.apiserver.kubectl_sessions import Terminal, sessions
-from tests.integration.cluster_parts import ApiServer, launch, start_apiserver, start_store
+from tests.integration.components import ApiServer, launch, start_apiserver, start_store
 from tests.integration.ports import free_port
 
 #: Sessions at once; they mostly wait for kubectl to start.

@@ -9,7 +9,7 @@ from pathlib import Path
 from apimachinery import Obj
 from tests.integration.apiserver.test_admission_webhooks import REGISTRATION, allow, hook, rule, webhook
 from tests.integration.apiserver.test_verbs import config_map
-from tests.integration.cluster_parts import Store, start_apiserver
+from tests.integration.components import Store, start_apiserver
 
 GROUP, CONFIGURATION = "admissionregistration.k8s.io", "apiserver.config.k8s.io/v1"
 MAPS, METRICS = "/api/v1/namespaces/default/configmaps", "apiserver_manifest_admission_config_controller_"

@@ -16,7 +16,7 @@ import pytest
 
 from kubeclient.etcd3 import EtcdClient
 from tests.integration.apiserver.test_verbs import config_map
-from tests.integration.cluster_parts import ApiServer, start_apiserver
+from tests.integration.components import ApiServer, start_apiserver
 from tests.integration.etcd_raft.processes import MemberProcess
 
 PATH = "/api/v1/namespaces/default/configmaps"

@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 import httpx
 import pytest
 
-from tests.integration.cluster_parts import Certificates, start_apiserver, start_store
+from tests.integration.components import Certificates, start_apiserver, start_store
 
 provider = pytest.importorskip("oidc_provider_mock", reason="`make setup` installs it")
 

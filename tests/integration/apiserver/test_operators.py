@@ -20,9 +20,9 @@ import pytest
 from apimachinery import Obj
 from component_base.pki import CertificateUsage
 from tests.integration.apiserver.crd_helpers import DEFINITIONS
-from tests.integration.cluster_parts import ApiServer
+from tests.integration.components import ApiServer
 from tests.integration.ports import free_port
-from tests.waiting import until
+from tests.support.waiting import until
 
 GROUP = "skiff.example.com"
 TIMEOUT = 60.0

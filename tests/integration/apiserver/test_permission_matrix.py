@@ -21,9 +21,9 @@ from apimachinery import Obj
 from apiserver.authz.roles.namespaces import CONTROLLER_ROLES
 from controller_manager import entry
 from kinds import resources
-from skiff.cluster.addons import bootstrap_manifests
+from skiff.node.addons import bootstrap_manifests
 from tests.integration.apiserver.test_secondary_authorization import APPLY, MERGE, RULES, VALIDATING, grant
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 
 RBAC = "rbac.authorization.k8s.io"
 NODES = ("system:nodes",)

@@ -8,7 +8,7 @@ import httpx
 import orjson
 import pytest
 
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 
 PATH = "/apis/networking.skiff.dev/v1/podaddresses"
 SECRET = "correct horse"

@@ -18,10 +18,10 @@ from kubelet.pod import Pod, pod_from_dict
 from kubelet.volumes.projected_credentials import ProjectedCredentials
 from kubelet.volumes.projected_files import VolumePendingError
 from tests.integration.apiserver.test_secondary_authorization import MERGE, grant
-from tests.integration.cluster_parts import ApiServer
-from tests.pod_signer import NAME, Signer
+from tests.integration.components import ApiServer
+from tests.support.pod_signer import NAME, Signer
+from tests.support.waiting import SECONDS
 from tests.unit.kubelet.fake_api import RecordedEvents
-from tests.waiting import SECONDS
 
 GROUP = "certificates.k8s.io"
 API = f"/apis/{GROUP}/v1"

@@ -17,9 +17,9 @@ import pytest
 
 from apiserver.storage.reflector import LOOK_BACK_REVISIONS
 from tests.integration.apiserver.test_verbs import config_map
-from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
+from tests.integration.components import ApiServer, Store, start_apiserver, start_store
 from tests.integration.ports import free_port
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 PATH = "/api/v1/namespaces/default/configmaps"
 MERGE = {"content-type": "application/merge-patch+json"}

@@ -6,7 +6,7 @@ import pytest
 from apimachinery import Obj
 from controller_manager.entry import EXTRA_PERMISSIONS
 from kubeclient.rest import APPLY_PATCH, MERGE_PATCH
-from tests.integration.cluster_parts import ApiServer, caught_up
+from tests.integration.components import ApiServer, caught_up
 
 HOOK_KEYS = [f"backup.skiff.dev/{name}" for name in ("pre-hook", "post-hook", "container", "timeout")]
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

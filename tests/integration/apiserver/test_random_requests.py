@@ -16,7 +16,7 @@ import pytest
 
 from kinds.resources import RESOURCES
 from tests.integration.apiserver.random_requests import NAMESPACES, Request, Requests
-from tests.integration.cluster_parts import ApiServer, start_apiserver, start_store
+from tests.integration.components import ApiServer, start_apiserver, start_store
 
 SEED = int(os.environ.get("FUZZ_SEED") or 5)
 COUNT = int(os.environ.get("FUZZ_N") or 400)

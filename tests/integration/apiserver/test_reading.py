@@ -13,7 +13,7 @@ import orjson
 import pytest
 
 from tests.integration.apiserver.test_verbs import config_map, pod
-from tests.integration.cluster_parts import ApiServer, caught_up
+from tests.integration.components import ApiServer, caught_up
 
 
 def fill(api: httpx.Client, namespace: str, count: int) -> str:

@@ -3,7 +3,7 @@
 import httpx
 import pytest
 
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 GROUP = "/apis/scope.example.com/v1"

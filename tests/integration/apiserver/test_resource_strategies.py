@@ -7,7 +7,7 @@ from typing import Any
 import httpx
 
 from tests.integration.apiserver.test_verbs import config_map, pod
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 
 MERGE = {"content-type": "application/merge-patch+json"}
 

@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from apimachinery.protobuf import unwrap_envelope
-from tests.integration.cluster_parts import ApiServer
+from tests.integration.components import ApiServer
 
 TABLE = {"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
 JOB = {"template": {"spec": {"containers": [{"name": "c", "image": "i"}], "restartPolicy": "Never"}}}

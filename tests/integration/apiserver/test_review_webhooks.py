@@ -20,7 +20,7 @@ from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.ttl_cache import TtlCache
 from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.integration.ports import free_port
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_admission import request
 from tests.unit.apiserver.test_admission_files import configured

@@ -9,7 +9,7 @@ from contextlib import suppress
 import httpx
 import pytest
 
-from tests.integration.cluster_parts import ADMIN_GROUP, MASTERS, ApiServer, caught_up
+from tests.integration.components import ADMIN_GROUP, MASTERS, ApiServer, caught_up
 
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 

@@ -23,14 +23,14 @@ from component_base.clock import SystemClock
 from kubeclient.kubeconfig import APISERVERS_FILE
 from kubeclient.rest import MERGE_PATCH
 from skiff.__main__ import root
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.health import report, version_skew
-from skiff.cluster.host.preflight import Finding
-from skiff.cluster.pki import revocation
 from skiff.commands import node as node_command
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health import report, version_skew
+from skiff.node.host.preflight import Finding
+from skiff.pki import revocation
 from tests.integration.apiserver.test_revocation import CONFIG_MAPS, revoke
-from tests.integration.cluster_parts import MASTERS, ApiServer, caught_up
+from tests.integration.components import MASTERS, ApiServer, caught_up
 from tests.integration.ports import free_ports
 
 FINALIZER = {"finalizers": ["example.com/marker"]}

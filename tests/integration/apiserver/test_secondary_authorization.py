@@ -9,7 +9,7 @@ import pytest
 
 from apimachinery import Obj
 from tests.integration.apiserver.test_access import RBAC
-from tests.integration.cluster_parts import caught_up
+from tests.integration.components import caught_up
 
 APPLY = {"content-type": "application/apply-patch+yaml"}
 MERGE = {"content-type": "application/merge-patch+json"}

@@ -9,7 +9,7 @@ from component_base.clock import SystemClock
 from kubeclient.informer import Informer, wait_synced
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from tests.integration.cluster_parts import start_apiserver, start_store
+from tests.integration.components import start_apiserver, start_store
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 

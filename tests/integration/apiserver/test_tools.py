@@ -8,7 +8,7 @@ import pytest
 from kubernetes import client, config, watch
 
 from tests.e2e.cluster import kubectls
-from tests.integration.cluster_parts import ApiServer
+from tests.integration.components import ApiServer
 
 BINARIES = kubectls()
 MANIFEST = """

@@ -20,7 +20,7 @@ from apimachinery.resources import ResourceInfo
 from apiserver.storage import encoding
 from kinds.resources import RESOURCES
 from kubeclient.etcd3 import EtcdClient
-from tests.integration.cluster_parts import start_apiserver, start_store
+from tests.integration.components import start_apiserver, start_store
 
 SAMPLES = Path(os.environ.get("SKIFF_TEST_SAMPLES", "absent"))
 

@@ -15,7 +15,7 @@ from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient
-from tests.integration.cluster_parts import Store, caught_up, start_apiserver, start_store
+from tests.integration.components import Store, caught_up, start_apiserver, start_store
 from tools.compare.bodies import SERVER_MANAGED_KINDS
 from tools.compare.stored import FLAGS, RECORDING
 

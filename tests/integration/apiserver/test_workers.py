@@ -20,8 +20,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from apiserver.workers import WORKER_ENV_VAR, accepting_workers
 from kubeclient.kubeconfig import KubeConfig
 from tests.integration.apiserver.test_verbs import config_map
-from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
-from tests.waiting import eventually
+from tests.integration.components import ApiServer, Store, start_apiserver, start_store
+from tests.support.waiting import eventually
 from tools.bench import lean_http
 
 PATH = "/api/v1/namespaces/default/configmaps"

@@ -14,9 +14,9 @@ from component_base.rpc import RpcError
 from cri_shim.containerd_client import containerd_service_descriptor
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.faulty_proxy import FaultyProxy
 from tests.integration.cri_shim.conftest import able
 from tests.integration.cri_shim.node import Node, new_directory, running, until
+from tests.support.faulty_proxy import FaultyProxy
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.asyncio(loop_scope="session"), pytest.mark.timeout(180)]
 

@@ -17,7 +17,7 @@ from kinds.resources import require
 from kubeclient.etcd3 import EtcdClient
 from tests.integration.etcd3.etcd_process import OURS, EtcdProcess
 from tests.integration.etcd3.test_client import serving
-from tests.waiting import SECONDS, until
+from tests.support.waiting import SECONDS, until
 
 MAPS = require("v1", "configmaps")
 

@@ -22,12 +22,12 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient, RangeResult
 from skiff.__main__ import root
-from skiff.cluster.backup import datastore
-from skiff.cluster.config import component_processes, settings
-from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
-from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import certificates
-from tests.integration.cluster_parts import ApiServer, start_apiserver
+from skiff.backup import datastore
+from skiff.node.config import component_processes, settings
+from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.membership import etcd_members
+from skiff.pki import certificates
+from tests.integration.components import ApiServer, start_apiserver
 from tests.integration.ports import free_ports
 
 START_SECONDS = 60.0

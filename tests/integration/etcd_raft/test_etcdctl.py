@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from tests.integration.etcd_raft.processes import MIXED, Credentials, MemberProcess, until
-from tests.revocations import revocation_list
+from tests.support.revocations import revocation_list
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed; see make setup"),

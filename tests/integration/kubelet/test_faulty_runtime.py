@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.faulty_proxy import FaultyProxy
 from tests.integration.kubelet.conftest import Kubelet
+from tests.support.faulty_proxy import FaultyProxy
 
 pytestmark = pytest.mark.root
 PODS = 4

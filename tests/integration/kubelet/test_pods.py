@@ -13,9 +13,9 @@ from kubelet.pod import pod_from_dict
 from kubelet.volumes.projected_credentials import TRUST_BUNDLES_PATH
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
-from tests.device_plugin import DevicePlugin
 from tests.integration.kubelet.conftest import BUSYBOX, Kubelet
-from tests.pod_signer import NAME, Signer
+from tests.support.device_plugin import DevicePlugin
+from tests.support.pod_signer import NAME, Signer
 
 pytestmark = pytest.mark.root
 

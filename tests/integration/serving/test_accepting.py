@@ -14,7 +14,7 @@ import uvloop
 from component_base import tls_contexts
 from component_base.pki import CertificateAuthority, CertificateUsage
 from serving.http_server import HttpServer, HttpsServer, asgi_app_from_handler
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 APP = asgi_app_from_handler(lambda *_: (200, b"ok", "text/plain"))

@@ -17,7 +17,7 @@ from component_base.pki import CertificateAuthority, CertificateUsage
 from serving import component_flags
 from serving.http1_protocol import Http1Protocol
 from serving.http_server import HttpServer, HttpsServer
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 class App:

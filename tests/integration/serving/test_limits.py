@@ -21,7 +21,7 @@ from serving import http1_protocol
 from serving.http_server import HttpsServer
 from skiff_pb.etcd import rpc_pb2
 from tests.hostile.attacks import HTTP2_START, client_tls, http1_request, http2_request
-from tests.waiting import SECONDS, until
+from tests.support.waiting import SECONDS, until
 
 pytestmark = pytest.mark.timeout(SECONDS)
 TOKEN = b"Authorization: valid\r\n"

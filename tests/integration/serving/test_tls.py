@@ -20,7 +20,7 @@ import uvloop
 
 from component_base.pki import CertificateAuthority, CertificateUsage
 from serving.http_server import HttpsServer
-from tests.waiting import SECONDS, eventually
+from tests.support.waiting import SECONDS, eventually
 
 MEGABYTE = bytes(range(256)) * 4096
 UPGRADE = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: raw\r\n\r\n"

@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from apimachinery.errors import tolerate
-from kubeclient.contracts.ingress_settings import ACME_EMAIL_KEY, ACME_NAMESPACE, CONFIG_MAP, CONFIG_MAPS
+from contracts.ingress_settings import ACME_EMAIL_KEY, ACME_NAMESPACE, CONFIG_MAP, CONFIG_MAPS
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import bootstrap_manifests, ingress_settings
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.addons import bootstrap_manifests, ingress_settings
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.testing import Cluster
 
 

@@ -18,7 +18,7 @@ import pytest
 from kubernetes import client, config, stream
 
 from skiff.testing import Cluster, ClusterError
-from tests.pod_signer import NAME, stub
+from tests.support.pod_signer import NAME, stub
 
 Obj = dict[str, Any]
 WIDGETS = """

@@ -20,7 +20,7 @@ from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.integration.ports import free_port
 from tests.integration.simcluster.go_envtest import Environment, is_healthy
 from tests.integration.simcluster.test_service_accounts import RBAC
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/{}/configmaps"
 WAIT_SECONDS = 60.0

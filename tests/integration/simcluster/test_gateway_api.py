@@ -6,8 +6,7 @@ import asyncio
 
 import pytest
 
-from controller_manager.gateway.addresses import gateway_resource_name
-from kubeclient.contracts.routes import (
+from contracts.routes import (
     NAMESPACE,
     RouteBackend,
     RouteRule,
@@ -15,11 +14,12 @@ from kubeclient.contracts.routes import (
     WeightedBackend,
     decode_routes_secret,
 )
+from controller_manager.addons.gateway.addresses import gateway_resource_name
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import gateway_api
-from skiff.cluster.addons.class_addons import CLASS_ADDONS
 from skiff.ctl.__main__ import run
+from skiff.node.addons import gateway_api
+from skiff.node.addons.class_addons import CLASS_ADDONS
 from skiff.testing import Cluster, ClusterError
 
 ROUTE = {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "web"}}

@@ -20,9 +20,9 @@ from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE_PATCH, RestClient
-from skiff.cluster.manifests import sync
-from skiff.cluster.manifests.helm_release import Helm
-from skiff.cluster.manifests.report import Report
+from skiff.manifests import sync
+from skiff.manifests.helm_release import Helm
+from skiff.manifests.report import Report
 from skiff.testing import Cluster
 
 MAP = "/api/v1/namespaces/default/configmaps/app"

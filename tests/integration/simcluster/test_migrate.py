@@ -8,8 +8,8 @@ import pytest
 
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import gateway_api
 from skiff.ctl.__main__ import run
+from skiff.node.addons import gateway_api
 from skiff.testing import Cluster
 
 MANIFEST = """

@@ -12,11 +12,11 @@ from apimachinery import Obj
 from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.backup import namespace_restore, namespace_restore_plan
-from skiff.cluster.backup.namespace_restore_plan import SavedObject
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.backup import namespace_restore, namespace_restore_plan
+from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.commands import volumes
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.testing import Cluster
 
 ENFORCE = "pod-security.kubernetes.io/enforce"

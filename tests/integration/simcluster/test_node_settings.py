@@ -6,11 +6,11 @@ from msgspec.structs import replace
 
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.config.node_state import NodeState
-from skiff.cluster.config.settings import ClusterSettings, Layout, parse_taint
-from skiff.cluster.phases import node_metadata, preset_token
-from skiff.cluster.pki import bootstrap_tokens
-from skiff.cluster.pki.preset_tokens import ServerToken
+from skiff.node.config.node_state import NodeState
+from skiff.node.config.settings import ClusterSettings, Layout, parse_taint
+from skiff.node.phases import node_metadata, preset_token
+from skiff.pki import bootstrap_tokens
+from skiff.pki.preset_tokens import ServerToken
 from skiff.testing import Cluster
 
 NODE = ClusterSettings(node_name="one", node_labels={"new": "1"}, node_taints=("new=1:NoSchedule",))

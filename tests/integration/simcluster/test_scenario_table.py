@@ -16,7 +16,7 @@ import yaml
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.testing.cluster import Cluster
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 from tools.compare.scenarios import generate
 from tools.compare.scenarios.stage import ScenarioCluster, resource_of
 from tools.compare.scenarios.steps import StepExecutor

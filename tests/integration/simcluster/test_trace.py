@@ -9,8 +9,8 @@ from apimachinery import Obj
 from component_base.pki import CertificateAuthority
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import gateway_api
 from skiff.ctl.__main__ import run
+from skiff.node.addons import gateway_api
 from skiff.testing import Cluster, ClusterError
 
 VERSIONS = dict.fromkeys(("Ingress", "NetworkPolicy"), "networking.k8s.io/v1")

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kubeclient.diagnostics.client import Reader
+from diagnostics.client import Reader
 from skiff.ctl.__main__ import run
 from skiff.testing import Cluster
 from tests.integration.simcluster.test_pod_failures import pod

@@ -13,7 +13,7 @@ from apimachinery.resources import ResourceInfo
 from apiserver.interfaces import InternalObjectClient
 from component_base.clock import Clock
 from kinds.resources import find
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 Callback = Callable[[Obj | None, Obj | None], None]
 START = 1_700_000_000.0

@@ -26,7 +26,7 @@ from apiserver.webhooks.service_resolver import ServiceResolver
 from component_base.flags import FlagSet
 from component_base.rng import seeded
 from kinds.resources import RESOURCES
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
 JANE = User("jane", ("system:authenticated",))

@@ -12,7 +12,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.admission.chain import AdmissionChain
 from apiserver.interfaces import User
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_admission import admit, expect_rejection, pod, request
 from tests.unit.apiserver.test_admission_on_request import annotate, objects, only

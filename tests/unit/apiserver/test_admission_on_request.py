@@ -10,7 +10,7 @@ from apimachinery.errors import StatusError
 from apiserver.admission.chain import AdmissionChain
 from apiserver.admission.options import ALL_ORDERED_PLUGINS
 from apiserver.interfaces import Operation
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 from tests.unit.apiserver.test_admission import admit, build, expect_rejection, pod, request
 

@@ -27,7 +27,7 @@ from apiserver.admission.policies.validating import (
     validate,
 )
 from apiserver.interfaces import AdmissionRequest, Operation, User
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 from tests.unit.apiserver.test_admission import JANE, admit, build, expect_rejection, pod, request
 

@@ -33,7 +33,7 @@ from apiserver.request.exchange import HttpExchange
 from apiserver.webhooks.service_resolver import Address
 from kinds.apiregistration.api_service import LOCAL_AVAILABLE_CONDITION
 from serving.client_certificates import RequestHeaderConfig
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_crd_updates import turns
 

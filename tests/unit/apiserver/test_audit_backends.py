@@ -20,7 +20,7 @@ from apiserver.audit.flags import add_flags
 from apiserver.audit.log_file import MEGABYTE, RotatedFile, RotationPolicy, StdoutAuditLog
 from apiserver.audit.options import build
 from component_base.flags import FlagSet, FlagValues
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 NOW = 1_767_322_984.5  # 2026-01-02T03:03:04.5Z
 DAY = 86400.0

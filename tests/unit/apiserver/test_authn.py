@@ -48,7 +48,7 @@ from component_base.pki import (
 )
 from component_base.rng import system_rng
 from serving import client_certificates
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"

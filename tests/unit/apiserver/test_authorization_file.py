@@ -16,7 +16,7 @@ from apiserver.authz import configuration, modes
 from apiserver.interfaces import AccessDecision, AuthorizationAttributes, AuthorizerError, User, authorize_or_deny
 from component_base.flags import FlagValues
 from tests.integration.https_server import HttpsServer, Request, StubResponse
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
 NODE = {"type": "Node", "name": "node"}

@@ -22,7 +22,7 @@ from apiserver.storage.watch_cache import CacheEntry
 from apiserver.verbs.list import send_page
 from apiserver.verbs.protobuf_cache import ProtobufCache
 from apiserver.verbs.render import STORED_BATCH_BYTES, Renderer
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 MANY = 4 * STORED_BATCH_BYTES // 1000
 

@@ -9,8 +9,8 @@ import pytest
 from apimachinery import Obj, timestamps
 from apiserver.admission.chain import AdmissionChain
 from apiserver.interfaces import AdmissionRequest, Operation
-from tests.manual_clock import ManualClock
-from tests.pod_signer import NAME
+from tests.support.manual_clock import ManualClock
+from tests.support.pod_signer import NAME
 from tests.unit.apiserver.memory_objects import START, MemoryObjects
 from tests.unit.apiserver.test_admission import JANE, NODE, admit, build, expect_rejection, request
 from tests.unit.apiserver.test_authz import grant, rule, user

@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 from apiserver.config_reload import DEBOUNCE_SECONDS, ReloadableFile
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 async def test_a_manifest_that_is_removed_and_written_again_is_never_missed(tmp_path: Path) -> None:

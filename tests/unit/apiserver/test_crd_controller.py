@@ -5,7 +5,7 @@ from typing import Any
 
 from apiserver.extensions.crd_controller import CRDController
 from apiserver.storage.watch_cache import DELETED
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 NAME = "crontabs.example.com"
 OBJECT: dict[str, Any] = {

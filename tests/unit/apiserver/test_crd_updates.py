@@ -27,7 +27,7 @@ from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import KeyValue, RangeResult
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 NAME = "things.example.com"
 DEFINITION, THINGS = CRDS.key("", NAME), "/registry/example.com/things/"

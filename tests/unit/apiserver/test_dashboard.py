@@ -12,7 +12,7 @@ import pytest
 
 from apiserver.dashboard import app, sessions, static_files
 from apiserver.dashboard.middleware import DashboardMiddleware
-from tests.waiting import SECONDS
+from tests.support.waiting import SECONDS
 
 TOKEN = "eyJhbGciOi.eyJpc3MiOi.c2lnbmF0dXJl"
 

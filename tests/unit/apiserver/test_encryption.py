@@ -30,11 +30,11 @@ from component_base.rpc import RpcError
 from kinds.resources import RESOURCES
 from kinds.stored import codec
 from kubeclient.etcd3 import EtcdClient, KeyValue
-from tests import kms_plugin
-from tests.manual_clock import ManualClock
-from tests.quick_clock import QuickClock
+from tests.support import kms_plugin
+from tests.support.manual_clock import ManualClock
+from tests.support.quick_clock import QuickClock
 
-#: The values that kube-apiserver 1.36.2 stored, by key, with FILE and with `tests.kms_plugin`.
+#: The values that kube-apiserver 1.36.2 stored, by key, with FILE and with `tests.support.kms_plugin`.
 WRITTEN_BY_UPSTREAM = {
     "/registry/secrets/default/s": (
         "azhzOmVuYzphZXNnY206djE6ZzE6D9X+RxRDvgYrl8uziAGUAJctNq7XPOFX2OnR4o/jYT6AvN+ztsKi2NQgjkJrRj++qYS1wLV91HUgHk4b"

@@ -14,7 +14,7 @@ from apiserver.registry.writer import WriteContext
 from apiserver.verbs.eviction import decrement_budget, evict_pod
 from apiserver.verbs.handler_context import HandlerContext
 from kinds.resources import require
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 MARKED = 9
 

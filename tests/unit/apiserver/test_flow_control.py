@@ -29,8 +29,8 @@ from apiserver.interfaces import User
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import RequestInfo, parse
 from kinds.flowcontrol.priorities import built_in_flowcontrol_objects
-from skiff.cluster.addons import bootstrap_manifests
-from tests.manual_clock import ManualClock
+from skiff.node.addons import bootstrap_manifests
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
 SHAPE = QueuingConfig(queues=8, hand_size=2, length_limit=4)

@@ -20,7 +20,7 @@ from apiserver.flowcontrol.controller import (
     with_restored_spec,
 )
 from apiserver.flowcontrol.queues import DroppedRequestsTracker
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
 SCHEMAS = info("flowschemas", GROUP)

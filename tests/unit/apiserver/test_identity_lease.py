@@ -16,7 +16,7 @@ from apiserver.identity_lease import (
     IdentityLeaseController,
     lease_name,
 )
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
 LEASES = info("leases", "coordination.k8s.io")

@@ -14,8 +14,8 @@ from apiserver.storage.reflector import Reflector
 from apiserver.storage.watch_cache import ResourceCache
 from apiserver.verbs.handler_context import compile_selectors
 from kinds.resources import require
-from tests.manual_clock import ManualClock
-from tests.steps import lines_run
+from tests.support.manual_clock import ManualClock
+from tests.support.step_counter import lines_run
 from tests.unit.apiserver.test_flow_control import exchange_of
 from tests.unit.apiserver.test_storage import BusyStore, value
 

@@ -16,7 +16,7 @@ from apiserver.catalog import Catalog
 from apiserver.interfaces import Operation
 from apiserver.webhooks.matching import RuleAttributes, WebhookIndex
 from serving.config_file import GROUP as CONFIGURATION
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 from tests.unit.apiserver.test_admission import parts, request
 

@@ -15,7 +15,7 @@ from apiserver.storage import encoding
 from apiserver.storage.reflector import Reflector
 from apiserver.storage.watch_cache import MAX_INDEXES, CacheEntry
 from kinds.resources import require
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 PODS = require("v1", "pods")
 VOLUMES = [

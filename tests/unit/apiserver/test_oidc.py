@@ -18,8 +18,8 @@ from apiserver.authn.oidc.options import OidcAuthenticator
 from apiserver.authn.options import build, build_oidc
 from apiserver.interfaces import ANONYMOUS, Credentials, User
 from component_base.flags import FlagValues
-from tests.manual_clock import ManualClock
-from tests.token_issuer import Issuer
+from tests.support.manual_clock import ManualClock
+from tests.support.token_issuer import Issuer
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
 NOW = 1_800_000_000

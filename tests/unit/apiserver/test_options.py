@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from apiserver import options
-from skiff.cluster.config import component_processes
-from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.node.config import component_processes
+from skiff.node.config.settings import ClusterSettings, Layout
 
 #: Those of upstream's apiserver 1.36, as its --help lists them.
 UPSTREAMS = """

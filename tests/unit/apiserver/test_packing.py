@@ -13,10 +13,10 @@ from apiserver.storage.reflector import CLEANUP_SECONDS, Reflector
 from apiserver.storage.watch_cache import Item, ResourceCache, WatchCacheEvent
 from apiserver.verbs.render import Renderer
 from kinds.resources import require
-from tests.manual_clock import ManualClock
-from tests.steps import lines_run
+from tests.support.manual_clock import ManualClock
+from tests.support.step_counter import lines_run
+from tests.support.waiting import until
 from tests.unit.apiserver.test_storage import value
-from tests.waiting import until
 
 MAPS = require("v1", "configmaps")
 ITEMS: list[Item] = [(f"a/{n:03}", value(f"{n:03}", "a", app="web" * 20), n + 1, 0) for n in range(96)]

@@ -16,7 +16,7 @@ from apiserver import bootstrap
 from apiserver.health import OBJECTS, STEPS, ApiserverHealth, PostStartHooks, check_log, ping
 from component_base.flags import FlagValues
 from component_base.tasks import spawn
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
 ROLES = "poststarthook/rbac/bootstrap-roles"

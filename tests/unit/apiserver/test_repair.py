@@ -16,7 +16,7 @@ from apiserver.registry.cluster_ips import ip_address
 from apiserver.registry.services import ServiceAllocators
 from apiserver.repair import allocation_checks
 from apiserver.repair.controller import ServiceAllocationRepairer
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
 ADDRESSES, EVENTS = info("ipaddresses", "networking.k8s.io"), info("events")

@@ -21,7 +21,7 @@ from apiserver.request.request_info import RequestHead
 from apiserver.storage.store import EtcdMetrics
 from component_base.distribution import HistogramBuckets
 from component_base.metrics_text import MetricFamily
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 def scope_of(request: str, media_type: str = "") -> dict[str, Any]:

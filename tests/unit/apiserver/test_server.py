@@ -16,7 +16,7 @@ from apiserver.interfaces import AccessDecision, AuthorizationAttributes, Creden
 from apiserver.request.exchange import HttpExchange
 from apiserver.server import MASTERS, ApiServer, RequestLimits
 from component_base.clock import SystemClock
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 class Everybody:

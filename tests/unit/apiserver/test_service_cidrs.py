@@ -18,7 +18,7 @@ from apiserver.registry.services import ServiceAllocators
 from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
 NETWORKING = "networking.k8s.io"

@@ -28,7 +28,7 @@ from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
 from kinds.resources import require
 from kubeclient.etcd3 import KeyValue
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 def value(name: str, namespace: str = "a", **labels: str) -> bytes:

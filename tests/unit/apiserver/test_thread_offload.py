@@ -21,7 +21,7 @@ from component_base.rng import seeded
 from kinds import validation
 from kinds.custom.crd_version import CustomResourceVersion
 from kinds.resources import require
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 async def test_offload_does_not_block_event_loop() -> None:

@@ -12,7 +12,7 @@ from apiserver.request.exchange import HttpExchange
 from apiserver.request.traffic_recorder import MAXIMUM_CLIENTS, RECORDING_SECONDS, TrafficRecorder
 from apiserver.storage.store import EtcdMetrics
 from apiserver.storage.watchers import Watcher
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 async def _nothing(*_: Any) -> Any: ...

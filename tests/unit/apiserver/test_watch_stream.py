@@ -19,8 +19,8 @@ from apiserver.verbs.render import Renderer
 from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since, watch
 from kinds import table
 from kinds.resources import RESOURCES, require
-from tests.manual_clock import ManualClock
-from tests.waiting import until
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 
 
 class QuietWatcher:

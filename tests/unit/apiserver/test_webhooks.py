@@ -15,7 +15,7 @@ from apiserver.interfaces import AdmissionRequest, Operation, User
 from apiserver.webhooks import admission_review
 from apiserver.webhooks.credentials import WebhookCredentials
 from apiserver.webhooks.matching import RuleAttributes, Webhook, WebhookIndex, WebhookInvocation, admission_rule_matches
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
 GROUP = "admissionregistration.k8s.io"

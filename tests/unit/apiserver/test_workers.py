@@ -17,8 +17,8 @@ from component_base.listening.listener import listen
 from component_base.tasks import FIRST_DELAY, spawn
 from serving.http1_protocol import HttpServerState
 from serving.http_server import HttpServer, asgi_app_from_handler
-from tests.manual_clock import ManualClock
-from tests.waiting import until
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 
 OWN = os.getpid()
 

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from tests.support.waiting import SECONDS
 from tests.unit.cluster_dns.harness import Harness
-from tests.waiting import SECONDS
 
 
 @pytest.fixture

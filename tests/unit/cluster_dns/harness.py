@@ -17,10 +17,10 @@ from cluster_dns.upstream import Upstream
 from cluster_dns.zone import Zone
 from component_base.rng import system_rng
 from kubeclient.views import BriefMeta, ServicePort
-from tests.fake_resolver import FakeResolver
 from tests.integration.ports import free_port
-from tests.manual_clock import ManualClock
-from tests.waiting import SECONDS
+from tests.support.fake_resolver import FakeResolver
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import SECONDS
 
 WEB, WEB_IP = "web.x.svc.cluster.local", "10.96.0.5"
 #: What the two resolvers respond with by default.

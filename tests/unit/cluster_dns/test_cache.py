@@ -11,7 +11,7 @@ from cluster_dns import views
 from cluster_dns.cache import AnswerCache, PacketCache
 from cluster_dns.records import NOERROR, Answer, Record
 from kubeclient.views import BriefMeta, NodeAddress, NodeStatus
-from tests.fake_resolver import response_to
+from tests.support.fake_resolver import response_to
 from tests.unit.cluster_dns.harness import PRIMARY_IP, SECONDARY_IP, WEB, WEB_IP, Harness, rdata
 
 SOA = "org. 20 SOA ns.org. admin.org. 1 2 3 4 7"

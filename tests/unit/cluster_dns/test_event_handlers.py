@@ -12,8 +12,8 @@ from cluster_dns.zone import Zone, ZoneOutcome
 from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.views import BriefMeta, Namespace
-from tests.manual_clock import ManualClock
-from tests.steps import lines_run
+from tests.support.manual_clock import ManualClock
+from tests.support.step_counter import lines_run
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 NAMESPACES, SERVICES, NODES = "/api/v1/namespaces", "/api/v1/services", "/api/v1/nodes"

@@ -12,10 +12,10 @@ from dns.message import Message
 
 from cluster_dns.forward import PROBE_INTERVAL_SECONDS
 from cluster_dns.upstream import ResolvConf, Upstream
-from tests.fake_resolver import response_to
 from tests.integration.ports import free_port
+from tests.support.fake_resolver import response_to
+from tests.support.waiting import SECONDS, until
 from tests.unit.cluster_dns.harness import KUBE_DNS, PRIMARY_IP, SECONDARY_IP, Harness
-from tests.waiting import SECONDS, until
 
 
 async def test_a_lost_datagram_is_sent_again_to_the_same_resolver(

@@ -13,7 +13,7 @@ import yaml
 
 from cluster_dns import __main__ as main
 from tests.integration.ports import free_ports
-from tests.waiting import SECONDS
+from tests.support.waiting import SECONDS
 
 
 async def test_without_an_apiserver_service_names_get_servfail(tmp_path: Path) -> None:

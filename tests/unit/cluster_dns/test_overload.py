@@ -5,7 +5,7 @@ import time
 from collections import Counter
 
 from cluster_dns.overload import CHECK_INTERVAL_SECONDS, LoadShedder, QueueMonitor
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 def test_only_flooding_clients_lose_queries_and_only_during_overload() -> None:

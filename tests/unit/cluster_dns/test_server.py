@@ -14,8 +14,8 @@ import pytest
 from cluster_dns.server import metrics_app
 from cluster_dns.zone import TTL_SECONDS
 from tests.integration.ports import free_port
+from tests.support.waiting import SECONDS, until
 from tests.unit.cluster_dns.harness import WEB, WEB_IP, Harness, RecordingTransport, rdata
-from tests.waiting import SECONDS, until
 
 POD, UNTRUSTED = "10.244.0.9", "192.0.2.9"
 DB = "db.x.svc.cluster.local"

@@ -11,7 +11,7 @@ import pytest
 from cluster_dns import wire
 from cluster_dns.records import ANY, Answer, Question
 from component_base.rng import seeded
-from tests.fake_resolver import response_to
+from tests.support.fake_resolver import response_to
 
 RECORDS = (
     "@ 1 CNAME cdn.example.net.",

@@ -17,7 +17,7 @@ import pytest
 
 from kinds.resources import find_kind
 from kubeclient.rest import WatchEvent
-from tests.waiting import SECONDS
+from tests.support.waiting import SECONDS
 from tools.compare.scenarios import generate, run, scheduler
 from tools.compare.scenarios.run import Outcome, Scenario, remove_parts
 from tools.compare.scenarios.stage import WATCHED, ObjectTracker, ScenarioCluster

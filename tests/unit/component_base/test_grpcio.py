@@ -14,8 +14,8 @@ from component_base.grpcio.server import serve_unix
 from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from skiff_pb.etcd import rpc_pb2
+from tests.support.waiting import SECONDS
 from tests.unit.component_base.http2.grpc_host import GrpcHost
-from tests.waiting import SECONDS
 
 KV = rpc_pb2.DESCRIPTOR.services_by_name["KV"]
 MAINTENANCE = rpc_pb2.DESCRIPTOR.services_by_name["Maintenance"]

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
-from tests.waiting import SECONDS
+from tests.support.waiting import SECONDS
 
 
 async def test_stuck_calls_block_only_their_keys_and_retries_add_no_threads() -> None:

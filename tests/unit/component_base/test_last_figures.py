@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from component_base.measurement_cache import MeasurementCache
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 async def test_slow_measurement_returns_last_value_and_timestamp() -> None:

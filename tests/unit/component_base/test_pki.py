@@ -19,7 +19,7 @@ from component_base.pki import (
     spki_hash,
     subject_name,
 )
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
 

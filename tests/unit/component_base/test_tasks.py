@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from component_base.tasks import for_each_concurrently, restart_on_failure, to_thread_shielded, wait_for_clock_jump
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 async def test_cancellation_waits_for_thread() -> None:

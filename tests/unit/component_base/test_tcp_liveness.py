@@ -15,7 +15,7 @@ import uvloop
 
 from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.tcp_liveness import ACK_TIMEOUT_SECONDS, is_peer_unreachable
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy.network_namespaces import Place
 
 
 def connected() -> tuple[socket.socket, socket.socket]:

@@ -11,7 +11,7 @@ import pytest
 
 from component_base import event_loop_metrics, metrics
 from component_base.clock import SystemClock
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 def sample(name: str) -> float:

@@ -3,21 +3,8 @@
 import json
 from typing import Any
 
-from controller_manager import controller_revisions, views
-from controller_manager.certificates import root_ca, signing
-from controller_manager.cronjob.schedule import CronJob
-from controller_manager.daemonset.placement import DaemonSet
-from controller_manager.disruption.health import PodDisruptionBudget
-from controller_manager.gateway.controller import ALWAYS_WATCHED, WATCHED_ON_DEMAND
-from controller_manager.gateway.kinds import API_PATH
-from controller_manager.ingress.external_names import POLICIES, NetworkPolicy
-from controller_manager.ingress.views import CLASSES as INGRESS_CLASSES
-from controller_manager.ingress.views import INGRESSES, Ingress, IngressClass
-from controller_manager.job.views import Job
-from controller_manager.service_cidrs import SERVICE_CIDRS, ServiceCIDR
-from controller_manager.statefulset.identity import StatefulSet
-from kubeclient.contracts import devices, ingress_settings
-from kubeclient.contracts.volumes import (
+from contracts import devices, ingress_settings
+from contracts.volumes import (
     ATTACHMENTS,
     ATTRIBUTES_CLASSES,
     CLASSES,
@@ -29,11 +16,24 @@ from kubeclient.contracts.volumes import (
     StorageClass,
     VolumeAttachment,
 )
+from controller_manager import controller_revisions, views
+from controller_manager.addons.gateway.controller import ALWAYS_WATCHED, WATCHED_ON_DEMAND
+from controller_manager.addons.gateway.kinds import API_PATH
+from controller_manager.addons.ingress.external_names import POLICIES, NetworkPolicy
+from controller_manager.addons.ingress.views import CLASSES as INGRESS_CLASSES
+from controller_manager.addons.ingress.views import INGRESSES, Ingress, IngressClass
+from controller_manager.certificates import root_ca, signing
+from controller_manager.cronjob.schedule import CronJob
+from controller_manager.daemonset.placement import DaemonSet
+from controller_manager.disruption.health import PodDisruptionBudget
+from controller_manager.job.views import Job
+from controller_manager.service_cidrs import SERVICE_CIDRS, ServiceCIDR
+from controller_manager.statefulset.identity import StatefulSet
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import Action, Create, Delete, Event, Patch, Plan, Replace
 from kubeclient.rest import WatchEvent
 from kubeclient.views import TrustBundle
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 NOW = 1_800_000_000.0

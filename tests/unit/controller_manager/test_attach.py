@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from apimachinery import timestamps
+from contracts.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
 from controller_manager.volumes.attach_detach import (
     ATTACH_TIMEOUT_SECONDS,
     CONTROLLER_MANAGED_ANNOTATION,
@@ -15,7 +16,6 @@ from controller_manager.volumes.attach_detach import (
     OUT_OF_SERVICE_TAINT,
     AttachDetachController,
 )
-from kubeclient.contracts.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
 from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, creates, pod
 from tests.unit.controller_manager.harness import PODS, ControllerHarness, merge

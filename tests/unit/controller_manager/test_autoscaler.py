@@ -35,7 +35,7 @@ from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.plan_executor import PlanExecutor
 from kubeclient.rest import RestClient, WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager.autoscaler_cases import CASES, NAMESPACE, Case, Pod, cpu, named, objects, served
 
 NOW = 1_800_000_000.0

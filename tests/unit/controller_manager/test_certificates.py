@@ -27,7 +27,7 @@ from kubeclient.events import EventRecorder
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager.caches import Caches
 from tests.unit.kubeclient.memory_api import MemoryApi
 

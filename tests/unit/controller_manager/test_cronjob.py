@@ -9,7 +9,7 @@ import pytest
 from controller_manager import options
 from controller_manager.catalog import ControllerManager, run_controllers
 from controller_manager.cronjob.controller import SCHEDULED_TIMESTAMP_ANNOTATION, CronJobController
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager.caches import NOW, THEN, creates, deletes, events, owner
 from tests.unit.controller_manager.harness import ControllerHarness
 from tests.unit.kubeclient.memory_api import MemoryApi

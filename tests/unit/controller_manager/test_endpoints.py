@@ -13,7 +13,7 @@ from controller_manager.endpointslice.endpoints import EndpointsController
 from controller_manager.endpointslice.host_endpoints import HostEndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
 from controller_manager.views import Endpoint, EndpointSlice, ObjectReference
-from skiff.cluster.addons import bootstrap_manifests
+from skiff.node.addons import bootstrap_manifests
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes, events, pod, replaces
 from tests.unit.controller_manager.harness import ControllerHarness
 

@@ -6,8 +6,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from controller_manager.ingress import external_names
-from tests.waiting import until
+from controller_manager.addons.ingress import external_names
+from tests.support.waiting import until
 
 
 async def test_slow_names_delay_only_their_own_namespace(monkeypatch: pytest.MonkeyPatch) -> None:

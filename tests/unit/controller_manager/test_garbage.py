@@ -23,7 +23,7 @@ from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from kubeclient.views import Meta, OwnerReference
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 SETS, PODS, NAMESPACES = "/apis/apps/v1/replicasets", "/api/v1/pods", "/api/v1/namespaces"
 SERVED = {

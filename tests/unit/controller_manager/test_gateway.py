@@ -15,22 +15,7 @@ from component_base.durations import parse_duration
 from component_base.error_isolation import ErrorIsolator
 from component_base.pki import CertificateAuthority
 from component_base.tasks import spawn
-from controller_manager.gateway import addresses, statuses
-from controller_manager.gateway.controller import APPLIED_ANNOTATION, DISCOVERY_SECONDS, GatewayController
-from controller_manager.gateway.kinds import API_PATH, Gateway, Route, UntypedResource
-from controller_manager.gateway.listeners import intersect_hostnames
-from controller_manager.gateway.references import BackendTlsPolicyState, ReferenceResolver
-from controller_manager.gateway.route_attachment import (
-    ResolvedGateways,
-    RouteParentState,
-    build_routes_document,
-    resolve_gateways,
-)
-from controller_manager.ingress.certificates import KeyPairCache
-from controller_manager.ingress.controller import SERVICES
-from controller_manager.views import CRDS, ConfigMap, EndpointSlice, MetadataOnlyObject, Secret, Service
-from kube_proxy.http.routing_tables import merge_listeners
-from kubeclient.contracts.routes import (
+from contracts.routes import (
     HTTP_PORT,
     INVALID_BACKEND,
     NAMESPACE,
@@ -44,10 +29,25 @@ from kubeclient.contracts.routes import (
     ValueMatch,
     WeightedBackend,
 )
+from controller_manager.addons.gateway import addresses, statuses
+from controller_manager.addons.gateway.controller import APPLIED_ANNOTATION, DISCOVERY_SECONDS, GatewayController
+from controller_manager.addons.gateway.kinds import API_PATH, Gateway, Route, UntypedResource
+from controller_manager.addons.gateway.listeners import intersect_hostnames
+from controller_manager.addons.gateway.references import BackendTlsPolicyState, ReferenceResolver
+from controller_manager.addons.gateway.route_attachment import (
+    ResolvedGateways,
+    RouteParentState,
+    build_routes_document,
+    resolve_gateways,
+)
+from controller_manager.addons.ingress.certificates import KeyPairCache
+from controller_manager.addons.ingress.controller import SERVICES
+from controller_manager.views import CRDS, ConfigMap, EndpointSlice, MetadataOnlyObject, Secret, Service
+from kube_proxy.ingress.routing_tables import merge_listeners
 from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import Plan
 from kubeclient.rest import WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager.harness import ControllerHarness, merge
 from tests.unit.kubeclient.memory_api import MemoryApi
 

@@ -14,14 +14,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from component_base.pki import CertificateAuthority
-from controller_manager.ingress import certificates, routing
-from controller_manager.ingress.certificates import dns_names
-from controller_manager.ingress.controller import SECRETS, SYNC_KEY, IngressController, routes_secret_name
-from controller_manager.ingress.published_route_cache import SHARES_PORTS_ANNOTATION
-from controller_manager.ingress.views import CLASSES, INGRESSES
-from kinds.core.secret import validate_secret
-from kubeclient.contracts.nginx import INVALID, PREFIX
-from kubeclient.contracts.routes import (
+from contracts.nginx import INVALID, PREFIX
+from contracts.routes import (
     INGRESS_CONTROLLER,
     MISSING_BACKEND,
     NAMESPACE,
@@ -31,6 +25,12 @@ from kubeclient.contracts.routes import (
     RouteBackend,
     decode_routes_secret,
 )
+from controller_manager.addons.ingress import certificates, routing
+from controller_manager.addons.ingress.certificates import dns_names
+from controller_manager.addons.ingress.controller import SECRETS, SYNC_KEY, IngressController, routes_secret_name
+from controller_manager.addons.ingress.published_route_cache import SHARES_PORTS_ANNOTATION
+from controller_manager.addons.ingress.views import CLASSES, INGRESSES
+from kinds.core.secret import validate_secret
 from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.harness import ControllerHarness
 

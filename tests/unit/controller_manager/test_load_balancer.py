@@ -7,13 +7,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from controller_manager.load_balancer.assignment import MAX_PORTS
-from controller_manager.load_balancer.controller import EXCLUDE_NODE_LABEL, SYNC_KEY, LoadBalancerController
+from contracts.host_ports import CHECK_REQUEST, PREFIX, annotation_key, format_response
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, LoadBalancerIPPool
+from controller_manager.addons.load_balancer.assignment import MAX_PORTS
+from controller_manager.addons.load_balancer.controller import EXCLUDE_NODE_LABEL, SYNC_KEY, LoadBalancerController
 from kinds.parts.metadata import ANNOTATIONS_LIMIT
 from kube_proxy import views
 from kube_proxy.rules.service_map import build_service_port
-from kubeclient.contracts.host_ports import CHECK_REQUEST, PREFIX, annotation_key, format_response
-from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, LoadBalancerIPPool
 from tests.unit.controller_manager.caches import condition
 from tests.unit.controller_manager.harness import ControllerHarness, merge
 
@@ -508,7 +508,7 @@ def test_a_restored_copy_announces_no_pool_address_until_it_is_resumed() -> None
 
 
 def test_the_port_limit_does_not_take_its_ports_from_ingress(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("controller_manager.load_balancer.assignment.MAX_PORTS", 3)
+    monkeypatch.setattr("controller_manager.addons.load_balancer.assignment.MAX_PORTS", 3)
     world = LoadBalancerHarness(nodes="a")
 
     world.service("older", 8000, namespace="a")
@@ -535,7 +535,7 @@ def test_a_terminating_service_never_has_the_address_of_another(pool: tuple[str,
 
 
 def test_the_port_limit_does_not_hand_a_port_to_an_older_service(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("controller_manager.load_balancer.assignment.MAX_PORTS", 2)
+    monkeypatch.setattr("controller_manager.addons.load_balancer.assignment.MAX_PORTS", 2)
     world = LoadBalancerHarness(nodes="a")
     world.service("older", 1000, namespace="a")
     world.service("database", 5432, namespace="b")

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from controller_manager.volumes.local_path_provisioner import FINALIZER, HOSTNAME_LABEL, NODES, LocalPathProvisioner
-from kubeclient.contracts import local_path_volumes
-from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
-from kubeclient.contracts.volumes import CLAIMS, CLASSES, SELECTED_NODE, VOLUMES
+from contracts import local_path_volumes
+from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
+from contracts.volumes import CLAIMS, CLASSES, SELECTED_NODE, VOLUMES
+from controller_manager.addons.local_path.provisioner import FINALIZER, HOSTNAME_LABEL, NODES, LocalPathProvisioner
 from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.harness import merge
 from tests.unit.controller_manager.test_volumes import Storage

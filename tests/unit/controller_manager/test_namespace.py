@@ -11,7 +11,7 @@ from controller_manager.views import Namespace
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
 

@@ -2,12 +2,12 @@
 
 from typing import Any
 
+from contracts.volumes import ATTRIBUTES_CLASSES
 from controller_manager.storage_protection import (
     AttributesClassProtectionController,
     PvcProtectionController,
     PvProtectionController,
 )
-from kubeclient.contracts.volumes import ATTRIBUTES_CLASSES
 from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, owner, patches, pod
 

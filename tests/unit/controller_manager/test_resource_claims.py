@@ -2,8 +2,8 @@
 
 from typing import Any
 
+from contracts.devices import CLAIMS, FINALIZER, TEMPLATES
 from controller_manager.resourceclaim.controller import MISSING_POD_GRACE_SECONDS, ResourceClaimController
-from kubeclient.contracts.devices import CLAIMS, FINALIZER, TEMPLATES
 from tests.unit.controller_manager.caches import NOW, THEN, pod
 from tests.unit.controller_manager.harness import PODS, ControllerHarness
 

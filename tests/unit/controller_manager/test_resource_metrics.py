@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from apimachinery.errors import StatusError
-from controller_manager.resource_metrics import responses
-from controller_manager.resource_metrics.api import ResourceMetricsApi
-from controller_manager.resource_metrics.scraper import (
+from controller_manager.addons.resource_metrics import responses
+from controller_manager.addons.resource_metrics.api import ResourceMetricsApi
+from controller_manager.addons.resource_metrics.scraper import (
     INITIAL_SCRAPE_INTERVAL,
     KubeletScraper,
     MetricsPoint,
@@ -25,9 +25,9 @@ from controller_manager.resource_metrics.scraper import (
 )
 from kubelet.server.stats import ResourceUsageStats, StatsSample, resource_metrics
 from serving.delegated_auth import NonResourceAttributes, ResourceAttributes
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.kubelet.turns import settled
+from tests.unit.kubelet.event_loop import settled
 
 START = 1_800_000_000.0
 

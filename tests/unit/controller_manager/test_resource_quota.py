@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery.errors import StatusError
+from contracts.volumes import CLAIMS
 from controller_manager.resource_quota import (
     THROTTLE_THRESHOLD,
     ResourceQuotaController,
@@ -21,10 +22,9 @@ from controller_manager.views import MetadataOnlyObject
 from kinds.core import quota
 from kinds.podspec.resources import ResourceList, add_resources
 from kinds.resources import find
-from kubeclient.contracts.volumes import CLAIMS
 from kubeclient.informer import Informer
 from kubeclient.rest import WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager.caches import Caches
 from tests.unit.kubeclient.memory_api import MemoryApi
 

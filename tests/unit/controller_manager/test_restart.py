@@ -7,11 +7,11 @@ from functools import partial
 import pytest
 
 from controller_manager import options
+from controller_manager.addons.gateway.kinds import API_PATH
 from controller_manager.catalog import ControllerManager, run_controllers
-from controller_manager.gateway.kinds import API_PATH
 from controller_manager.service_cidrs import IP_ADDRESSES, SERVICE_CIDRS
 from kubeclient.informer import Informer
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager.caches import NOW, THEN
 from tests.unit.kubeclient.memory_api import MemoryApi
 

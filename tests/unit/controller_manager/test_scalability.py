@@ -5,6 +5,8 @@ from functools import partial
 import pytest
 
 from apimachinery.selectors import parse_labels
+from contracts.volumes import CLAIMS, VOLUMES
+from controller_manager.addons.load_balancer.controller import SYNC_KEY
 from controller_manager.deployment.controller import DeploymentController
 from controller_manager.disruption.controller import DisruptionController
 from controller_manager.endpointslice.controller import COLLECTION, EndpointSliceController
@@ -12,14 +14,12 @@ from controller_manager.endpointslice.endpoints import EndpointsController
 from controller_manager.endpointslice.host_endpoints import HostEndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
 from controller_manager.endpointslice.slices import MANAGED_BY, MANAGER, SERVICE_NAME
-from controller_manager.load_balancer.controller import SYNC_KEY
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.replicaset.controller import ReplicaSetController
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.volumes.pvc_controllers import PersistentVolumeBinder
-from kubeclient.contracts.volumes import CLAIMS, VOLUMES
 from kubeclient.selector_index import SelectorIndex
-from tests.steps import lines_run
+from tests.support.step_counter import lines_run
 from tests.unit.controller_manager.caches import NOW, Caches, owner, patches, pod
 from tests.unit.controller_manager.test_load_balancer import SERVICES, LoadBalancerHarness
 

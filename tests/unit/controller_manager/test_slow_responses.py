@@ -14,7 +14,7 @@ from kubeclient.events import EventRecorder
 from kubeclient.informer import InformerFactory
 from kubeclient.plan_executor import MAX_ACTIONS, MAX_BATCH_CONCURRENCY, PlanExecutor
 from kubeclient.reconcile_plan import Action, Create, Delete, Plan
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager import test_garbage as garbage
 from tests.unit.controller_manager.caches import NOW, pod
 from tests.unit.controller_manager.test_nodes import NODES, PODS, node

@@ -12,7 +12,7 @@ from kubeclient.discovery import Resource
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 def test_own_writes_do_not_reset_backoff() -> None:

@@ -4,15 +4,15 @@ from collections.abc import Callable
 
 import pytest
 
-from controller_manager.gateway import addresses
-from controller_manager.gateway.kinds import GROUP
-from controller_manager.ingress.views import INGRESSES
-from controller_manager.load_balancer.assignment import CandidateNode, PortOwners, assign_node_ips
+from contracts.nginx import PREFIX
+from contracts.routes import SERVICE
+from controller_manager.addons.gateway import addresses
+from controller_manager.addons.gateway.kinds import GROUP
+from controller_manager.addons.ingress.views import INGRESSES
+from controller_manager.addons.load_balancer.assignment import CandidateNode, PortOwners, assign_node_ips
 from controller_manager.views import Service, ServicePort, ServiceSpec, ServiceStatus
-from kubeclient.contracts.nginx import PREFIX
-from kubeclient.contracts.routes import SERVICE
 from kubeclient.views import LoadBalancerIngress, LoadBalancerStatus, Meta
-from tests.steps import Counted, lines_run
+from tests.support.step_counter import Counted, lines_run
 from tests.unit.controller_manager import test_gateway as gateway
 from tests.unit.controller_manager import test_ingress as ingress
 from tests.unit.controller_manager.caches import NOW

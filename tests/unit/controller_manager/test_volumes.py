@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
+from contracts.volumes import CLAIMS, CLASSES, VOLUMES
 from controller_manager.volumes.pvc_controllers import (
     EphemeralVolumeController,
     ExpandController,
     PersistentVolumeBinder,
 )
-from kubeclient.contracts.volumes import CLAIMS, CLASSES, VOLUMES
 from kubeclient.reconcile_plan import Create
 from tests.unit.controller_manager.caches import THEN, Caches, actions, events, pod
 from tests.unit.controller_manager.harness import PODS, ControllerHarness

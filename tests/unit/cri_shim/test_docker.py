@@ -36,8 +36,8 @@ from cri_shim.records import ContainerRecord, SandboxRecord
 from cri_shim.shim_context import ShimContext
 from cri_shim.streaming.channels import CommandChannels
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
-from tests.unit.kubelet.turns import settled
+from tests.support.manual_clock import ManualClock
+from tests.unit.kubelet.event_loop import settled
 
 STAMP = b"2026-01-02T03:04:05.000000007Z "
 

@@ -19,7 +19,7 @@ from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.records import ContainerRecord
 from cri_shim.settings import ShimSettings
 from cri_shim.shim_context import SandboxContainerStore, ShimContext
-from tests.waiting import until
+from tests.support.waiting import until
 
 TIME, NEVER = "2026-01-02T03:04:05Z", "0001-01-01T00:00:00Z"
 

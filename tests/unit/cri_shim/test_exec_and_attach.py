@@ -27,8 +27,8 @@ from cri_shim.streaming.channels import (
 )
 from cri_shim.streaming.server import StreamRequest
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
-from tests.waiting import until
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 
 
 async def test_early_output_waits_until_the_client_listens(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,7 @@ from serving.streaming.pipes import ConnectionPipe
 from serving.streaming.port_forward import Connect, serve_spdy
 from serving.streaming.spdy_client import SpdyClientSession
 from serving.streaming.spdy_session import SpdySession, SpdyStream
-from tests.waiting import SECONDS
+from tests.support.waiting import SECONDS
 
 
 @asynccontextmanager

@@ -15,8 +15,8 @@ import pytest
 from cri_shim.stdio.container_io import BACKLOG, MAX_REPLAY_CHUNKS, AttachedClientQueue, ContainerIO
 from cri_shim.stdio.fifos import FifoReader, FifoWriter, make_fifo
 from cri_shim.stdio.log_file import LogFile, log_line
-from tests.manual_clock import ManualClock
-from tests.waiting import until
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -34,7 +34,7 @@ from cri_shim.stats import CriStatsCollector
 from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 class Forgetful:

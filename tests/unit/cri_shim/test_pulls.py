@@ -16,7 +16,7 @@ from cri_shim.images.image_refs import ImageReference
 from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.registry_types import Manifest
 from skiff_pb.containerd import containerd_pb2 as pb
-from tests.unit.kubelet.turns import settled
+from tests.unit.kubelet.event_loop import settled
 
 LAYER = {"digest": "sha256:shared", "size": 1}
 

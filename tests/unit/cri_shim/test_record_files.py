@@ -6,7 +6,7 @@ import pytest
 
 from component_base.rpc import RpcError
 from cri_shim.records import ContainerRecord, ContainerRecordFiles, SandboxRecord
-from tests.full_disk import no_space_for
+from tests.support.full_disk import no_space_for
 
 
 async def test_a_full_disk_leaves_no_half_file(tmp_path: Path) -> None:

@@ -41,8 +41,8 @@ from serving.streaming.spdy import (
 from serving.streaming.spdy_client import SpdyClientConnection, SpdyClientSession
 from serving.streaming.spdy_session import SpdySession
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
-from tests.waiting import until
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 
 
 def test_spdy_dictionary_matches_standard() -> None:

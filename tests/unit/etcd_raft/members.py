@@ -15,8 +15,8 @@ from etcd_raft.member.storage import RaftStorage
 from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, Ready
 from etcd_raft.wal.records import MemberIdentity
-from tests.manual_clock import ManualClock
 from tests.sim.disk import SimulatedDisk
+from tests.support.manual_clock import ManualClock
 
 CLUSTER = 0xC
 

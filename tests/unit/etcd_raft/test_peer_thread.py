@@ -18,8 +18,8 @@ from etcd_raft.transport.mailbox import CrossThreadMailbox
 from etcd_raft.transport.outgoing import OUTBOX_BYTES
 from etcd_raft.transport.thread import INBOX_BYTES
 from tests.integration.etcd_raft.processes import MemberProcess
+from tests.support.waiting import SECONDS, eventually, until
 from tests.unit.etcd_raft.test_transport import Pair, heartbeat
-from tests.waiting import SECONDS, eventually, until
 
 MEGABYTE = Message(MessageType.APPEND, 2, 1, 3, entries=(LogEntry(1, 3, bytes(1 << 20)),))
 

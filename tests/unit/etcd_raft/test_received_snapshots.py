@@ -16,9 +16,9 @@ from etcd_raft.store.mvcc.record import KeyRecord
 from etcd_raft.store.mvcc.sorting import sorted_in_steps
 from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
+from tests.support.waiting import until
 from tests.unit.etcd_raft.members import MemberGroup
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
-from tests.waiting import until
 
 
 @pytest.mark.parametrize("count", [0, 1, 63, 128, 129, 5000])

@@ -12,12 +12,12 @@ from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.wal.records import MemberIdentity
 from etcd_raft.wal.snapshots import SnapshotHeader
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 from tests.unit.etcd_raft.members import MemberGroup
 from tests.unit.etcd_raft.network import Network, founded
 from tests.unit.etcd_raft.test_full_disk import no_room
 from tests.unit.etcd_raft.test_transport import CLUSTER, Pair
-from tests.waiting import until
 
 
 async def test_snapshots_to_full_follower_back_off(

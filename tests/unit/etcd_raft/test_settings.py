@@ -16,7 +16,7 @@ from etcd_raft.front import settings
 from etcd_raft.front.certificates import CertificatePolicy
 from etcd_raft.store.compaction import CompactionSchedule, HistoryRetention
 from etcd_raft.transport.addresses import parse_url
-from tests.revocations import revocation_list
+from tests.support.revocations import revocation_list
 
 
 @pytest.mark.parametrize("cores", [1, 2, 3, 4])

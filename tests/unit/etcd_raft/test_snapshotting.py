@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from etcd_raft.member.snapshotting import MIN_SPEED_FACTOR, SnapshotPolicy, Snapshotter
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.etcd_raft.members import MemberGroup
 
 SLICES, SLICE_BYTES, BURST = 20, 1000, 5

@@ -24,7 +24,7 @@ from etcd_raft.wal.records import MemberIdentity
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotHeader, SnapshotStore, SnapshotWriter
 from skiff_pb.raft import peer_pb2
 from tests.sim.disk import SimulatedDisk
-from tests.waiting import until
+from tests.support.waiting import until
 
 CLUSTER = 7
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kinds.resources import require
-from tests.unit.kinds.written import new
+from tests.unit.kinds.prepared_objects import new
 
 CONTAINERS = {"containers": [{"name": "c", "image": "i"}]}
 TOKEN = {"serviceAccountToken": {"path": "x", "user": 1}}

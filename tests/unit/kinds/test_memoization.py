@@ -16,7 +16,7 @@ from kinds.parts.metadata import validate_object_meta
 from kinds.podspec import validation
 from kinds.podspec.validation import validate_pod_spec, validation_options
 from kinds.write_strategy import api_warnings
-from tests.steps import lines_run
+from tests.support.step_counter import lines_run
 
 PODS = resources.require("v1", "pods")
 MAPS = resources.require("v1", "configmaps")

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from apimachinery import Obj
 from kinds import table, validation, write_strategy
 from kinds.resources import require
-from tests.pod_signer import NAME, Signer, stub
-from tests.unit.kinds.written import created, merged, new, updated
+from tests.support.pod_signer import NAME, Signer, stub
+from tests.unit.kinds.prepared_objects import created, merged, new, updated
 
 BUNDLES = require("certificates.k8s.io/v1", "clustertrustbundles")
 REQUESTS = require("certificates.k8s.io/v1", "podcertificaterequests")

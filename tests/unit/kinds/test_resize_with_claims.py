@@ -4,13 +4,13 @@ import copy
 
 from kinds.core.pod.validation import validate_resize
 from kinds.resources import require
-from tests.unit.kinds import written
+from tests.unit.kinds import prepared_objects
 
 
 def test_resize_keeps_claims() -> None:
     container = {"name": "c", "image": "i", "resources": {"requests": {"cpu": "1"}, "claims": [{"name": "gpu"}]}}
     spec = {"containers": [container], "resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}
-    old = written.new(require("v1", "pods"), {"spec": spec})
+    old = prepared_objects.new(require("v1", "pods"), {"spec": spec})
     pod = copy.deepcopy(old)
     resources = pod["spec"]["containers"][0]["resources"]
     resources["requests"]["cpu"] = "2"

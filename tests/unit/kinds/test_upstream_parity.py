@@ -20,7 +20,7 @@ from kinds.custom.schema import PRESERVE, Schema
 from kinds.parts.metadata import validate_template_meta
 from kinds.parts.webhook_validation import validate_webhook_service
 from kinds.resources import require
-from tests.unit.kinds import written
+from tests.unit.kinds import prepared_objects
 
 TOLERATION: Obj = {"scheduling": {"tolerations": [{"effect": "NoExecute"}]}}
 EXISTS = 'operator must be Exists when `key` is empty, which means "match all values and all keys"'
@@ -284,12 +284,14 @@ JOB: Obj = {"template": {"spec": {"containers": [{"name": "c", "image": "i"}], "
     ],
 )  # fmt: skip
 def test_create_validation_errors(api_version: str, plural: str, obj: Obj, fields: set[str]) -> None:
-    errors = written.created(require(api_version, plural), obj)
+    errors = prepared_objects.created(require(api_version, plural), obj)
     assert {error.partition(": ")[0] for error in errors} == fields
 
 
 def test_a_changed_job_still_needs_its_own_labels() -> None:
-    errors = written.updated(require("batch/v1", "jobs"), {"spec": JOB}, {"spec": {"template": {"metadata": None}}})
+    errors = prepared_objects.updated(
+        require("batch/v1", "jobs"), {"spec": JOB}, {"spec": {"template": {"metadata": None}}}
+    )
     expected = {f"spec.template.metadata.labels[{name}]: Required value: must be '{value}'" for name, value in (
         ("controller-uid", "u-1"), ("batch.kubernetes.io/controller-uid", "u-1"),
         ("job-name", "x"), ("batch.kubernetes.io/job-name", "x"),
@@ -299,7 +301,7 @@ def test_a_changed_job_still_needs_its_own_labels() -> None:
 
 def test_an_attached_volume_without_a_name_is_missing_and_invalid() -> None:
     spec = {"attacher": "a", "nodeName": "n", "source": {"persistentVolumeName": ""}}
-    errors = written.created(require("storage.k8s.io/v1", "volumeattachments"), {"spec": spec})
+    errors = prepared_objects.created(require("storage.k8s.io/v1", "volumeattachments"), {"spec": spec})
     assert [error.split(": ")[1] for error in errors] == ["Invalid value", "Required value"]
 
 
@@ -313,14 +315,14 @@ def test_a_status_is_written_without_the_link_of_its_object() -> None:
 
 def test_claim_template_kind_is_always_pvc() -> None:
     output: Obj = {"spec": {"volumeClaimTemplates": [{"kind": "Pod", "apiVersion": "v2"}]}}
-    (claim,) = written.new(require("apps/v1", "statefulsets"), output)["spec"]["volumeClaimTemplates"]
+    (claim,) = prepared_objects.new(require("apps/v1", "statefulsets"), output)["spec"]["volumeClaimTemplates"]
     assert (claim["apiVersion"], claim["kind"]) == ("v1", "PersistentVolumeClaim")
 
 
 @pytest.mark.parametrize("given", [{}, {"maxUnavailable": "10%"}, {"maxSurge": 1}])
 def test_a_roll_out_that_a_daemon_set_does_not_use_is_written_whole(given: Obj) -> None:
     spec = {"updateStrategy": {"type": "OnDelete", "rollingUpdate": given}}
-    created = written.new(require("apps/v1", "daemonsets"), {"spec": spec})
+    created = prepared_objects.new(require("apps/v1", "daemonsets"), {"spec": spec})
     rolling = {"maxUnavailable": 0, "maxSurge": 0, **given}
     assert created["spec"]["updateStrategy"] == {"type": "OnDelete", "rollingUpdate": rolling}
 
@@ -340,7 +342,7 @@ def test_selectable_fields_need_a_schema_that_can_be_read(schema: Obj, wrong: st
         "versions": [{"name": "v1", "served": True, "storage": True, "selectableFields": [{"jsonPath": ".a"}]}]
     }
     spec["versions"][0]["schema"] = {"openAPIV3Schema": {"type": "object", **schema}}
-    errors = written.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), {"spec": spec})
+    errors = prepared_objects.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), {"spec": spec})
     assert f'spec.schema.openAPIV3Schema: Invalid value: "": {wrong}' in errors
 
 
@@ -366,7 +368,7 @@ def test_selectable_fields_need_a_schema_that_can_be_read(schema: Obj, wrong: st
 def test_a_volume_that_an_attachment_describes_itself(inline: Obj, fields: list[str]) -> None:
     info, place = require("storage.k8s.io/v1", "volumeattachments"), "spec.source.inlineVolumeSpec"
     spec = {"attacher": "a", "nodeName": "n", "source": {"inlineVolumeSpec": inline}}
-    error_paths = [error.path for error in validation.validate_create(info, written.new(info, {"spec": spec}))]
+    error_paths = [error.path for error in validation.validate_create(info, prepared_objects.new(info, {"spec": spec}))]
     assert error_paths == [f"{place}.{field}" if field else place for field in fields]
 
 
@@ -379,7 +381,7 @@ def test_a_volume_that_an_attachment_describes_itself(inline: Obj, fields: list[
     ],
 )
 def test_generate_name_is_validated_for_most_kinds(api_version: str, plural: str, is_judged: bool) -> None:
-    errors = written.created(require(api_version, plural), {"metadata": {"generateName": "TCP"}})
+    errors = prepared_objects.created(require(api_version, plural), {"metadata": {"generateName": "TCP"}})
     assert any(error.startswith("metadata.generateName") for error in errors) is is_judged
 
 
@@ -394,15 +396,15 @@ def test_the_fixed_affinity_of_a_volume_may_name_the_new_label(key: str, is_refu
 
     spec = {"capacity": {"storage": "1"}, "accessModes": ["ReadWriteOnce"], "local": {"path": "/a"}}
     body = {"spec": spec | affinity("failure-domain.beta.kubernetes.io/zone")}
-    errors = written.updated(require("v1", "persistentvolumes"), body, {"spec": affinity(key)})
+    errors = prepared_objects.updated(require("v1", "persistentvolumes"), body, {"spec": affinity(key)})
     assert [error.partition(":")[0] for error in errors] == ["nodeAffinity"] * is_refused
 
 
 def test_changed_pvc_data_source_is_validated() -> None:
     info, bucket = require("v1", "persistentvolumeclaims"), {"kind": "Bucket", "name": "old"}
     spec: Obj = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    assert "dataSource" not in written.new(info, {"spec": {**spec, "dataSource": bucket}})["spec"]
-    old = written.new(info, {"spec": {**spec, "dataSource": {"kind": "PersistentVolumeClaim", "name": "old"}}})
+    assert "dataSource" not in prepared_objects.new(info, {"spec": {**spec, "dataSource": bucket}})["spec"]
+    old = prepared_objects.new(info, {"spec": {**spec, "dataSource": {"kind": "PersistentVolumeClaim", "name": "old"}}})
     new = {**copy.deepcopy(old), "spec": {**spec, "dataSource": bucket}}
     write_strategy.prepare_update(info, new, old)
     error_paths = {error.path for error in validation.validate_update(info, new, old)}
@@ -417,14 +419,14 @@ def test_changed_pvc_data_source_is_validated() -> None:
 def test_no_policies_for_scaling_are_a_mistake_and_absent_ones_are_not(policies: Any, complaints: int) -> None:
     info = require("autoscaling/v2", "horizontalpodautoscalers")
     spec = {"maxReplicas": 2, "scaleTargetRef": SCALED, "behavior": {"scaleUp": {"policies": policies}}}
-    errors = written.created(info, decode_value(info, {"spec": spec}).obj)
+    errors = prepared_objects.created(info, decode_value(info, {"spec": spec}).obj)
     assert errors == ["spec.behavior.scaleUp.policies: Required value: must specify at least one Policy"] * complaints
 
 
 def test_an_ephemeral_container_has_no_lifecycle_not_even_an_empty_one() -> None:
     listed = [{"name": "a", "image": "i", "lifecycle": {}, "resources": {}}]
     spec = {"containers": [{"name": "c", "image": "i"}], "ephemeralContainers": listed}
-    errors = written.created(require("v1", "podtemplates"), {"template": {"spec": spec}})
+    errors = prepared_objects.created(require("v1", "podtemplates"), {"template": {"spec": spec}})
     place = "template.spec.ephemeralContainers[0].lifecycle"
     assert f"{place}: Forbidden: cannot be set for an Ephemeral Container" in errors
 
@@ -440,7 +442,9 @@ def test_a_daemon_sets_status_is_written_without_its_templates_generation() -> N
 def test_bindings_of_mutating_policies_name_operations_with_objects() -> None:
     rule = {"apiGroups": ["a"], "apiVersions": ["v1"], "resources": ["a"], "operations": ["DELETE"]}
     body = {"spec": {"policyName": "p", "matchResources": {"resourceRules": [rule]}}}
-    assert written.created(require("admissionregistration.k8s.io/v1", "mutatingadmissionpolicybindings"), body) == [
+    assert prepared_objects.created(
+        require("admissionregistration.k8s.io/v1", "mutatingadmissionpolicybindings"), body
+    ) == [
         'spec.matchResources.resourceRules.operations: Unsupported value: "DELETE": supported values: "*", "CONNECT", '
         '"CREATE", "UPDATE"'
     ]
@@ -449,8 +453,8 @@ def test_bindings_of_mutating_policies_name_operations_with_objects() -> None:
 def test_the_topology_of_endpoints_can_only_be_read() -> None:
     info, name = require("discovery.k8s.io/v1", "endpointslices"), {"kubernetes.io/hostname": "a"}
     endpoint = {"addresses": ["192.0.2.1"], "deprecatedTopology": name}
-    assert "deprecatedTopology" not in written.new(info, {"endpoints": [endpoint]})["endpoints"][0]
-    old = written.new(info, {"addressType": "IPv4"}) | {"endpoints": [endpoint]}
+    assert "deprecatedTopology" not in prepared_objects.new(info, {"endpoints": [endpoint]})["endpoints"][0]
+    old = prepared_objects.new(info, {"addressType": "IPv4"}) | {"endpoints": [endpoint]}
     same, other = copy.deepcopy(old), copy.deepcopy(old)
     other["endpoints"][0]["zone"] = "z"
     for new in (same, other):
@@ -470,7 +474,7 @@ def test_empty_forbidden_ephemeral_container_fields_are_rejected(field: str) -> 
     spec = {"containers": [container], "ephemeralContainers": [{**container, "name": "e", field: []}]}
     body = decode_value(info, {"template": {"metadata": {}, "spec": spec}}).obj
     place = f"template.spec.ephemeralContainers[0].{field}"
-    assert f"{place}: Forbidden: cannot be set for an Ephemeral Container" in written.created(info, body)
+    assert f"{place}: Forbidden: cannot be set for an Ephemeral Container" in prepared_objects.created(info, body)
 
 
 @pytest.mark.parametrize(
@@ -485,14 +489,14 @@ def test_empty_forbidden_ephemeral_container_fields_are_rejected(field: str) -> 
 def test_the_prefix_of_a_name_can_stand_in_a_path(api_version: str, plural: str, prefix: str, complaint: str) -> None:
     pod = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
     spec = {"spec": {"selector": {"a": "b"}, "template": pod}} if plural == "replicationcontrollers" else {}
-    errors = written.created(require(api_version, plural), {"metadata": {"generateName": prefix}, **spec})
+    errors = prepared_objects.created(require(api_version, plural), {"metadata": {"generateName": prefix}, **spec})
     assert errors == [f'metadata.generateName: Invalid value: "{prefix}": {complaint}'] * bool(complaint)
 
 
 def test_invalid_role_selector_is_reported_twice() -> None:
     selector = {"matchExpressions": [{"key": "a", "operator": "x"}]}
     body = {"aggregationRule": {"clusterRoleSelectors": [selector]}}
-    assert written.created(require("rbac.authorization.k8s.io/v1", "clusterroles"), body) == [
+    assert prepared_objects.created(require("rbac.authorization.k8s.io/v1", "clusterroles"), body) == [
         "aggregationRule.clusterRoleSelectors[0].matchExpressions[0].operator: "
         'Invalid value: "x": not a valid selector operator',
         "aggregationRule.clusterRoleSelectors[0]: Invalid value: null: invalid label selector.",
@@ -514,14 +518,14 @@ def test_crd_cannot_preserve_unknown_fields_with_defaults(schema: Obj) -> None:
     names = {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "ThingList"}
     spec = {"group": "a.example", "scope": "Namespaced", "names": names, "versions": [version]}
     body = {"metadata": {"name": "things.a.example"}, "spec": {**spec, "preserveUnknownFields": True}}
-    errors = written.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), body)
+    errors = prepared_objects.created(require("apiextensions.k8s.io/v1", "customresourcedefinitions"), body)
     wrong = "spec.preserveUnknownFields: Invalid value: true: must be false in order to use defaults in the schema"
     assert errors.count(wrong) == int("default" in schema)
 
 
 def test_a_null_in_the_parameters_of_a_driver_is_a_change() -> None:
     info, opaque = require("resource.k8s.io/v1", "deviceclasses"), {"driver": "d", "parameters": {"a": 1}}
-    old = written.new(info, {"spec": {"config": [{"opaque": opaque}]}})
+    old = prepared_objects.new(info, {"spec": {"config": [{"opaque": opaque}]}})
     new = copy.deepcopy(old)
     new["spec"]["config"][0]["opaque"]["parameters"]["b"] = None
     write_strategy.prepare_update(info, new, old)
@@ -535,7 +539,7 @@ def test_init_container_restart_rules_are_validated_with_policy() -> None:
     for policy in ({}, {"restartPolicy": "Never"}):
         first = {**container, "name": "i", "restartPolicyRules": [{"action": "x"}], **policy}
         spec = {"containers": [container], "initContainers": [first]}
-        errors = written.created(info, decode_value(info, {"template": {"metadata": {}, "spec": spec}}).obj)
+        errors = prepared_objects.created(info, decode_value(info, {"template": {"metadata": {}, "spec": spec}}).obj)
         complaints.append([error.removeprefix(place).partition(": ")[0] for error in errors])
     assert complaints == [[".restartPolicy"], [".restartPolicyRules[0].action", ".restartPolicyRules[0].exitCodes"]]
 
@@ -551,12 +555,12 @@ def test_init_container_restart_rules_are_validated_with_policy() -> None:
     ],
 )  # fmt: skip
 def test_follow_on_errors_are_suppressed(api_version: str, plural: str, spec: Obj, fields: list[str]) -> None:
-    errors = written.created(require(api_version, plural), {"spec": spec})
+    errors = prepared_objects.created(require(api_version, plural), {"spec": spec})
     assert [error.partition(": ")[0] for error in errors] == [f"spec.{field}" for field in fields]
 
 
 def test_taint_error_is_reported_once_under_metadata() -> None:
-    errors = written.created(require("v1", "nodes"), {"spec": {"taints": [{"key": "a", "effect": "x"}]}})
+    errors = prepared_objects.created(require("v1", "nodes"), {"spec": {"taints": [{"key": "a", "effect": "x"}]}})
     assert [error.partition(": ")[0] for error in errors] == ["metadata.taints[0].effect"]
 
 
@@ -567,14 +571,14 @@ def test_claim_templates_are_validated_only_when_new() -> None:
     info = require("apps/v1", "statefulsets")
     assert (
         "spec.volumeClaimTemplates[0].spec.accessModes"
-        in written.created(info, {"spec": {**spec, "volumeClaimTemplates": claims}})[0]
+        in prepared_objects.created(info, {"spec": {**spec, "volumeClaimTemplates": claims}})[0]
     )
-    (forbidden,) = written.updated(info, {"spec": spec}, {"spec": {"volumeClaimTemplates": claims}})
+    (forbidden,) = prepared_objects.updated(info, {"spec": spec}, {"spec": {"volumeClaimTemplates": claims}})
     assert forbidden.startswith("spec: Forbidden: updates to statefulset spec")
 
 
 def test_rejected_pvc_update_shows_diff() -> None:
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     larger = {"spec": {"resources": {"requests": {"storage": "3Gi"}}}}
-    (output,) = written.updated(require("v1", "persistentvolumeclaims"), {"spec": spec}, larger)
+    (output,) = prepared_objects.updated(require("v1", "persistentvolumeclaims"), {"spec": spec}, larger)
     assert [line[0] + line.rpartition(" ")[2] for line in output.splitlines()[1:]] == ['-"1Gi"', '+"3Gi"']

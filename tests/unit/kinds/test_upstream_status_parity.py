@@ -11,7 +11,7 @@ from apimachinery import Obj
 from apimachinery.decode import decode_value
 from kinds import validation, write_strategy
 from kinds.resources import require
-from tests.unit.kinds import written
+from tests.unit.kinds import prepared_objects
 
 POD: Obj = {"spec": {"containers": [{"name": "c", "image": "i", "resources": {"requests": {"example.org/gpu": "1"}}}]}}
 WINDOWS: Obj = {"spec": {**POD["spec"], "os": {"name": "windows"}}}
@@ -24,7 +24,7 @@ HEALTH = "status.containerStatuses[0].allocatedResourcesStatus[0]"
 
 def _with_status(api_version: str, plural: str, body: Obj, status: Obj) -> tuple[Obj, list[str]]:
     info = require(api_version, plural)
-    old = written.new(info, body)
+    old = prepared_objects.new(info, body)
     old["metadata"]["resourceVersion"] = "1"
     new = copy.deepcopy(old) | {"status": {**old["status"], **copy.deepcopy(status)}}
     write_strategy.prepare_subresource_update(info, "status", new, old)
@@ -98,7 +98,7 @@ def test_fields_of_features_that_are_off_are_dropped_from_a_pods_status() -> Non
 
 def test_clients_that_do_not_know_of_claims_keep_their_names() -> None:
     info = require("v1", "pods")
-    old = written.new(info, POD)
+    old = prepared_objects.new(info, POD)
     claims = {"resourceClaimStatuses": [{"name": "a", "resourceClaimName": "x"}], "extendedResourceClaimStatus": {}}
     old["status"] |= claims
     new = copy.deepcopy(old) | {"status": {"phase": "Running"}}
@@ -125,7 +125,9 @@ def test_non_load_balancer_service_skips_ingress_status_checks() -> None:
 
 @pytest.mark.parametrize(("capacity", "is_refused"), [(-1, True), (0, True), (1, False)])
 def test_swap_of_a_new_node(capacity: int, is_refused: bool) -> None:
-    errors = written.created(require("v1", "nodes"), {"status": {"nodeInfo": {"swap": {"capacity": capacity}}}})
+    errors = prepared_objects.created(
+        require("v1", "nodes"), {"status": {"nodeInfo": {"swap": {"capacity": capacity}}}}
+    )
     wrong = f"metadata.nodeSwapStatus.capacity: Invalid value: {capacity}: must be greater than zero"
     assert errors == [wrong] * is_refused
 
@@ -159,7 +161,7 @@ DONE = {"conditions": [{"type": kind, "status": "True"} for kind in ("SuccessCri
 
 def test_priorities_of_requests_keep_their_metadata_when_their_status_is_written() -> None:
     info = require("flowcontrol.apiserver.k8s.io/v1", "flowschemas")
-    old = written.new(info, {"spec": {"priorityLevelConfiguration": {"name": "a"}}})
+    old = prepared_objects.new(info, {"spec": {"priorityLevelConfiguration": {"name": "a"}}})
     new = copy.deepcopy(old)
     new["metadata"] |= {"uid": "other", "generateName": "A_b/", "managedFields": []}
     write_strategy.prepare_subresource_update(info, "status", new, old)
@@ -168,7 +170,9 @@ def test_priorities_of_requests_keep_their_metadata_when_their_status_is_written
 
 def test_allocatable_defaults_to_capacity_after_validation() -> None:
     info = require("v1", "nodes")
-    node = written.new(info, decode_value(info, {"status": {"allocatable": {}, "capacity": {"cpu": "-1"}}}).obj)
+    node = prepared_objects.new(
+        info, decode_value(info, {"status": {"allocatable": {}, "capacity": {"cpu": "-1"}}}).obj
+    )
     assert len(validation.validate_create(info, node)) == 1
     write_strategy.finalize_for_storage(info, node, is_new=True)
     assert node["status"]["allocatable"] == {"cpu": "-1"}

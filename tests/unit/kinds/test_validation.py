@@ -10,7 +10,7 @@ import pytest
 from apimachinery import Obj
 from kinds import validation, write_strategy
 from kinds.resources import RESOURCES, require
-from tests.unit.kinds.written import created, merged, new, updated
+from tests.unit.kinds.prepared_objects import created, merged, new, updated
 
 POD = require("v1", "pods")
 SERVICE = require("v1", "services")

@@ -13,7 +13,7 @@ from apimachinery.cel.errors import OutOfBudgetError
 from kinds import validation
 from kinds.resource import selectors
 from kinds.resources import require
-from tests.unit.kinds.written import created, merged, new, updated
+from tests.unit.kinds.prepared_objects import created, merged, new, updated
 
 VERSION = "resource.k8s.io/v1"
 CLAIMS, SLICES = require(VERSION, "resourceclaims"), require(VERSION, "resourceslices")

@@ -15,7 +15,7 @@ from apimachinery import Obj
 from apimachinery.decode import decode_value
 from kinds import validation, write_strategy
 from kinds.resources import require
-from tests.unit.kinds.written import created, merged, new, updated
+from tests.unit.kinds.prepared_objects import created, merged, new, updated
 
 CRD = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
 CSR = require("certificates.k8s.io/v1", "certificatesigningrequests")

@@ -9,7 +9,7 @@ import pytest
 from apimachinery import Obj
 from kinds.flowcontrol.priorities import built_in_flowcontrol_objects
 from kinds.resources import require
-from tests.unit.kinds.written import created, updated
+from tests.unit.kinds.prepared_objects import created, updated
 
 LABEL = (
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with "

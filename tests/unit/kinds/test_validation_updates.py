@@ -6,7 +6,7 @@ import pytest
 
 from apimachinery import Obj
 from kinds.resources import require
-from tests.unit.kinds.written import created, updated
+from tests.unit.kinds.prepared_objects import created, updated
 
 DAEMON_SET = require("apps/v1", "daemonsets")
 

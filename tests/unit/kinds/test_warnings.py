@@ -13,7 +13,7 @@ from component_base.private_keys import load_key
 from kinds.resources import require
 from kinds.write_strategy import api_warnings
 from tests.unit.component_base.rsa_keys import A, B, C, pem
-from tests.unit.kinds.written import new
+from tests.unit.kinds.prepared_objects import new
 
 DEFINITIONS = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
 

@@ -3,8 +3,8 @@
 from typing import Any
 
 from apimachinery import Obj
-from controller_manager.automatic_https import controller
-from kubeclient.contracts.ingress_settings import ACME_NAMESPACE
+from contracts.ingress_settings import ACME_NAMESPACE
+from controller_manager.addons.automatic_https import controller
 from tests.unit.controller_manager.harness import merge
 from tests.unit.kube_proxy.tenants import SECRETS, SERVICES, Tenants
 

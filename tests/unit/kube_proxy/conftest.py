@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.kube_proxy.outside import Outside
+from tests.unit.kube_proxy.ingress_harness import Outside
 from tests.unit.kube_proxy.tenants import Tenants
 
 

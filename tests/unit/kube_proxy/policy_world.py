@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kube_proxy.policies import table
-from kube_proxy.policies.pods import PodIPTracker
-from kube_proxy.policies.views import NetworkPolicy, PodAddress
+from kube_proxy.network_policy import table
+from kube_proxy.network_policy.pods import PodIPTracker
+from kube_proxy.network_policy.views import NetworkPolicy, PodAddress
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.ruleset import Ruleset
 from tests.unit.kube_proxy.reachability import NAMESPACE, Step, address

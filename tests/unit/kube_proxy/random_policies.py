@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 
 from apimachinery import Obj
-from kube_proxy.policies.views import NetworkPolicy, PodAddress
-from kubeclient.diagnostics.trace.network import policy_hop
-from kubeclient.diagnostics.trace.policies import Peer
+from diagnostics.trace.network import policy_hop
+from diagnostics.trace.policies import Peer
+from kube_proxy.network_policy.views import NetworkPolicy, PodAddress
 from tests.unit.kube_proxy.policy_world import Node
 from tests.unit.kube_proxy.reachability import NAMESPACE, address
 

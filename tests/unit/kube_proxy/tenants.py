@@ -12,16 +12,16 @@ import httpx
 from msgspec.structs import replace
 
 from component_base.pki import CertificateAuthority, CertificateUsage
-from controller_manager.gateway import controller as gateways
-from controller_manager.gateway.kinds import API_PATH
-from controller_manager.ingress.controller import IngressController
-from controller_manager.ingress.views import CLASSES, INGRESSES
+from contracts import ingress_settings, routes
+from controller_manager.addons.gateway import controller as gateways
+from controller_manager.addons.gateway.kinds import API_PATH
+from controller_manager.addons.ingress.controller import IngressController
+from controller_manager.addons.ingress.views import CLASSES, INGRESSES
 from kube_proxy.views import EndpointSlice
-from kubeclient.contracts import ingress_settings, routes
+from tests.support.waiting import SECONDS
 from tests.unit.controller_manager.caches import VIEWS
 from tests.unit.controller_manager.harness import ControllerHarness, merge
-from tests.unit.kube_proxy.outside import SLICES, Outside, Server
-from tests.waiting import SECONDS
+from tests.unit.kube_proxy.ingress_harness import SLICES, Outside, Server
 
 SECRETS, SERVICES, NAMESPACES = "/api/v1/secrets", "/api/v1/services", "/api/v1/namespaces"
 GATEWAYS, SETS, ROUTES = f"{API_PATH}/gateways", f"{API_PATH}/listenersets", f"{API_PATH}/httproutes"

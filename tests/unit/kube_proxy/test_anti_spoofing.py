@@ -16,8 +16,8 @@ from kube_proxy import anti_spoofing as senders
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
 from kube_proxy.netlink_messages import Attributes
 from kube_proxy.nft import NftablesClient
-from tests.unit.kube_proxy.places import Place
-from tests.waiting import eventually
+from tests.support.waiting import eventually
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 

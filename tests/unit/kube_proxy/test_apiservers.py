@@ -7,14 +7,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kube_proxy.apiserver_endpoints import ApiServersFile
+from kube_proxy.services.apiserver_endpoints import ApiServersFile
 from kube_proxy.views import EndpointSlice, SliceEndpoint, SliceMeta
 from kubeclient.informer import FIRST_DELAY, Informer
 from kubeclient.rest import WatchEvent
 from kubeclient.views import SlicePort
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.kubelet.turns import settled
+from tests.unit.kubelet.event_loop import settled
 
 
 def listing(*addresses: str, name: str = "kubernetes", namespace: str = "default") -> EndpointSlice:

@@ -6,12 +6,12 @@ import time
 import pytest
 
 from component_base.pki import CertificateUsage
-from controller_manager.automatic_https import controller, schedule
-from controller_manager.automatic_https.order import Failed, Issued, OrderRequest
-from controller_manager.ingress.automatic_certificates import CHALLENGE_ANNOTATION, secret_name
-from controller_manager.ingress.views import INGRESSES
+from controller_manager.addons.automatic_https import controller, schedule
+from controller_manager.addons.automatic_https.order import Failed, Issued, OrderRequest
+from controller_manager.addons.ingress.automatic_certificates import CHALLENGE_ANNOTATION, secret_name
+from controller_manager.addons.ingress.views import INGRESSES
 from tests.unit.kube_proxy.automatic_https import AcmeHarness
-from tests.unit.kube_proxy.outside import Outside
+from tests.unit.kube_proxy.ingress_harness import Outside
 from tests.unit.kube_proxy.tenants import CA, SECRETS, Tenants, listener, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")

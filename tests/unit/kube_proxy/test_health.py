@@ -6,10 +6,10 @@ import socket
 import httpx
 import pytest
 
-from kube_proxy.health import ServiceHealthServer, create_healthz_app
 from kube_proxy.rules.service_map import Endpoint, ServicePort
+from kube_proxy.services.health import ServiceHealthServer, create_healthz_app
 from tests.integration.ports import free_ports
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 async def test_a_node_that_leaves_gets_no_new_traffic_but_its_proxy_lives() -> None:

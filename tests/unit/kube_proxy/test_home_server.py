@@ -9,14 +9,14 @@ import pytest
 
 from component_base.pki import CertificateUsage
 from component_base.tls_contexts import load_key_pair
-from controller_manager.ingress import external_names
+from contracts import routes
+from controller_manager.addons.ingress import external_names
 from controller_manager.service_cidrs import SERVICE_CIDRS
-from kube_proxy.http import haproxy, service
-from kubeclient.contracts import routes
+from kube_proxy.ingress import haproxy, service
+from tests.support.waiting import SECONDS, until
 from tests.unit.kube_proxy import tenants as tenants_module
-from tests.unit.kube_proxy.outside import WEB, Outside, Server
+from tests.unit.kube_proxy.ingress_harness import WEB, Outside, Server
 from tests.unit.kube_proxy.tenants import CA, SERVICES, Tenants, nginx
-from tests.waiting import SECONDS, until
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 

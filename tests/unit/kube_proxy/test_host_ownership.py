@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from controller_manager.ingress.views import INGRESSES
-from tests.unit.kube_proxy.outside import Outside
+from controller_manager.addons.ingress.views import INGRESSES
+from tests.unit.kube_proxy.ingress_harness import Outside
 from tests.unit.kube_proxy.tenants import GATEWAYS, NAMESPACES, ROUTES, SECRETS, SETS, Tenants, listener, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")

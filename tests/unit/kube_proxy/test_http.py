@@ -18,11 +18,7 @@ import httpx
 import pytest
 
 from component_base.pki import CertificateAuthority, CertificateUsage
-from kube_proxy.http import haproxy
-from kube_proxy.http.process import HaproxyError, HaproxyProcess, InvalidConfigError, worker_identity
-from kube_proxy.http.routing_tables import safe_token
-from kube_proxy.views import EndpointSlice
-from kubeclient.contracts.routes import (
+from contracts.routes import (
     MISSING_BACKEND,
     ProxyListener,
     RouteBackend,
@@ -30,8 +26,12 @@ from kubeclient.contracts.routes import (
     SiteCertificate,
     VirtualHost,
 )
-from tests.unit.kube_proxy.outside import SLICES, WEB, Outside, Server, to
-from tests.waiting import SECONDS, until
+from kube_proxy.ingress import haproxy
+from kube_proxy.ingress.process import HaproxyError, HaproxyProcess, InvalidConfigError, worker_identity
+from kube_proxy.ingress.routing_tables import safe_token
+from kube_proxy.views import EndpointSlice
+from tests.support.waiting import SECONDS, until
+from tests.unit.kube_proxy.ingress_harness import SLICES, WEB, Outside, Server, to
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
@@ -413,7 +413,7 @@ async def test_port_conflict_reverts_runtime_updates(outside: Outside, monkeypat
 
 
 async def test_unexpected_error_is_retried(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kube_proxy.http.service.RETRY_SECONDS", 0.01)
+    monkeypatch.setattr("kube_proxy.ingress.service.RETRY_SECONDS", 0.01)
     responses = iter([KeyError("odd")])
 
     def check(document: RoutesDocument) -> None:

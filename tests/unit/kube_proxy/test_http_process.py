@@ -15,12 +15,12 @@ import pytest
 from component_base.clock import SystemClock
 from component_base.processes import start_ticks
 from kube_proxy.entry import HTTP_PROXY_PID
-from kube_proxy.http.process import HaproxyProcess
-from skiff.cluster.health.components import check_haproxy
-from skiff.cluster.host.preflight import Finding
-from skiff.cluster.phases import teardown
-from tests.unit.kube_proxy.outside import WEB, Outside
-from tests.waiting import until
+from kube_proxy.ingress.process import HaproxyProcess
+from skiff.node.health.components import check_haproxy
+from skiff.node.host.preflight import Finding
+from skiff.node.phases import teardown
+from tests.support.waiting import until
+from tests.unit.kube_proxy.ingress_harness import WEB, Outside
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
@@ -35,7 +35,7 @@ async def test_worker_exits_when_haproxy_master_is_killed(outside: Outside) -> N
 
 
 async def test_process_is_killed_if_pid_cannot_be_saved(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kube_proxy.http.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    monkeypatch.setattr("kube_proxy.ingress.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
     outside.publish(WEB)
     with pytest.raises(OSError, match="full"):
         await outside.proxy.sync()
@@ -73,7 +73,7 @@ async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_i
 async def test_an_occupied_port_is_reported_and_bound_once_it_is_free(
     outside: Outside, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.cluster.health.components.settle", lambda attempt, clock: attempt())
+    monkeypatch.setattr("skiff.node.health.components.settle", lambda attempt, clock: attempt())
 
     async def problems() -> str:
         results = check_haproxy(Mock(), Mock(http_proxy=outside.directory), SystemClock())

@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from kubeclient.contracts.routes import (
+from contracts.routes import (
     INVALID_BACKEND,
     Cors,
     ErrorPages,
@@ -28,8 +28,8 @@ from kubeclient.contracts.routes import (
     WeightedBackend,
     encode_routes_secret,
 )
-from tests.unit.kube_proxy.outside import Outside, to
-from tests.waiting import SECONDS
+from tests.support.waiting import SECONDS
+from tests.unit.kube_proxy.ingress_harness import Outside, to
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 

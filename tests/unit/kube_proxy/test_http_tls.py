@@ -16,9 +16,7 @@ from h2.events import RequestReceived
 
 from component_base.hosts import is_local_ip
 from component_base.pki import CertificateAuthority, CertificateUsage
-from kube_proxy.http.routing_tables import PATH_MAP_FILE, build_routing_tables
-from kube_proxy.http.tls import matches_san
-from kubeclient.contracts.routes import (
+from contracts.routes import (
     INVALID_BACKEND,
     BackendTls,
     ClientCertValidation,
@@ -32,7 +30,9 @@ from kubeclient.contracts.routes import (
     VirtualHost,
     WeightedBackend,
 )
-from tests.unit.kube_proxy.outside import WEB, Outside, Server, to
+from kube_proxy.ingress.routing_tables import PATH_MAP_FILE, build_routing_tables
+from kube_proxy.ingress.tls import matches_san
+from tests.unit.kube_proxy.ingress_harness import WEB, Outside, Server, to
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 AUTHORITY = CertificateAuthority.create("test")

@@ -18,8 +18,8 @@ from kube_proxy.rules.desired_table import TableChange, diff_rulesets
 from kube_proxy.rules.ruleset import Ruleset
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
-from tests.unit.kube_proxy import written
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy import full_rulesets
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
@@ -74,7 +74,7 @@ def test_services_that_come_change_and_go_leave_what_nft_would_have_written(plac
             endpoints=tuple(ends[: rng.randrange(5)]),
         )
 
-    place.run("nft", "-f", "-", text=written.whole(rules.desired.rules, network))
+    place.run("nft", "-f", "-", text=full_rulesets.whole(rules.desired.rules, network))
     rules.desired.mark_synced()
     for _ in range(40):
         number = rng.randrange(2, 9)
@@ -83,13 +83,13 @@ def test_services_that_come_change_and_go_leave_what_nft_would_have_written(plac
         apply(place, change, network)
         rules.desired.mark_synced()
     ruleset = listed(place, network.family)
-    place.run("nft", "-f", "-", text=written.whole(rules.desired.rules, network))
+    place.run("nft", "-f", "-", text=full_rulesets.whole(rules.desired.rules, network))
     assert ruleset == listed(place, network.family)
 
 
 def test_update_rejected_by_kernel_changes_nothing(place: Place) -> None:
     old = Ruleset({"a": ("{ type filter hook input priority 0 ; }", "jump b"), "b": ("accept",), "c": ()})
-    place.run("nft", "-f", "-", text=written.whole(old, NetworkConfig("n1")))
+    place.run("nft", "-f", "-", text=full_rulesets.whole(old, NetworkConfig("n1")))
     before = listed(place, "ip")
     for rule in ("jump nowhere", "ip saddr @unknown accept", "jump b"):  # it finds the endless loop last of all
         change = diff_rulesets(old, Ruleset({**old.chains, "b": (rule,), "c": ("drop",)}))
@@ -102,6 +102,6 @@ def test_a_change_may_be_larger_than_the_systems_buffers(place: Place) -> None:
     network = NetworkConfig("n1")
     many = {f"10.{index >> 8}.{index & 255}.1": "" for index in range(20_000)}
     expected = Ruleset({}, {"some": "set some { type ipv4_addr ; }"}, {"some": many})
-    place.run("nft", "-f", "-", text=written.whole(Ruleset(), network))
+    place.run("nft", "-f", "-", text=full_rulesets.whole(Ruleset(), network))
     apply(place, diff_rulesets(Ruleset(), expected), network)
     assert len(listed(place, "ip")) > len(many)

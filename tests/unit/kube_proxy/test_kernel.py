@@ -18,16 +18,16 @@ from pyroute2 import IPRoute
 
 from component_base.clock import SystemClock
 from component_base.tasks import wait_at_most, wait_for_first
-from kube_proxy import conntrack
-from kube_proxy.external_addresses import ReservedAddresses
-from kube_proxy.load_balancer_ips import ADDRESS_LABEL, LoadBalancerIPs
 from kube_proxy.nft import NftablesClient, NftablesTableWriter
 from kube_proxy.pod_network.routes import Route, reconcile_routes
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
-from tests.unit.kube_proxy import written
-from tests.unit.kube_proxy.places import Place
+from kube_proxy.services import conntrack
+from kube_proxy.services.external_addresses import ReservedAddresses
+from kube_proxy.services.load_balancer_ips import ADDRESS_LABEL, LoadBalancerIPs
+from tests.unit.kube_proxy import full_rulesets
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
@@ -69,7 +69,7 @@ def test_node_loopback_is_unreachable_from_pods(places: tuple[Place, Place]) -> 
     pod.run("ip", "route", "add", "127.0.0.1", "via", NODE)
     with node.open() as on_node, pod.open() as on_pod:
         assert arrives(on_pod, "127.0.0.1", on_node, NODE)
-        node.run("nft", "-f", "-", text=written.whole(written.build([], NETWORK), NETWORK))
+        node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([], NETWORK), NETWORK))
         assert not arrives(on_pod, "127.0.0.1", on_node, NODE)
         on_node.sendto(b"own", ("127.0.0.1", 7000))
         assert on_node.recv(100) == b"own"
@@ -95,7 +95,7 @@ def test_a_service_leads_to_its_pod_even_from_the_pod_itself(places: tuple[Place
         endpoints=(endpoint,),
     )
     addresses = (("10.96.0.5", 53), ("192.0.2.9", 53), (NODE, 30053))
-    node.run("nft", "-f", "-", text=written.whole(written.build([web], NETWORK), NETWORK))
+    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
     with pod.open() as on_pod:
         for place, address in itertools.product((node, pod), addresses):
             client = place.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
@@ -142,7 +142,7 @@ def test_a_host_port_is_not_taken_by_an_external_address(places: tuple[Place, Pl
     node.run("nft", f"add rule ip cni host-ports fib daddr type local udp dport 80 dnat to {POD}:7000")
     elsewhere = (Endpoint(POD, 7001),)
     web = ServicePort("x", "web", "", "udp", 80, "10.96.0.5", external_ips=(NODE,), endpoints=elsewhere)
-    node.run("nft", "-f", "-", text=written.whole(written.build([web], NETWORK), NETWORK))
+    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
     with pod.open() as on_pod, node.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as client:
         on_pod.settimeout(5)
         client.sendto(b"question", (NODE, 80))
@@ -177,7 +177,7 @@ def test_source_ranges_and_the_clients_address_hold_for_a_load_balancer(
             external_local=local,
             endpoints=(Endpoint(POD, 7000, is_local=True, may_be_local=True),),
         )
-        node.run("nft", "-f", "-", text=written.whole(written.build([web], NETWORK), NETWORK))
+        node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
         with pod.open() as on_pod:
             for source in (may_not, may):
                 with client.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as asking:
@@ -199,7 +199,7 @@ def test_open_node_local_connections_survive(places: tuple[Place, Place]) -> Non
     api = ServicePort(
         "x", "kubernetes", "", "tcp", 443, "10.96.0.1", endpoints=(Endpoint(NODE, 6443, may_be_local=True),)
     )
-    node.run("nft", "-f", "-", text=written.whole(written.build([api], NETWORK), NETWORK))
+    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([api], NETWORK), NETWORK))
     with server, client, accepted:
         client.sendall(b"question")
         assert accepted.recv(100) == b"question"
@@ -210,10 +210,10 @@ def test_addresses_that_no_service_has_do_not_leave_by_the_default_route(places:
     node.run("ip", "route", "add", "default", "via", POD)
     pod.run("ip", "address", "add", f"{FREE_SERVICE_ADDRESS}/32", "dev", "eth0")
     with node.open() as on_node, pod.open() as on_pod:
-        rules = written.whole(written.build([], replace(NETWORK, service_cidrs=())), NETWORK)
+        rules = full_rulesets.whole(full_rulesets.build([], replace(NETWORK, service_cidrs=())), NETWORK)
         node.run("nft", "-f", "-", text=rules)
         assert arrives(on_node, FREE_SERVICE_ADDRESS, on_pod, POD)
-        node.run("nft", "-f", "-", text=written.whole(written.build([], NETWORK), NETWORK))
+        node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([], NETWORK), NETWORK))
         with pytest.raises(PermissionError):  # the error of sendto if an output rule drops the packet
             arrives(on_node, FREE_SERVICE_ADDRESS, on_pod, POD)
 
@@ -297,7 +297,7 @@ def test_node_ports_are_only_those_of_the_nodes_own_addresses(places: tuple[Plac
     node, pod = places
     web = ServicePort("x", "web", "", "udp", 53, "10.96.0.5", node_port=7000, endpoints=(Endpoint(POD, 7001),))
     network = replace(NETWORK, node_ip=NODE, node_port_addresses=(chosen,))
-    node.run("nft", "-f", "-", text=written.whole(written.build([web], network), network))
+    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], network), network))
     with node.open() as client, pod.open() as neighbour, pod.open(port=7001) as endpoint:
         for address, receiver in ((POD, neighbour), (NODE, endpoint)):
             client.sendto(address.encode(), (address, 7000))
@@ -309,7 +309,7 @@ def test_a_connection_survives_a_packet_outside_of_its_window(places: tuple[Plac
     node, pod = places
     node.run("ip", "route", "add", "default", "via", POD)
     web = ServicePort("x", "web", "", "tcp", 80, "10.96.0.5", endpoints=(Endpoint(POD, 7000),))
-    node.run("nft", "-f", "-", text=written.whole(written.build([web], NETWORK), NETWORK))
+    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
     keeping = wait_at_most(0.1, asyncio.Event(), SystemClock())
     node.do(lambda: asyncio.run(wait_for_first(conntrack.enforce_sysctls(SystemClock()), keeping)))
     listener = pod.do(lambda: socket.create_server((POD, 7000)))
@@ -341,7 +341,7 @@ def test_udp_flows_move_when_their_endpoint_no_longer_serves(places: tuple[Place
     dns = ServicePort("x", "dns", "", "udp", 53, "10.96.0.10", node_port=30053, endpoints=(here,))
     more = replace(dns, external_ips=("192.0.2.9",))
     node.run("ip", "route", "add", "default", "via", POD)
-    node.run("nft", "-f", "-", text=written.whole(written.build([dns], NETWORK), NETWORK))
+    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([dns], NETWORK), NETWORK))
     client = node.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
     cases = [
         ([dns], [dns], 0),

@@ -14,8 +14,8 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.listener_guard import SOCKET_MATCH_PROBE
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
-from tests.unit.kube_proxy import written
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy import full_rulesets
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 INGRESS, DNS = 10280, 10053
@@ -50,7 +50,7 @@ class Network:
             rules.put(f"x/{protocol}{port}", [service])
         rules.set_node_ips(frozenset((self.node_ip, self.other_node)))
         rules.set_ingress_ports([INGRESS])
-        self.node.run("nft", "-f", "-", text=SOCKET_MATCH_PROBE + written.whole(rules.desired.rules, network))
+        self.node.run("nft", "-f", "-", text=SOCKET_MATCH_PROBE + full_rulesets.whole(rules.desired.rules, network))
 
     def listen(self, port: int, uid: int, kind: int = socket.SOCK_STREAM) -> socket.socket:
         def create() -> socket.socket:

@@ -9,7 +9,7 @@ import pytest
 from component_base.nft_monitor import watch_chain
 from component_base.tasks import new_loop, wait_for_first
 from kube_proxy.nft import NftablesClient
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
 TABLE = "add table ip ours; add chain ip ours fixed; add rule ip ours fixed accept"

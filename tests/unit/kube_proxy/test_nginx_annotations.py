@@ -20,12 +20,8 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from component_base.pki import CertificateAuthority, CertificateUsage
-from controller_manager.ingress.routing import IngressReferenceLookups
-from controller_manager.ingress.translation import translate_ingresses
-from controller_manager.ingress.views import Ingress
-from controller_manager.views import Secret, Service
-from kubeclient.contracts.nginx import PREFIX
-from kubeclient.contracts.routes import (
+from contracts.nginx import PREFIX
+from contracts.routes import (
     AuthRequest,
     ErrorPages,
     RouteAccessPolicy,
@@ -33,7 +29,11 @@ from kubeclient.contracts.routes import (
     RouteFilters,
     VirtualHost,
 )
-from tests.unit.kube_proxy.outside import Outside, Server, to
+from controller_manager.addons.ingress.routing import IngressReferenceLookups
+from controller_manager.addons.ingress.translation import translate_ingresses
+from controller_manager.addons.ingress.views import Ingress
+from controller_manager.views import Secret, Service
+from tests.unit.kube_proxy.ingress_harness import Outside, Server, to
 from tests.unit.kube_proxy.test_http_tls import identity
 
 pytestmark = [

@@ -5,9 +5,9 @@ from unittest.mock import patch
 
 import pytest
 
-from controller_manager.ingress.views import INGRESSES
-from kubeclient.contracts.hostname_ownership import SHARE_HOSTS
-from kubeclient.diagnostics.trace.routes import best_route, ingress_routes
+from contracts.hostname_ownership import SHARE_HOSTS
+from controller_manager.addons.ingress.views import INGRESSES
+from diagnostics.trace.routes import best_route, ingress_routes
 from tests.unit.controller_manager.harness import merge
 from tests.unit.kube_proxy.tenants import SERVICES, Annotations, Tenants, listener, nginx
 from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT

@@ -12,6 +12,7 @@ import pytest
 from apimachinery import Obj
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.tasks import spawn
+from contracts.pod_network import HOST_GW, VXLAN, WIREGUARD, PeerRecord, PodNetworkStatus
 from kube_proxy.pod_network import dataplane, packet_filter, wireguard
 from kube_proxy.pod_network.controller import RESYNC_SECONDS, ConfigMap, HostConfig, PodNetworkController
 from kube_proxy.pod_network.peers import find_peers
@@ -19,10 +20,9 @@ from kube_proxy.pod_network.plan import NetworkPlan, plan_network
 from kube_proxy.pod_network.wireguard import PeerState, TunnelLivenessTracker, WireGuardDevice, peer_configs
 from kube_proxy.rules.service_map import endpoints_by_port
 from kube_proxy.views import EndpointSlice, Node
-from kubeclient.contracts.pod_network import HOST_GW, VXLAN, WIREGUARD, PeerRecord, PodNetworkStatus
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kube_proxy.test_service import NODES, VIEWS, World
-from tests.unit.kubelet.turns import settled, without_threads
+from tests.unit.kubelet.event_loop import settled, without_threads
 
 CIDRS = ("10.244.0.0/16",)
 NAT: Obj = {"behindNAT": True, "relays": ["n0"]}

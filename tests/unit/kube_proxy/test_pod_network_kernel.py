@@ -14,12 +14,7 @@ import pytest
 from msgspec import structs
 from pyroute2 import IPRoute
 
-from kube_proxy.pod_network import packet_filter, wireguard_keys
-from kube_proxy.pod_network.dataplane import Dataplane
-from kube_proxy.pod_network.peers import Peer
-from kube_proxy.pod_network.plan import plan_network
-from kube_proxy.pod_network.wireguard import WireGuardDevice
-from kubeclient.contracts.pod_network import (
+from contracts.pod_network import (
     HOST_GW,
     VXLAN,
     VXLAN_ID,
@@ -28,7 +23,12 @@ from kubeclient.contracts.pod_network import (
     PeerRecord,
     PodNetworkStatus,
 )
-from tests.unit.kube_proxy.places import Place
+from kube_proxy.pod_network import packet_filter, wireguard_keys
+from kube_proxy.pod_network.dataplane import Dataplane
+from kube_proxy.pod_network.peers import Peer
+from kube_proxy.pod_network.plan import plan_network
+from kube_proxy.pod_network.wireguard import WireGuardDevice
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [
     pytest.mark.root,

@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kube_proxy.policies import nft_matches
-from kube_proxy.policies.views import IPBlock, NetworkPolicy, PodAddress
+from kube_proxy.network_policy import nft_matches
+from kube_proxy.network_policy.views import IPBlock, NetworkPolicy, PodAddress
 from kubeclient.views import LabelSelector
 from tests.unit.kube_proxy.policy_world import PORTS, Node, Packet, node_of
 from tests.unit.kube_proxy.reachability import (

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from kube_proxy.policies.table import TABLE
+from kube_proxy.network_policy.table import TABLE
 from kube_proxy.rules import transaction
 from kube_proxy.rules.base import NetworkConfig
-from tests.unit.kube_proxy import random_policies, written
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy import full_rulesets, random_policies
+from tests.unit.kube_proxy.network_namespaces import Place
 from tests.unit.kube_proxy.policy_world import Node
 from tests.unit.kube_proxy.reachability import CASES, Case, Step, address, policy, reachable
 
@@ -130,7 +130,7 @@ def cluster() -> Iterator[Cluster]:
 @pytest.fixture
 def rules(cluster: Cluster) -> Iterator[Node]:
     node = Node("n0", one_node=True)
-    cluster.nft(written.whole(node.draft.rules, NetworkConfig("n0"), TABLE))
+    cluster.nft(full_rulesets.whole(node.draft.rules, NetworkConfig("n0"), TABLE))
     node.draft.mark_synced()
     yield node
     cluster.nft(transaction.delete_script(NetworkConfig("n0"), TABLE))

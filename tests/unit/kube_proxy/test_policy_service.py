@@ -13,9 +13,8 @@ import pytest
 
 from apimachinery import errors
 from component_base.tasks import spawn
-from kube_proxy.nft import NftablesClient, NftError
-from kube_proxy.policies import new_pod_notifications
-from kube_proxy.policies.service import (
+from kube_proxy.network_policy import new_pod_notifications
+from kube_proxy.network_policy.service import (
     NAMESPACES,
     POD_ADDRESSES,
     POLICIES,
@@ -24,14 +23,15 @@ from kube_proxy.policies.service import (
     STARTUP_DENIALS,
     NetworkPolicyController,
 )
-from kube_proxy.policies.views import PodAddress
+from kube_proxy.network_policy.views import PodAddress
+from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.rules.base import NetworkConfig
 from kubelet.pod import Pod
 from kubelet.sync.network_policy_gate import NetworkPolicyGate, NetworkPolicyTimeoutError
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kube_proxy.reachability import pod, policy
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.kubelet.turns import settled, without_threads
+from tests.unit.kubelet.event_loop import settled, without_threads
 
 
 class Kernel(NftablesClient):

@@ -8,13 +8,14 @@ from collections.abc import AsyncIterator
 import pytest
 
 from component_base.tasks import spawn
-from kube_proxy import conntrack, nft
+from kube_proxy import nft
 from kube_proxy.nft import NftablesClient, NftError
-from kube_proxy.proxier import SYNC_PERIOD_SECONDS, Proxier
 from kube_proxy.rules.base import NetworkConfig
-from tests.manual_clock import ManualClock
+from kube_proxy.services import conntrack
+from kube_proxy.services.proxier import SYNC_PERIOD_SECONDS, Proxier
+from tests.support.manual_clock import ManualClock
 from tests.unit.kube_proxy.test_service import NODES, SERVICES, SLICES, Recorder, World
-from tests.unit.kubelet.turns import settled, without_threads
+from tests.unit.kubelet.event_loop import settled, without_threads
 
 NODE = {
     "metadata": {"name": "n2"},

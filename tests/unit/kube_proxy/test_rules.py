@@ -12,15 +12,15 @@ import pytest
 from msgspec import structs
 
 from component_base.flags import FlagError
+from contracts.routes import NAMESPACE
 from kube_proxy import views
 from kube_proxy.__main__ import flags
 from kube_proxy.rules import base, service_map, transaction
 from kube_proxy.rules.desired_table import diff_rulesets
 from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, service_ports, usable_endpoints
-from kubeclient.contracts.routes import NAMESPACE
 from kubeclient.views import LABEL_SERVICE_NAME, EndpointConditions, SlicePort
 from kubeclient.views import ServicePort as Port
-from tests.unit.kube_proxy import written
+from tests.unit.kube_proxy import full_rulesets
 
 NETWORK = base.NetworkConfig("node-1", zone="a", cluster_cidr="10.244.0.0/16", pod_cidr="10.244.1.0/24")
 HERE, THERE = Endpoint("10.244.1.2", 8080, is_local=True), Endpoint("10.244.2.2", 8080)
@@ -28,11 +28,11 @@ WEB = ServicePort("default", "web", "http", "tcp", 80, "10.96.0.5", endpoints=(H
 
 
 def text(*services: ServicePort) -> str:
-    return written.whole(written.build(services, NETWORK), NETWORK)
+    return full_rulesets.whole(full_rulesets.build(services, NETWORK), NETWORK)
 
 
 def test_cluster_address_leads_to_every_ready_endpoint() -> None:
-    rules = written.build([WEB], NETWORK)
+    rules = full_rulesets.build([WEB], NETWORK)
     entry = rules.elements[base.SERVICE_IPS]["10.96.0.5 . tcp . 80"].removeprefix("goto ")
     assert rules.chains[entry][0] == "ip saddr != 10.244.0.0/16 jump mark-for-masquerade"
     assert "numgen random mod 2 map @endpoints-tcp" in rules.chains[entry][1]
@@ -50,7 +50,7 @@ def test_invalid_node_port_cidr_fails_startup(slip: str) -> None:
 
 
 def test_a_node_port_and_a_few_addresses_lead_to_the_same_endpoints() -> None:
-    rules = written.build([replace(WEB, node_port=30080, external_ips=("192.0.2.1",))], NETWORK)
+    rules = full_rulesets.build([replace(WEB, node_port=30080, external_ips=("192.0.2.1",))], NETWORK)
     for where, key, found in (
         (base.SERVICE_NODE_PORTS, "tcp . 30080", {"30080 . 0", "30080 . 1"}),
         (base.EXTERNAL_IPS, "192.0.2.1 . tcp . 80", {"192.0.2.1 . 80 . 0", "192.0.2.1 . 80 . 1"}),
@@ -62,7 +62,7 @@ def test_a_node_port_and_a_few_addresses_lead_to_the_same_endpoints() -> None:
 
 def test_a_service_with_session_affinity_has_chains_of_its_own() -> None:
     own = replace(WEB, node_port=30080, affinity_seconds=60)
-    rules = written.build([own], NETWORK)
+    rules = full_rulesets.build([own], NETWORK)
     entry = rules.elements[base.SERVICE_IPS]["10.96.0.5 . tcp . 80"].removeprefix("goto ")
     assert rules.chains[entry][0] == "ip saddr != 10.244.0.0/16 jump mark-for-masquerade"
     service_chain = rules.chains[entry][1].removeprefix("goto ")
@@ -78,20 +78,20 @@ def test_the_example_for_newcomers_prints_the_rules_of_one_service() -> None:
 
 
 def test_service_without_endpoints_gets_reject_rule() -> None:
-    rules = written.build([replace(WEB, endpoints=(), node_port=30080)], NETWORK)
+    rules = full_rulesets.build([replace(WEB, endpoints=(), node_port=30080)], NETWORK)
     assert rules.elements[base.SERVICE_IPS] == {}
     assert rules.elements[base.NO_ENDPOINT_IPS] == {"10.96.0.5 . tcp . 80": "goto reject-chain"}
     assert rules.elements[base.NO_ENDPOINT_NODE_PORTS] == {"tcp . 30080": "goto reject-chain"}
 
 
 def test_internal_policy_local_without_local_endpoint_drops() -> None:
-    rules = written.build([replace(WEB, internal_local=True, endpoints=(THERE,))], NETWORK)
+    rules = full_rulesets.build([replace(WEB, internal_local=True, endpoints=(THERE,))], NETWORK)
     assert rules.elements[base.NO_ENDPOINT_IPS] == {"10.96.0.5 . tcp . 80": "drop"}
 
 
 def test_external_policy_local_keeps_the_source_and_serves_pods_from_anywhere() -> None:
     service = replace(WEB, external_local=True, node_port=30080)
-    rules = written.build([service], NETWORK)
+    rules = full_rulesets.build([service], NETWORK)
     entry = rules.elements[base.SERVICE_NODE_PORTS]["tcp . 30080"].removeprefix("goto ")
     assert rules.chains[entry][0].startswith("ip saddr 10.244.0.0/16 goto service-")
     assert rules.chains[entry][-1].startswith("goto local-")
@@ -99,9 +99,9 @@ def test_external_policy_local_keeps_the_source_and_serves_pods_from_anywhere() 
 
 
 def test_session_affinity_remembers_a_client_for_the_configured_time() -> None:
-    written = text(replace(WEB, affinity_seconds=90))
-    assert "timeout 90s" in written
-    assert written.count("update @affinity-") == 2
+    full_rulesets = text(replace(WEB, affinity_seconds=90))
+    assert "timeout 90s" in full_rulesets
+    assert full_rulesets.count("update @affinity-") == 2
 
 
 @pytest.mark.parametrize("endpoints", [(HERE, THERE), ()])
@@ -114,29 +114,29 @@ def test_source_ranges_drop_other_clients_of_the_load_balancer_address(endpoints
 def test_a_node_reaches_an_address_that_it_holds_only_from_within_the_source_ranges() -> None:
     service = replace(WEB, load_balancer_ips=("203.0.113.9",), source_ranges=("198.51.100.0/24",))
     for node_ip, may_ask in (("198.51.100.7", True), ("192.0.2.7", False)):
-        rules = written.build([service], replace(NETWORK, node_ip=node_ip))
+        rules = full_rulesets.build([service], replace(NETWORK, node_ip=node_ip))
         (firewall,) = (rules.chains[name] for name in rules.chains if name.startswith("firewall-") and "web" in name)
         assert ("fib saddr type local accept" in firewall) == may_ask
 
 
 def test_unchanged_services_cost_no_transaction() -> None:
-    rules = written.build([WEB], NETWORK)
-    assert transaction.update_script(diff_rulesets(rules, written.build([WEB], NETWORK)), NETWORK) == ""
+    rules = full_rulesets.build([WEB], NETWORK)
+    assert transaction.update_script(diff_rulesets(rules, full_rulesets.build([WEB], NETWORK)), NETWORK) == ""
 
 
 def test_an_update_names_only_the_service_that_changed() -> None:
     others = [replace(WEB, name=f"other-{n}", cluster_ip=f"10.96.1.{n}") for n in range(200)]
-    old = written.build([WEB, *others], NETWORK)
-    new = written.build([replace(WEB, endpoints=(HERE,)), *others], NETWORK)
+    old = full_rulesets.build([WEB, *others], NETWORK)
+    new = full_rulesets.build([replace(WEB, endpoints=(HERE,)), *others], NETWORK)
     change = transaction.update_script(diff_rulesets(old, new), NETWORK)
     assert "other-" not in change
     assert len(change.splitlines()) < 10
 
 
 def test_a_changed_affinity_timeout_never_redefines_a_set() -> None:
-    old = written.build([replace(WEB, affinity_seconds=90)], NETWORK)
+    old = full_rulesets.build([replace(WEB, affinity_seconds=90)], NETWORK)
     change = transaction.update_script(
-        diff_rulesets(old, written.build([replace(WEB, affinity_seconds=60)], NETWORK)), NETWORK
+        diff_rulesets(old, full_rulesets.build([replace(WEB, affinity_seconds=60)], NETWORK)), NETWORK
     )
     added = [line.split()[4] for line in change.splitlines() if line.startswith("add set")]
     deleted = [line.split()[4] for line in change.splitlines() if line.startswith("delete set")]
@@ -145,7 +145,7 @@ def test_a_changed_affinity_timeout_never_redefines_a_set() -> None:
 
 
 def test_names_stay_within_the_limit_of_nftables() -> None:
-    rules = written.build([replace(WEB, namespace="n" * 63, name="s" * 63, affinity_seconds=5)], NETWORK)
+    rules = full_rulesets.build([replace(WEB, namespace="n" * 63, name="s" * 63, affinity_seconds=5)], NETWORK)
     assert max(map(len, [*rules.chains, *rules.sets])) <= 127
 
 
@@ -207,7 +207,7 @@ def test_endpoints_of_gateways_can_count_several_times() -> None:
     notes = views.SliceMeta("b", NAMESPACE, annotations=views.SliceAnnotations(weight="3"))
     odd = views.SliceMeta("c", "default", annotations=views.SliceAnnotations(weight="9" * 5000))
     slices = [structs.replace(piece(f"10.0.0.{one}"), metadata=meta) for one, meta in ((1, odd), (2, notes))]
-    rules = written.build(service_ports(service(), slices, "node-1"), NETWORK)
+    rules = full_rulesets.build(service_ports(service(), slices, "node-1"), NETWORK)
     targets = Counter(element.partition(" ")[0] for element in rules.elements["endpoints-tcp"].values())
     assert targets == {"10.0.0.1": 1, "10.0.0.2": 3}
 
@@ -223,7 +223,7 @@ def test_one_service_cannot_use_up_the_node(monkeypatch: pytest.MonkeyPatch) -> 
     }
     assert {len(port.endpoints) for flat in ports_by_node.values() for port in flat} == {2}
     assert ports_by_node["a"][0].endpoints != ports_by_node["b"][0].endpoints
-    rules = written.build(ports_by_node["a"], NETWORK)
+    rules = full_rulesets.build(ports_by_node["a"], NETWORK)
     assert not [name for name in rules.sets if "affinity" in name]
     assert "jhash ip saddr mod 2" in rules.chains["balance-endpoints-tcp-2-by-client"][-1]
 

@@ -7,15 +7,15 @@ from typing import Any
 import msgspec
 import pytest
 
-from kube_proxy.http.haproxy import assign_slots
-from kube_proxy.http.process import HaproxyProcess
-from kube_proxy.http.routing_tables import build_routing_tables
-from kube_proxy.policies.views import NetworkPolicy, PodAddress, PodMeta
+from contracts.routes import ProxyListener, RoutesDocument, SiteCertificate, VirtualHost
+from kube_proxy.ingress.haproxy import assign_slots
+from kube_proxy.ingress.process import HaproxyProcess
+from kube_proxy.ingress.routing_tables import build_routing_tables
+from kube_proxy.network_policy.views import NetworkPolicy, PodAddress, PodMeta
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
-from kubeclient.contracts.routes import ProxyListener, RoutesDocument, SiteCertificate, VirtualHost
-from tests.steps import Counted, lines_run
+from tests.support.step_counter import Counted, lines_run
 from tests.unit.controller_manager.test_traffic_scalability import Work, ips
 from tests.unit.kube_proxy.policy_world import Node
 

@@ -11,19 +11,19 @@ import pytest
 
 from apimachinery import timestamps
 from component_base.prometheus import REGISTRY
-from kube_proxy.external_addresses import ReservedAddresses
-from kube_proxy.load_balancer_ips import LoadBalancerIPs
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
 from kube_proxy.nft import NftablesClient, NftError
 from kube_proxy.pod_network.peers import find_peers
-from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import ServicePort, service_ports
+from kube_proxy.services.external_addresses import ReservedAddresses
+from kube_proxy.services.load_balancer_ips import LoadBalancerIPs
+from kube_proxy.services.proxier import Proxier
 from kube_proxy.views import EndpointSlice, Node, Service, ServiceCIDR
-from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
 from kubeclient.informer import InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.views import TRIGGER_TIME
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 SERVICES, SLICES, NODES = "/api/v1/services", "/apis/discovery.k8s.io/v1/endpointslices", "/api/v1/nodes"

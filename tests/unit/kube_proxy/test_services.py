@@ -11,7 +11,7 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.ruleset import SHARED_CHAIN_PREFIX, Ruleset
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
-from tests.unit.kube_proxy import written
+from tests.unit.kube_proxy import full_rulesets
 
 NETWORK = NetworkConfig("n1", cluster_cidr="10.244.0.0/16")
 
@@ -41,7 +41,7 @@ def test_any_change_order_matches_full_sync(seed: int) -> None:
         number = rng.randrange(1, 10)
         rules.put(f"x/s{number}", some_service(rng, number) if rng.random() < 0.8 else [])
         every = [port for _, ports in sorted(rules.effective_ports.items()) for port in ports]
-        assert without_shared(rules.desired.rules) == without_shared(written.build(every, NETWORK))
+        assert without_shared(rules.desired.rules) == without_shared(full_rulesets.build(every, NETWORK))
 
 
 def without_shared(rules: Ruleset) -> Ruleset:

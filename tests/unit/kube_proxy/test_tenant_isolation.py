@@ -23,16 +23,16 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from controller_manager.ingress.routing import IngressReferenceLookups
-from controller_manager.ingress.translation import translate_ingresses
-from controller_manager.ingress.views import Ingress
+from contracts import routes
+from contracts.hostname_ownership import SHARE_HOSTS, overlapping_patterns, trusted_namespaces
+from controller_manager.addons.ingress.routing import IngressReferenceLookups
+from controller_manager.addons.ingress.translation import translate_ingresses
+from controller_manager.addons.ingress.views import Ingress
 from controller_manager.views import Secret, Service
-from kubeclient.contracts import routes
-from kubeclient.contracts.hostname_ownership import SHARE_HOSTS, overlapping_patterns, trusted_namespaces
 from tests.integration.ports import free_ports
+from tests.support.waiting import SECONDS
 from tests.unit.kube_proxy.tenants import Tenants, nginx
 from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT
-from tests.waiting import SECONDS
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 SEEDS = range(*map(int, os.environ.get("INGRESS_SEEDS", "0:150").split(":")))

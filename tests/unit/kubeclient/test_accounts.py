@@ -13,7 +13,7 @@ from apimachinery.errors import StatusError
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubeclient.service_account_clients import TOKEN_SECONDS, ServiceAccountTokenSource
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 HERE = "/api/v1/namespaces/kube-system/serviceaccounts"
 

@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from contracts.volumes import CsiNode
 from controller_manager.job.views import Job
-from kubeclient.contracts.volumes import CsiNode
 
 
 @pytest.mark.parametrize(

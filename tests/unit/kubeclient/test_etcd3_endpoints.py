@@ -13,7 +13,7 @@ from kubeclient import etcd3_endpoints as module
 from kubeclient.etcd3 import EtcdClient
 from kubeclient.etcd3_endpoints import FAILBACK_SECONDS, MAX_FAILBACK_SECONDS, SAME_FAILURE_SECONDS, EtcdEndpoints
 from skiff_pb.etcd import rpc_pb2
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 LOCAL, SECOND, THIRD = "127.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"
 #: What each member says when it is asked how it is.

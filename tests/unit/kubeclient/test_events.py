@@ -5,7 +5,7 @@ import pytest
 from apimachinery import names
 from kubeclient.event_series import EventSeriesRecorder
 from kubeclient.events import BURST, COMBINED_PREFIX, SIMILAR_LIMIT, EventCorrelator, EventRecorder
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 POD = {"apiVersion": "v1", "kind": "Pod", "namespace": "x", "name": "web", "uid": "u1"}

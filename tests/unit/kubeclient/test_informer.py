@@ -14,7 +14,7 @@ from component_base.rng import seeded
 from kubeclient.events import EventRecorder
 from kubeclient.informer import FIRST_DELAY, Informer
 from kubeclient.rest import WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 PODS = "/api/v1/namespaces/x/pods"

@@ -15,7 +15,7 @@ from kubeclient.informer import Informer, InformerFactory
 from kubeclient.plan_executor import PlanExecutor
 from kubeclient.reconcile_plan import EMPTY_PLAN, Plan
 from kubeclient.rest import WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubeclient.test_informer import PODS, body, until
 from tests.unit.kubeclient.test_runner import settle

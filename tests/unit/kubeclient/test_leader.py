@@ -7,7 +7,7 @@ from apimachinery import timestamps
 from apimachinery.errors import service_unavailable
 from component_base.rng import seeded
 from kubeclient.leader_election import LeaderElectionTiming, LeaderElector, LeadershipLostError
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 

@@ -13,7 +13,7 @@ from kubeclient.events import EventRecorder
 from kubeclient.informer import InformerFactory
 from kubeclient.plan_executor import PlanExecutor
 from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Plan
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubeclient.test_runner import PODS, Pod, settle
 

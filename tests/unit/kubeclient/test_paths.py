@@ -3,11 +3,11 @@
 import pytest
 
 from apimachinery.errors import StatusError
-from kubeclient.diagnostics.client import Reader
+from diagnostics.client import Reader
 from kubeclient.discovery import Resource
 from kubeclient.views import Meta
 from skiff.ctl.targets import ObjectTarget
-from tests.unit.kubeclient.why.test_collector import Api
+from tests.unit.diagnostics.why.test_collector import Api
 
 ROLES = Resource("g", "v1", "roles", "Role", True, ())
 IMPOSSIBLE = ["web/status", "web%2Fstatus", ".."]

@@ -13,7 +13,7 @@ from kubeclient.informer import InformerFactory
 from kubeclient.plan_executor import EXPECTATIONS_TIMEOUT_SECONDS, PlanExecutor
 from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Delete, OutcomeEvents, Patch, Plan, collection_and_key
 from kubeclient.rest import WatchEvent
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 PODS = "/api/v1/namespaces/x/pods"

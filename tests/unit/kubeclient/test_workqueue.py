@@ -4,7 +4,7 @@ import pytest
 
 from component_base.metrics_text import render_registered
 from kubeclient.workqueue import WorkQueue
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 @pytest.fixture

@@ -10,15 +10,15 @@ from msgspec import structs
 
 from component_base.clock import SystemClock
 from component_base.http2.server import GrpcServer
-from kubeclient.contracts.volumes import CSI_NODES
+from contracts.volumes import CSI_NODES
 from kubelet.pod import Pod
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
-from tests.csi_driver import NAME, DirectoryDriver, serve
-from tests.manual_clock import ManualClock
+from tests.support.csi_driver import NAME, DirectoryDriver, serve
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
-from tests.waiting import until
 
 DRIVERS = "/apis/storage.k8s.io/v1/csidrivers"
 NODE = "/api/v1/nodes/n"

@@ -8,10 +8,10 @@ from kubelet.agent import KubeletAgent
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.machine_info import MachineInfo
 from kubelet.settings import KubeletSettings
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.unit.kubelet.event_loop import settled, without_threads
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
-from tests.unit.kubelet.turns import settled, without_threads
 
 MACHINE = MachineInfo(4, 8 << 30, "6.1", "Debian", "id", "uuid", "boot", "amd64")
 

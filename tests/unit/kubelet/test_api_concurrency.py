@@ -6,8 +6,8 @@ import asyncio
 
 from apimachinery import Obj
 from kubelet.api import ConcurrencyLimitedApi
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_api import FakeApi
-from tests.unit.kubelet.turns import settled
 
 
 class Slow(FakeApi):

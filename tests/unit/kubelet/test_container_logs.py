@@ -18,10 +18,10 @@ from kubelet.runtime_state import RuntimeContainer
 from kubelet.server.logs import FOLLOW_POLL, LogOptions, has_log, read_log
 from kubelet.sync.container_gc import prune_stale_containers, remove_pod_containers
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.unit.kubelet.event_loop import settled, without_threads
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.pods import exited, make_pod, running, seen
-from tests.unit.kubelet.turns import settled, without_threads
 
 POD = make_pod("a")
 

@@ -22,9 +22,9 @@ from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.pod_resources import PodResourcesServer
 from kubelet.devices.topology import TopologyManager
 from skiff_pb.podresources import v1_pb2 as told
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.test_settings import settings
-from tests.unit.kubelet.turns import settled
 
 CASES = json.loads(Path(__file__).with_name("cpu_cases.json").read_text())
 #: A socket with four cores of two threads.

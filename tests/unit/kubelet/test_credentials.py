@@ -24,8 +24,8 @@ from kubeclient.certificate_request import (
 from kubeclient.kubeconfig import KubeConfig, build_kubeconfig
 from kubelet.credentials.bootstrap import ServingCertificate, rotate_client_certificate
 from kubelet.settings import KubeletSettings, flags, from_flags, parse_taints
-from tests.manual_clock import ManualClock
-from tests.quick_clock import QuickClock
+from tests.support.manual_clock import ManualClock
+from tests.support.quick_clock import QuickClock
 
 NOW = 1_800_000_000.0
 

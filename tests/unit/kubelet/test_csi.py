@@ -10,7 +10,7 @@ import pytest
 
 from apimachinery.errors import StatusError
 from component_base.rpc import Code
-from kubeclient.contracts.volumes import CSI_NODES, CsiVolume
+from contracts.volumes import CSI_NODES, CsiVolume
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import Pod
 from kubelet.volumes import mounts, usage
@@ -25,11 +25,11 @@ from kubelet.volumes.projected_files import AttachLimitError, VolumeError, Volum
 from kubelet.volumes.usage import VolumeStats, VolumeStatsCollector
 from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.csi import csi_pb2 as csi
-from tests.csi_driver import NAME
+from tests.support.csi_driver import NAME
+from tests.support.waiting import until
 from tests.unit.kubelet.csi_harness import DRIVERS, NODE, Make, pod, volume
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
-from tests.waiting import until
 
 CAN = csi.NodeServiceCapability.RPC
 CLAIM = "/api/v1/namespaces/default/persistentvolumeclaims/data"

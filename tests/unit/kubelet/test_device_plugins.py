@@ -26,8 +26,8 @@ from kubelet.devices.topology import TopologyManager
 from kubelet.pod import Pod, Resources
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from skiff_pb.podresources import v1_pb2 as told
-from tests.device_plugin import DevicePlugin
-from tests.full_disk import no_space_for
+from tests.support.device_plugin import DevicePlugin
+from tests.support.full_disk import no_space_for
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
 

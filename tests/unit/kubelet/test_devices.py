@@ -16,7 +16,7 @@ from msgspec import structs
 from component_base.http2.server import GrpcServer
 from component_base.processes import unix_listener_pid
 from component_base.rpc import CallContext, RpcService
-from kubeclient.contracts.devices import SLICES
+from contracts.devices import SLICES
 from kubelet.devices.dra_manager import (
     CHECKPOINT_FILE,
     DRIVER_GRACE_SECONDS,
@@ -30,11 +30,11 @@ from kubelet.pod import Pod
 from skiff_pb.csi import registration_pb2 as registration
 from skiff_pb.dra import health_pb2 as health
 from skiff_pb.dra import v1_pb2 as dra
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
-from tests.unit.kubelet.turns import settled
-from tests.waiting import until
 
 CLAIMS = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
 DRIVER = "x.dev"

@@ -19,10 +19,10 @@ from kubelet.volumes import disks, mounts
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.cri import runtime_pb2 as cri
+from tests.support.waiting import until
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.test_volumes import mode, pod, protect, volumes
-from tests.unit.kubelet.turns import settled
-from tests.waiting import until
 
 #: The types of file systems that the kernel can mount.
 KNOWN = Path("/proc/filesystems").read_text().split()

@@ -13,9 +13,9 @@ from kubelet.volumes.expansion import NODE_EXPANSION_NOT_REQUIRED, VolumeExpande
 from kubelet.volumes.persistent_volumes import ClaimedVolume
 from kubelet.volumes.projected_files import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
+from tests.support.waiting import until
 from tests.unit.kubelet.csi_harness import Make, pod, volume
 from tests.unit.kubelet.fake_api import RecordedEvents
-from tests.waiting import until
 
 EXPANDS = csi.NodeServiceCapability.RPC.EXPAND_VOLUME
 

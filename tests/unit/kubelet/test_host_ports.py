@@ -11,12 +11,12 @@ import msgspec
 import pytest
 
 from component_base.port_owners import find_listening_process
-from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, PREFIX
+from contracts.host_ports import CHECK_REQUEST, FREE, PREFIX
 from kubelet.node.host_ports import RESTART_SECONDS, HostPortChecker
 from kubelet.pod import Pod
-from tests.quick_clock import QuickClock
+from tests.support.quick_clock import QuickClock
+from tests.support.waiting import until
 from tests.unit.kubelet.fake_api import FakeApi
-from tests.waiting import until
 
 NODE = "/api/v1/nodes/n"
 

@@ -22,7 +22,7 @@ from kubelet.server.stats import StatsProvider
 from kubelet.server.summary import build_summary
 from kubelet.settings import KubeletSettings
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.harness import MACHINE, KubeletHarness

@@ -18,7 +18,7 @@ from kubelet.pod import ExecAction, HTTPGetAction, LifecycleHandler, Probe
 from kubelet.prober.probes import ProbeOutcome, ProbeTarget, check_http
 from kubelet.prober.workers import ProbeManager
 from kubelet.sync.stop import LifecycleHookError, PodStopper
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.pods import make_pod, running, seen

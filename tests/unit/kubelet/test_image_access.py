@@ -30,11 +30,11 @@ from kubelet.images.pull_records import (
     matching_secret,
 )
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.unit.kubelet.event_loop import settled, without_threads
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.pods import make_pod
-from tests.unit.kubelet.turns import settled, without_threads
 
 PRIVATE = "registry.example.com/team/app:1"
 PUBLIC = "registry.example.com/public:1"

@@ -13,7 +13,7 @@ from kubelet.images.credential_providers import NodeRegistryCredentials, load_cr
 from kubelet.images.credentials import matches_image
 from kubelet.images.pull_records import ServiceAccountRef
 from kubelet.pod import Pod
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
 

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from kubeclient.contracts import local_path_volumes
-from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
+from contracts import local_path_volumes
+from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
 from kubelet.volumes.local_path_store import REPLACED, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
 from kubelet.volumes.persistent_volumes import _with_current_path
 from kubelet.volumes.projected_files import VolumeError
-from tests.quick_clock import QuickClock
+from tests.support.quick_clock import QuickClock
+from tests.support.waiting import until
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.test_volumes import Unmounted
-from tests.waiting import until
 
 NODE = "/api/v1/nodes/n"
 NAME = "pvc-1"

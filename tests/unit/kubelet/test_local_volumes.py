@@ -15,10 +15,10 @@ from kubelet.pod import Pod
 from kubelet.volumes import mounts
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_manager import VolumeManager
-from tests.fake_nas import fake_nas
+from tests.support.fake_nas import fake_nas
+from tests.support.waiting import SECONDS
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.test_volumes import pod, volumes
-from tests.waiting import SECONDS
 
 pytestmark = pytest.mark.root
 

@@ -21,10 +21,10 @@ from kubelet.node.node_object import NodeStatusInputs, comparable_status, node_s
 from kubelet.node.node_status import NodeStatusManager
 from kubelet.settings import KubeletSettings
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.unit.kubelet.event_loop import settled, without_threads
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
-from tests.unit.kubelet.turns import settled, without_threads
 
 MACHINE = MachineInfo(4, 8 << 30, "6.1", "Debian", "id", "uuid", "boot", "amd64", huge_pages=(("2Mi", 0),))
 DISK = FilesystemStats(100 << 30, 50 << 30, 1000, 900)

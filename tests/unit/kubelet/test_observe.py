@@ -12,7 +12,7 @@ from kubelet.sync.admit import PodFailure, rejected_status
 from kubelet.sync.conditions import PodStatusInputs
 from kubelet.sync.status import generate_status
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.pods import make_pod
 

@@ -21,12 +21,12 @@ from kubelet.sync.status_publisher import MAX_DELAY, StatusPublisher
 from kubelet.volumes.csi.driver import source_from_pv
 from kubelet.volumes.csi.mounting import REPUBLISH_PERIOD
 from kubelet.volumes.projected_files import VolumeError
-from tests.csi_driver import NAME
-from tests.manual_clock import ManualClock
+from tests.support.csi_driver import NAME
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.csi_harness import DRIVERS, Make, pod, volume
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.harness import KubeletHarness
-from tests.unit.kubelet.turns import settled
 
 
 @pytest.mark.parametrize("code", [400, 422])

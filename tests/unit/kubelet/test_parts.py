@@ -21,10 +21,10 @@ from kubelet.pod import pod_from_dict
 from kubelet.sync.container_gc import stale_containers, stale_sandboxes
 from kubelet.sync.status_publisher import MIN_OVERWRITE_INTERVAL, StatusPublisher, status_patch
 from kubelet.sync.stop import grace_period
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import exited, make_pod, running, sandbox, seen
-from tests.unit.kubelet.turns import settled
 
 #: The ConfigMap c.
 C = ("configmaps", "default", "c")

@@ -9,9 +9,9 @@ from kubelet.containers.config import POD_UID
 from kubelet.cri.client import CriError
 from kubelet.sync.pleg import Pleg
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_runtime import FakeRuntime
-from tests.unit.kubelet.turns import settled
 
 
 def sandbox(uid: str) -> cri.PodSandboxConfig:

@@ -14,11 +14,11 @@ from kubelet.devices.dra_manager import DraDriverRegistry, ResourceClaimError
 from kubelet.volumes.csi import registry
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from skiff_pb.csi import registration_pb2 as registration
-from tests.csi_driver import NAME
-from tests.manual_clock import ManualClock
+from tests.support.csi_driver import NAME
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 from tests.unit.kubelet.csi_harness import Make
 from tests.unit.kubelet.fake_api import FakeApi
-from tests.waiting import until
 
 
 class Node:

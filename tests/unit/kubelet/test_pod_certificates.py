@@ -19,8 +19,8 @@ from kubelet.volumes.projected_credentials import (
     ProjectedCredentials,
 )
 from kubelet.volumes.projected_files import VolumeError, VolumePendingError
-from tests.manual_clock import ManualClock
-from tests.pod_signer import NAME, Signer
+from tests.support.manual_clock import ManualClock
+from tests.support.pod_signer import NAME, Signer
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.pods import UID, make_pod
 

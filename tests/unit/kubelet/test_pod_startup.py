@@ -15,8 +15,8 @@ from kubelet.runtime_state import RuntimePod
 from kubelet.sync import worker
 from kubelet.sync.network_policy_gate import NetworkPolicyTimeoutError
 from skiff_pb.cri import runtime_pb2 as cri
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.harness import KubeletHarness
-from tests.unit.kubelet.turns import settled
 
 
 async def test_containers_start_in_order_and_the_status_follows(bench: KubeletHarness) -> None:

@@ -10,8 +10,8 @@ from kubelet.devices.plugins import DevicePlugin
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.stop import PodStopper
 from skiff_pb.deviceplugin import v1beta1_pb2 as device_api
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.harness import KubeletHarness
-from tests.unit.kubelet.turns import settled
 
 LAST = 2**63 - 1
 NUL = "a\0b"

@@ -29,9 +29,9 @@ from kubelet.node.eviction_policy import PodUsage, ThresholdTracker
 from kubelet.pod import Pod
 from kubelet.sync.admit import NodeAdmissionInfo, admit
 from skiff_pb.cri import runtime_pb2 as cri
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
-from tests.unit.kubelet.turns import settled
 
 GIB, MIB = 1 << 30, 1 << 20
 DISK = EvictionThreshold("nodefs.available", "10Gi")

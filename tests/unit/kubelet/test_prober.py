@@ -11,7 +11,7 @@ from kubelet.pod import ExecAction, Probe
 from kubelet.prober.probes import ProbeOutcome, ProbeTarget, check_exec, run_probe
 from kubelet.prober.workers import ProbeKind, ProbeManager, ProbeState
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.pods import make_pod, running, seen

@@ -11,10 +11,10 @@ from kubelet.pod import Pod, Resources, pod_from_dict
 from kubelet.sync import pod_workers
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.resize_allocation import PodAllocation, grant_resizes
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
-from tests.unit.kubelet.turns import settled
 
 
 def container(cpu: str, **more: Any) -> dict[str, Any]:

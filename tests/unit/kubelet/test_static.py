@@ -12,11 +12,11 @@ from apimachinery import Obj
 from component_base.tasks import spawn
 from kubelet.pod import MIRROR_ANNOTATION, Pod, pod_from_dict
 from kubelet.sync.static_pods import StaticPodManifestError, StaticPods, parse_static_pod
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.harness import KubeletHarness
-from tests.unit.kubelet.turns import settled
-from tests.waiting import until
 
 MANIFEST = "{kind: Pod, apiVersion: v1, metadata: {name: web}, spec: {containers: [{name: a, image: 'a:1'}]}}"
 MIRROR = "/api/v1/namespaces/default/pods/web-node-1"

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from skiff_pb.cri import runtime_pb2 as cri
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.harness import KubeletHarness
-from tests.unit.kubelet.turns import settled
 
 
 async def calls_without_time(bench: KubeletHarness) -> list[str]:

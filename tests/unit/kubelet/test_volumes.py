@@ -24,7 +24,7 @@ from kubelet.volumes.projected_credentials import DAY, RETRY, ProjectedCredentia
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.usage import VolumeStatsCollector
 from kubelet.volumes.volume_manager import Mounter, VolumeManager
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubelet.csi_harness import Recorded
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.pods import make_pod

@@ -15,10 +15,10 @@ from kubelet.runtime_state import RuntimePod
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.pod_setup import PodSetup
 from kubelet.volumes.projected_files import AttachLimitError, VolumeError
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.test_volumes import Unmounted
-from tests.unit.kubelet.turns import settled
 
 
 def give_device(bench: KubeletHarness, uid: str) -> None:

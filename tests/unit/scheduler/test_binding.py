@@ -10,7 +10,7 @@ from scheduler.binding import SchedulerClient
 from scheduler.devices.extended_resource_claims import ExtendedResourceClaim
 from scheduler.devices.state import ResourceClaimReservation
 from scheduler.views import Meta, Pod
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 

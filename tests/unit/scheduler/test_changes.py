@@ -9,15 +9,15 @@ import pytest
 from msgspec.structs import replace
 
 from apimachinery.errors import service_unavailable
-from kubeclient.contracts.volumes import CLAIMS, CLASSES, PersistentVolumeClaim, StorageClass
+from contracts.volumes import CLAIMS, CLASSES, PersistentVolumeClaim, StorageClass
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
 from scheduler.extenders import ExtenderResult
 from scheduler.preemption import PreemptionCandidate
 from scheduler.views import Node, PodStatus
+from tests.unit.scheduler.builders import WRITTEN, make_node, make_pod
 from tests.unit.scheduler.test_devices import Lab
 from tests.unit.scheduler.test_service import SLOW, SchedulerHarness, world
-from tests.unit.scheduler.worlds import WRITTEN, make_node, make_pod
 
 __all__ = ["world"]
 HOST = "kubernetes.io/hostname"

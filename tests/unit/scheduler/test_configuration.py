@@ -14,7 +14,7 @@ from scheduler.framework.profile import Profile, ProfileConfig
 from scheduler.framework.scheduling_cycle import EquivalenceCache, schedule_pod
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
-from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod
+from tests.unit.scheduler.builders import MemoryStorage, NoDevices, make_node, make_pod
 
 HEAD = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n"
 ZONE = "topology.kubernetes.io/zone"

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from apimachinery.errors import StatusError
-from kubeclient.contracts.devices import (
+from contracts.devices import (
     CLAIMS,
     DEVICE_CLASSES,
     SLICES,
@@ -22,8 +22,8 @@ from scheduler.devices.extended_resource_claims import build_extended_claim
 from scheduler.devices.pools import ResourcePool
 from scheduler.devices.state import DraCache
 from scheduler.plugins import dynamic_resources
+from tests.unit.scheduler.builders import make_node, make_pod
 from tests.unit.scheduler.test_service import SchedulerHarness, world
-from tests.unit.scheduler.worlds import make_node, make_pod
 
 __all__ = ["world"]
 GPU = {"name": "gpu", "exactly": {"deviceClassName": "gpus"}}

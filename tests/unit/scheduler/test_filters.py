@@ -5,15 +5,15 @@ from typing import Any
 import pytest
 
 from component_base.rng import seeded
+from contracts import node_features
 from kinds.podspec.node_matching import tolerates
-from kubeclient.contracts import node_features
 from scheduler.cache import Cache
 from scheduler.framework.profile import Profile
 from scheduler.framework.scheduling_cycle import EquivalenceCache, SchedulingDecision, schedule_pod
 from scheduler.plugins import taints
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
-from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod
+from tests.unit.scheduler.builders import MemoryStorage, NoDevices, make_node, make_pod
 
 
 def where(

@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kubeclient.contracts.devices import CLAIMS, SLICES, ResourceClaim, ResourceSlice
-from kubeclient.contracts.volumes import (
+from contracts.devices import CLAIMS, SLICES, ResourceClaim, ResourceSlice
+from contracts.volumes import (
     ATTACHMENTS,
     CSI_NODES,
     VOLUMES,
@@ -24,7 +24,7 @@ from kubeclient.rest import WatchEvent
 from kubeclient.views import Meta
 from scheduler.devices.state import DraCache, ResourceClaimReservation
 from scheduler.storage import StorageCache
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 NODES = ("a", "b", "c")

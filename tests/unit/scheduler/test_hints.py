@@ -11,10 +11,10 @@ from scheduler.framework.profile import ProfileConfig
 from scheduler.framework.scheduling_cycle import find_feasible_nodes
 from scheduler.queue import QueueState
 from scheduler.views import Pod
-from tests.steps import lines_run
+from tests.support.step_counter import lines_run
+from tests.unit.scheduler.builders import make_pod
 from tests.unit.scheduler.test_scalability import HOST, cluster, shown, unschedulable_pods
 from tests.unit.scheduler.test_service import SchedulerHarness
-from tests.unit.scheduler.worlds import make_pod
 
 SPREAD = {"topologyKey": HOST, "maxSkew": 1, "minDomains": 3, "whenUnsatisfiable": "DoNotSchedule"}
 RULES = "port", "spread", "podAntiAffinity", "podAffinity"

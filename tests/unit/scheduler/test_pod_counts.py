@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from component_base.rng import seeded
-from kubeclient.contracts.volumes import CsiVolume
+from contracts.volumes import CsiVolume
 from scheduler import node_table, plain_arrays, pod_counts, preemption
 from scheduler.cache import Cache, Nomination
 from scheduler.framework.profile import Profile
@@ -18,7 +18,7 @@ from scheduler.node_table import NodeTable
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
 from scheduler.views import Node, Pod
-from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod
+from tests.unit.scheduler.builders import MemoryStorage, NoDevices, make_node, make_pod
 
 ZONES = ("a", "b", "c")
 APPS = ("web", "db", "job")

@@ -14,7 +14,7 @@ from scheduler.plugins import FilterResult
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
 from scheduler.views import PdbSpec, Pod, PodDisruptionBudget, PodStatus
-from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod
+from tests.unit.scheduler.builders import MemoryStorage, NoDevices, make_node, make_pod
 
 
 def placed(name: str, priority: int, cpu: str = "1", started: int = 0, **labels: str) -> Pod:

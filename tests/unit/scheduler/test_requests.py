@@ -11,7 +11,7 @@ from scheduler import resource_requests
 from scheduler.cache import Cache
 from scheduler.pod_info import PodInfo
 from scheduler.views import Pod
-from tests.unit.scheduler.worlds import make_node, make_pod
+from tests.unit.scheduler.builders import make_node, make_pod
 
 
 def test_amounts_of_the_pod_itself_stand_for_those_of_its_containers() -> None:

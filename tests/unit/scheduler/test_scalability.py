@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock
 import msgspec
 import pytest
 
-from kubeclient.contracts.devices import DEVICE_CLASSES, DeviceClass
-from kubeclient.contracts.volumes import (
+from contracts.devices import DEVICE_CLASSES, DeviceClass
+from contracts.volumes import (
     CAPACITIES,
     CLAIMS,
     CLASSES,
@@ -28,10 +28,10 @@ from scheduler.pod_info import PodInfo
 from scheduler.queue import QueueState, SchedulingQueue
 from scheduler.storage import ClaimBinding, StorageCache
 from scheduler.views import Pod
-from tests.steps import lines_run
+from tests.support.step_counter import lines_run
+from tests.unit.scheduler.builders import make_node, make_pod
 from tests.unit.scheduler.test_devices import Lab, cel, exactly
 from tests.unit.scheduler.test_service import SchedulerHarness
-from tests.unit.scheduler.worlds import make_node, make_pod
 
 HOST = "kubernetes.io/hostname"
 

@@ -10,8 +10,8 @@ import pytest
 from apimachinery.errors import not_found, service_unavailable
 from component_base.prometheus import REGISTRY
 from component_base.rng import seeded
-from kubeclient.contracts import node_features
-from kubeclient.contracts.volumes import (
+from contracts import node_features
+from contracts.volumes import (
     BIND_COMPLETED,
     CLAIMS,
     CLASSES,
@@ -32,9 +32,9 @@ from scheduler.preemption import PreemptionCandidate
 from scheduler.queue import SchedulingQueue
 from scheduler.service import BINDING_CONCURRENCY, SchedulerService
 from scheduler.views import Owner, Pod, PodStatus
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.scheduler.worlds import RecordingCluster, make_node, make_pod
+from tests.unit.scheduler.builders import RecordingCluster, make_node, make_pod
 
 
 class SchedulerHarness:

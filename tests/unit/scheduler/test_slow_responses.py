@@ -16,8 +16,8 @@ from scheduler.pod_info import PodInfo
 from scheduler.preemption import PreemptionCandidate
 from scheduler.service import BINDING_BATCH, BINDING_CONCURRENCY
 from scheduler.views import Pod
+from tests.unit.scheduler.builders import make_pod
 from tests.unit.scheduler.test_service import SchedulerHarness, world
-from tests.unit.scheduler.worlds import make_pod
 
 __all__ = ["world"]
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from kubeclient.contracts.volumes import (
+from contracts.volumes import (
     BIND_COMPLETED,
     CLAIMS,
     SELECTED_NODE,
@@ -25,10 +25,10 @@ from scheduler.cache import Cache
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
 from scheduler.storage import ClaimBinding, StorageCache
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
+from tests.unit.scheduler.builders import MemoryStorage, make_node, make_pod
 from tests.unit.scheduler.test_filters import where
-from tests.unit.scheduler.worlds import MemoryStorage, make_node, make_pod
 
 LATE = "WaitForFirstConsumer"
 EAST, WEST = make_node("e", labels={"zone": "east"}), make_node("w", labels={"zone": "west"})

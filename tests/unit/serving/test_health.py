@@ -18,7 +18,7 @@ from serving.client_ca import CONFIG_MAP, ClusterClientCas
 from serving.client_certificates import CREDENTIAL_ID
 from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
 from serving.health import HealthApp
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 
 class Reviews(httpx.AsyncBaseTransport):

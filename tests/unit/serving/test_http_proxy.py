@@ -19,8 +19,8 @@ from component_base.pki import CertificateAuthority, CertificateUsage
 from serving.byte_streams import BackendStream, ClientStream, dial
 from serving.http_proxy import Header, proxy_request
 from serving.http_server import HttpsServer
+from tests.support.waiting import SECONDS
 from tests.unit.serving.test_splice import connection, read_all
-from tests.waiting import SECONDS
 
 UPGRADE = [(b"Connection", b"Upgrade"), (b"Upgrade", b"websocket")]
 SWITCHED = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"
@@ -93,7 +93,7 @@ def test_only_known_modules_splice() -> None:
     packages = [path.parent.name for path in root.glob("*/py.typed")]
     command = ["grep", "-rlE", "--include=*.py", r"serving(\.| import .*)splice", *packages]
     output = subprocess.check_output(command, cwd=root, text=True).split()
-    assert sorted(output) == ["kube_proxy/http/tls.py", "serving/http_proxy.py"]
+    assert sorted(output) == ["kube_proxy/ingress/tls.py", "serving/http_proxy.py"]
 
 
 @asynccontextmanager

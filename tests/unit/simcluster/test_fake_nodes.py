@@ -6,12 +6,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from apimachinery.errors import internal
-from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, format_created
+from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, format_created
 from simcluster import pod_config
 from simcluster.clock import ClusterClock
 from simcluster.fake_nodes import HEARTBEAT_SECONDS, RETRY_SECONDS, FakeNodes
+from tests.unit.kubelet.event_loop import settled
 from tests.unit.kubelet.fake_api import FakeApi
-from tests.unit.kubelet.turns import settled
 
 
 async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monkeypatch: pytest.MonkeyPatch) -> None:

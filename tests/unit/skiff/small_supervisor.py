@@ -6,10 +6,10 @@ import json
 import sys
 from unittest.mock import patch
 
-from skiff.cluster.config import component_processes
-from skiff.cluster.config.component_processes import ComponentProcess, Probe
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.supervisor import daemon, launch
+from skiff.node.config import component_processes
+from skiff.node.config.component_processes import ComponentProcess, Probe
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.supervisor import daemon, launch
 
 
 def command(layout: Layout) -> list[str]:

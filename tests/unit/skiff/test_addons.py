@@ -6,14 +6,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from kubeclient.contracts.local_path_volumes import PROVISIONER
-from kubeclient.contracts.routes import INGRESS_CONTROLLER
-from skiff.cluster.addons.class_addons import CLASS_ADDONS
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases import addon_changes
-from skiff.cluster.pki import config_maps
-from skiff.cluster.supervisor import addon_watch
+from contracts.local_path_volumes import PROVISIONER
+from contracts.routes import INGRESS_CONTROLLER
+from skiff.node.addons.class_addons import CLASS_ADDONS
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.phases import addon_changes
+from skiff.node.supervisor import addon_watch
+from skiff.pki import config_maps
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 

@@ -11,12 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster.backup import archive
-from skiff.cluster.backup.archive import BackupArchiveError, BackupSummary
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases import restore
+from skiff.backup import archive, restore_phases
+from skiff.backup.archive import BackupArchiveError, BackupSummary
 from skiff.commands.restore import RestorePrompts
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
 
 #: The store is outside the cluster, so a restore needs no snapshot.
 SAVED = ClusterSettings(node_name="a", node_ip="10.0.0.1", etcd_servers=("https://10.0.0.9:2379",))
@@ -36,8 +35,11 @@ def saved(tmp_path: Path) -> Path:
 
 def restored(path: Path, directory: Path) -> ClusterSettings:
     layout = Layout.of(directory)
-    restore.run(
-        layout, restore.RestoreOptions(file=path, node_ip="127.0.0.2"), RestorePrompts(True, None), lambda _: None
+    restore_phases.run(
+        layout,
+        restore_phases.RestoreOptions(file=path, node_ip="127.0.0.2"),
+        RestorePrompts(True, None),
+        lambda _: None,
     )
     return settings.require(layout)
 

@@ -10,15 +10,15 @@ import pytest
 from click.testing import CliRunner
 
 from component_base.clock import SystemClock
-from kubeclient.contracts.revocations import Revocation
-from skiff.cluster.backup import inventory, node_backup, restore, worker_passwords
-from skiff.cluster.backup.catalog import NodeBackup
-from skiff.cluster.backup.restic import RepositoryAccess, Restic
-from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.phases import restore as phases
-from skiff.cluster.pki import revocation
+from contracts.revocations import Revocation
+from skiff.backup import inventory, node_backup, restore, worker_passwords
+from skiff.backup import restore_phases as phases
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.commands.backup import backup
+from skiff.node.config import node_state, settings
+from skiff.node.config.settings import Layout, SettingsError
+from skiff.pki import revocation
 
 #: The password of worker "w", derived from the main password "main".
 PASSWORD = "skiff-worker:w:23c8dff869a7a93ac473dae22cd459bb2ad5db4b4dcf20a45d4cc89c0f314705"

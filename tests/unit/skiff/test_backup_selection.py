@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from skiff.cluster.backup import catalog, namespace_restore_plan
-from skiff.cluster.backup.catalog import NodeBackup
-from skiff.cluster.backup.namespace_restore_plan import SavedObject
-from skiff.cluster.backup.node_backup import directory_fingerprint
-from skiff.cluster.backup.restic import RepositoryAccess, Restic
-from skiff.cluster.config.settings import SettingsError
+from skiff.backup import catalog, namespace_restore_plan
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.backup.node_backup import directory_fingerprint
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.node.config.settings import SettingsError
 
 
 def backup(**fields: Any) -> NodeBackup:

@@ -13,10 +13,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from skiff.cluster import workflow
-from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import systemd
-from skiff.cluster.phases import teardown
+from skiff.node import workflow
+from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.host import systemd
+from skiff.node.phases import teardown
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not installed")

@@ -11,15 +11,15 @@ import pytest
 
 from apimachinery.patch import merge_patch
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
-from kubeclient.contracts.volumes import CLASSES, DEFAULT_CLASS
+from contracts.volumes import CLASSES, DEFAULT_CLASS
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import bootstrap_objects
-from skiff.cluster.addons.bootstrap_manifests import INGRESS_CLASSES, METRICS_SERVICE
-from skiff.cluster.addons.gateway_api import CLASSES as GATEWAY_CLASSES
-from skiff.cluster.config.settings import ClusterSettings
-from tests.manual_clock import ManualClock
-from tests.quick_clock import QuickClock
+from skiff.node.addons import bootstrap_objects
+from skiff.node.addons.bootstrap_manifests import INGRESS_CLASSES, METRICS_SERVICE
+from skiff.node.addons.gateway_api import CLASSES as GATEWAY_CLASSES
+from skiff.node.config.settings import ClusterSettings
+from tests.support.manual_clock import ManualClock
+from tests.support.quick_clock import QuickClock
 
 
 def secrets(there_after: float, clock: ManualClock) -> RestClient:

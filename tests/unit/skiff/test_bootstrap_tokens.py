@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from component_base.rng import seeded
-from kubeclient.contracts.bootstrap_tokens import TOKEN_PATTERN, BootstrapToken
-from skiff.cluster.addons import bootstrap_manifests
-from skiff.cluster.pki import bootstrap_tokens
+from contracts.bootstrap_tokens import TOKEN_PATTERN, BootstrapToken
+from skiff.node.addons import bootstrap_manifests
+from skiff.pki import bootstrap_tokens
 
 NOW = 1_800_000_000.0
 

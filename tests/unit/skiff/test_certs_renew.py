@@ -13,12 +13,12 @@ from click.testing import CliRunner
 
 from component_base.clock import SystemClock
 from skiff.__main__ import root
-from skiff.cluster.config import settings, user_kubeconfig
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.pki import certificates
-from skiff.cluster.supervisor import launch, status
-from tests.full_disk import no_space_for
-from tests.manual_clock import ManualClock
+from skiff.node.config import settings, user_kubeconfig
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.supervisor import launch, status
+from skiff.pki import certificates
+from tests.support.full_disk import no_space_for
+from tests.support.manual_clock import ManualClock
 
 #: Nothing listens there.
 WANTED = ClusterSettings(node_name="n1", node_ip="127.0.0.1", server="https://127.0.0.1:1")

@@ -14,13 +14,13 @@ import pytest
 from apiserver.encryption import configuration
 from component_base.pki import CertificateAuthority, CertificateUsage
 from kubeclient.kubeconfig import build_kubeconfig
-from skiff.cluster.addons import bootstrap_manifests
-from skiff.cluster.config import component_processes, settings, user_kubeconfig
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, node_file_removal
-from skiff.cluster.pki import certificates, encryption
 from skiff.commands.up import check_extra_flags, parse_extra_config, parse_history, print_next_steps
-from tests.manual_clock import ManualClock
+from skiff.node.addons import bootstrap_manifests
+from skiff.node.config import component_processes, settings, user_kubeconfig
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import directories, node_file_removal
+from skiff.pki import certificates, encryption
+from tests.support.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
 

@@ -13,13 +13,13 @@ from click.testing import CliRunner
 from component_base.clock import SystemClock
 from component_base.flags import FlagSet
 from skiff.__main__ import root
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.health.report import UNKNOWN_LEADER, ComponentLeader
-from skiff.cluster.host import preflight
-from skiff.cluster.supervisor import status
 from skiff.commands.token import parse_duration_flag
 from skiff.ctl.__main__ import root as ctl
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader
+from skiff.node.host import preflight
+from skiff.node.supervisor import status
 
 
 def said(*words: str) -> str:
@@ -114,8 +114,8 @@ def test_stopped_node_shows_only_remote_leaders(
         for leader in (ComponentLeader("etcd", UNKNOWN_LEADER, "Connect call failed"), *known):
             yield leader
 
-    monkeypatch.setattr("skiff.cluster.health.datastore.check_datastore", find)
-    monkeypatch.setattr("skiff.cluster.health.api.check_leaders", find)
+    monkeypatch.setattr("skiff.node.health.datastore.check_datastore", find)
+    monkeypatch.setattr("skiff.node.health.api.check_leaders", find)
     layout = Layout.of(tmp_path)
     layout.run.mkdir(parents=True)
     settings.save(layout.settings, ClusterSettings(node_name="n1", node_ip="10.0.0.1", store_members=("https://m2",)))

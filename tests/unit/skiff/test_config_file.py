@@ -11,13 +11,13 @@ from click.testing import CliRunner
 from msgspec.structs import replace
 
 from skiff.__main__ import root
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import cidr_conflicts, directories, node_ip, preflight
-from skiff.cluster.phases import startup
-from skiff.cluster.pki.preset_tokens import ServerToken
 from skiff.commands import join, up
 from skiff.commands.config_file import saved_settings, schema
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host import cidr_conflicts, directories, node_ip, preflight
+from skiff.node.phases import startup
+from skiff.pki.preset_tokens import ServerToken
 
 TOKEN = ServerToken.generate()
 FILE = """
@@ -182,7 +182,7 @@ def test_dry_run_writes_nothing(node: Node, tmp_path: Path) -> None:
 
 
 def test_a_broken_or_deleted_file_does_not_affect_a_boot(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.cluster.host.node_ip.wait_for", AsyncMock())  # no interface has the made-up address
+    monkeypatch.setattr("skiff.node.host.node_ip.wait_for", AsyncMock())  # no interface has the made-up address
     node.up(FILE)
     before = node.saved
     node.up("oops", "--foreground")

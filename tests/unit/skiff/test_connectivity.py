@@ -8,9 +8,9 @@ import pytest
 
 from apimachinery import errors
 from component_base.clock import SystemClock
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.connectivity import probes, targets
-from skiff.cluster.connectivity.checks import ConnectivityTest
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.connectivity import probes, targets
+from skiff.node.connectivity.checks import ConnectivityTest
 
 GATEWAY = "10.244.1.1"
 

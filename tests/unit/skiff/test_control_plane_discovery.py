@@ -1,4 +1,4 @@
-"""Discovery after control plane nodes have moved; tests/integration/masters shows that they find each other."""
+"""Discovery after control plane nodes have moved; see also tests/integration/high_availability."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import CertificateAuthority, CertificateUsage
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.supervisor.control_plane_discovery import (
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.supervisor.control_plane_discovery import (
     ControlPlaneDiscovery,
     _DiscoveryProtocol,
     encode_query,
     encode_response,
     parse_message,
 )
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 CLUSTER, OTHER = "a" * 64, "b" * 64
 OWN, ITS = "https://10.0.0.1:6443", "https://10.0.0.2:6443"

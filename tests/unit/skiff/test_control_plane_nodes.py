@@ -12,14 +12,14 @@ import pytest
 
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient, Member
-from skiff.cluster.config import component_processes
-from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
-from skiff.cluster.membership import control_plane_join, etcd_members, quorum_recovery
-from skiff.cluster.pki import certificates, encryption, shared_keys
-from skiff.cluster.pki.shared_keys import SharedKeys
-from skiff.cluster.supervisor import launch
+from skiff.node.config import component_processes
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.membership import control_plane_join, etcd_members, quorum_recovery
+from skiff.node.supervisor import launch
+from skiff.pki import certificates, encryption, shared_keys
+from skiff.pki.shared_keys import SharedKeys
 from skiff_pb.etcd import rpc_pb2
-from tests.quick_clock import QuickClock
+from tests.support.quick_clock import QuickClock
 
 FIRST = ClusterSettings(node_name="m1", node_ip="10.0.0.1", server="https://10.0.0.1:6443")
 TOKEN = "abcdef"

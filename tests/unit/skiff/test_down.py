@@ -16,12 +16,12 @@ import skiff
 from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
 from skiff.__main__ import root
-from skiff.cluster.config import settings, user_kubeconfig
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import network, node_file_removal, storage_checks
-from skiff.cluster.membership import control_plane_join, node_versions
-from skiff.cluster.pki import certificates
 from skiff.commands.down import deletion_summary
+from skiff.node.config import settings, user_kubeconfig
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host import network, node_file_removal, storage_checks
+from skiff.node.membership import control_plane_join, node_versions
+from skiff.pki import certificates
 
 
 @pytest.fixture

@@ -15,11 +15,11 @@ from etcd_raft.member.roster import ConfChangeContext, MemberRoster, encode_cont
 from etcd_raft.raft.membership import ConfChange, ConfChangeKind, MembershipError
 from etcd_raft.wal import records
 from kubeclient.etcd3 import Member
-from skiff.cluster.config import component_processes
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.membership import cluster_identity, etcd_members
+from skiff.node.config import component_processes
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.membership import cluster_identity, etcd_members
 from skiff_pb.etcd import rpc_pb2
-from tests.quick_clock import QuickClock
+from tests.support.quick_clock import QuickClock
 
 ENDPOINTS = tuple(f"https://10.0.0.{host}:2379" for host in (1, 2, 3))
 

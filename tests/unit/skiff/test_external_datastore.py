@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import CertificateAuthority, days_until_expiry
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.health import local
-from skiff.cluster.pki import certificates, external_etcd
-from tests.manual_clock import ManualClock
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.health import local
+from skiff.pki import certificates, external_etcd
+from tests.support.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
 DAY = 86_400.0

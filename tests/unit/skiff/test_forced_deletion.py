@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from skiff.cluster.config.settings import SettingsError
-from skiff.cluster.pki.forced_deletion import force_delete
+from skiff.node.config.settings import SettingsError
+from skiff.pki.forced_deletion import force_delete
 
 HELD = {"metadata": {"uid": "1", "finalizers": ["example.com/marker"]}}
 

@@ -1,4 +1,4 @@
-"""`deploy/setup/fresh-machine.sh`, without an installation."""
+"""`tests/installation/fresh-machine.sh`, without an installation."""
 
 import os
 import subprocess
@@ -16,7 +16,7 @@ def test_only_interrupted_install_leftovers_are_removed(tmp_path: Path) -> None:
     environment = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "KEEP": str(directory)}
 
     def install() -> None:
-        script = ROOT / "deploy/setup/fresh-machine.sh"
+        script = ROOT / "tests/installation/fresh-machine.sh"
         ended = subprocess.run(["bash", script], env=environment, capture_output=True, text=True, check=False)
         assert (ended.returncode, "installing Debian" in ended.stdout) == (1, True), ended
 

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from apiserver.audit import policy
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, spki_hash
-from skiff.cluster.addons import bootstrap_manifests
-from skiff.cluster.config import component_processes, profiles
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import runc_advisories
-from skiff.cluster.membership import token_discovery
+from skiff.node.addons import bootstrap_manifests
+from skiff.node.config import component_processes, profiles
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import runc_advisories
+from skiff.node.membership import token_discovery
 
 LAYOUT = Layout.of(Path("/s"))
 NODE = ClusterSettings(node_name="a", node_ip="10.0.0.1", etcd_exposed=False)

@@ -14,13 +14,13 @@ from click.testing import CliRunner
 from component_base.pki import CertificateAuthority
 from kubeclient import certificate_files
 from skiff.__main__ import root
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
-from skiff.cluster.health import disks, local
-from skiff.cluster.phases import post_start
-from skiff.cluster.pki import certificates, worker_certificates
-from skiff.cluster.supervisor import status
-from tests.manual_clock import ManualClock
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.health import disks, local
+from skiff.node.phases import post_start
+from skiff.node.supervisor import status
+from skiff.pki import certificates, worker_certificates
+from tests.support.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
 DAY = 86_400.0

@@ -12,11 +12,11 @@ from click.testing import CliRunner
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import Member
 from skiff.__main__ import root
-from skiff.cluster.config import settings
-from skiff.cluster.health import api, components, datastore, disks, isolation, local, registry
-from skiff.cluster.health.datastore import MemberView
-from skiff.cluster.health.report import Result
-from skiff.cluster.host.preflight import Finding
+from skiff.node.config import settings
+from skiff.node.health import api, components, datastore, disks, isolation, local, registry
+from skiff.node.health.datastore import MemberView
+from skiff.node.health.report import Result
+from skiff.node.host.preflight import Finding
 from skiff_pb.etcd import rpc_pb2
 
 

@@ -10,9 +10,9 @@ import pytest
 from component_base.hosts import is_local_ip
 from cri_shim import settings as shim
 from cri_shim.oci import apparmor_profile
-from skiff.cluster.config.settings import ClusterSettings, SettingsError
-from skiff.cluster.host import node_ip, preflight
-from skiff.cluster.supervisor.status import is_running
+from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.node.host import node_ip, preflight
+from skiff.node.supervisor.status import is_running
 
 FEATURES = '{"linux": {"mountExtensions": {"idmap": {"enabled": true}}}}'
 ADVICE = {

@@ -7,11 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from component_base.hosts import source_ip_for
-from skiff.cluster.config.settings import ClusterSettings, SettingsError
-from skiff.cluster.connectivity import diagnosis, firewalls
-from skiff.cluster.host import cidr_conflicts, node_ip, service_routes
+from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.node.connectivity import diagnosis, firewalls
+from skiff.node.host import cidr_conflicts, node_ip, service_routes
 from tests.networks.firewall_programs import IPTABLES, NFTABLES
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
 NEW = ClusterSettings(node_name="n")

@@ -9,13 +9,13 @@ import pytest
 from click.testing import CliRunner
 from msgspec.structs import replace
 
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.phases import preset_token
-from skiff.cluster.pki.preset_tokens import ServerToken
-from skiff.cluster.supervisor import periodic_tasks
 from skiff.commands import manifests, token
-from tests.manual_clock import ManualClock
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.phases import preset_token
+from skiff.node.supervisor import periodic_tasks
+from skiff.pki.preset_tokens import ServerToken
+from tests.support.manual_clock import ManualClock
 
 
 @pytest.fixture

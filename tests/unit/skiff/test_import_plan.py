@@ -11,11 +11,11 @@ import pytest
 from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
 from kinds.resources import RESOURCES
-from skiff.cluster.backup.inventory import node_affinity_for
-from skiff.cluster.config import component_processes
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.migration import objects, planner, skip_rules, source_cluster, verification, volumes
-from skiff.cluster.migration.objects import ImportPlan
+from skiff.backup.inventory import node_affinity_for
+from skiff.migration import objects, planner, skip_rules, source_cluster, verification, volumes
+from skiff.migration.objects import ImportPlan
+from skiff.node.config import component_processes
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
 
 Values = dict[bytes, bytes]
 POD = {"containers": [{"name": "a", "image": "a"}]}

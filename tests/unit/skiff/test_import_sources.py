@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from etcd_raft.entry import write_snapshot
-from skiff.cluster.config.settings import SettingsError
-from skiff.cluster.migration import source_files
+from skiff.migration import source_files
+from skiff.node.config.settings import SettingsError
 
 VALUES = {b"/registry/a": b"k8s\0\xff", b"/registry/b": b"{}" * 50_000}
 

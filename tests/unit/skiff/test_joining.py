@@ -22,24 +22,24 @@ from cryptography import x509
 from component_base.clock import SystemClock
 from component_base.durability import write_file, write_private
 from component_base.pki import CertificateAuthority, CertificateUsage, KeyPair, spki_hash
+from contracts.cluster_info import signature
 from kubeclient import certificate_files
 from kubeclient.certificate_request import CertificateSubject
-from kubeclient.contracts.cluster_info import signature
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import bootstrap_manifests
-from skiff.cluster.config import component_processes, settings
-from skiff.cluster.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
-from skiff.cluster.host import preflight
-from skiff.cluster.membership import control_plane_join, token_discovery
-from skiff.cluster.membership.token_discovery import JoinTarget
-from skiff.cluster.phases import join
-from skiff.cluster.pki import certificates, config_maps, worker_certificates
-from skiff.cluster.pki.rotation_record import Rotation, RotationPhase
-from skiff.cluster.pki.shared_keys import SharedKeys
-from skiff.cluster.supervisor import launch
-from tests.manual_clock import ManualClock
-from tests.quick_clock import QuickClock
+from skiff.node.addons import bootstrap_manifests
+from skiff.node.config import component_processes, settings
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.host import preflight
+from skiff.node.membership import control_plane_join, token_discovery
+from skiff.node.membership.token_discovery import JoinTarget
+from skiff.node.phases import join
+from skiff.node.supervisor import launch
+from skiff.pki import certificates, config_maps, worker_certificates
+from skiff.pki.rotation_record import Rotation, RotationPhase
+from skiff.pki.shared_keys import SharedKeys
+from tests.support.manual_clock import ManualClock
+from tests.support.quick_clock import QuickClock
 
 TOKEN = "abcdef.0123456789abcdef"
 SERVER = "https://10.0.0.1:6443"

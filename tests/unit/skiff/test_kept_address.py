@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from component_base.hosts import is_local_ip
-from skiff.cluster.config.settings import SettingsError
-from skiff.cluster.host import fallback_address
-from tests.manual_clock import ManualClock
-from tests.unit.kube_proxy.places import Place
+from skiff.node.config.settings import SettingsError
+from skiff.node.host import fallback_address
+from tests.support.manual_clock import ManualClock
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 

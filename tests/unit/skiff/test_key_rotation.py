@@ -14,12 +14,12 @@ from apiserver.encryption import configuration, providers
 from component_base import jwt
 from component_base.clock import SystemClock
 from component_base.durability import write_file
-from skiff.cluster.config import user_kubeconfig
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.pki import ca_rotation, certificates, encryption, file_transaction, rotation_record, shared_keys
-from skiff.cluster.pki.rotation_record import Progress, Rotation, RotationPhase, next_nodes
-from tests.expired_pki import expire
-from tests.manual_clock import ManualClock
+from skiff.node.config import user_kubeconfig
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.pki import ca_rotation, certificates, encryption, file_transaction, rotation_record, shared_keys
+from skiff.pki.rotation_record import Progress, Rotation, RotationPhase, next_nodes
+from tests.support.expired_pki import expire
+from tests.support.manual_clock import ManualClock
 
 SETTINGS = ClusterSettings(node_name="a", node_ip="10.0.0.1", server="https://10.0.0.1:6443")
 CLOCK = SystemClock()

@@ -10,9 +10,9 @@ from click.testing import CliRunner
 
 from component_base.clock import SystemClock
 from skiff.__main__ import root
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.pki import certificates
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.pki import certificates
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from component_base.processes import start_ticks
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.supervisor import status
-from skiff.cluster.supervisor.status import ClusterStatus, ProcessStatus
+from skiff.node.config.settings import Layout
+from skiff.node.supervisor import status
+from skiff.node.supervisor.status import ClusterStatus, ProcessStatus
 from tools.lab import machine
 from tools.lab.hosts import cut_power
 from tools.lab.machine import LabError

@@ -12,13 +12,13 @@ import pytest
 
 from component_base.clock import SystemClock
 from component_base.grpcio.server import serve_unix
-from skiff.cluster.config.component_processes import ComponentProcess, Probe
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.host.probe import ReadinessProber
-from skiff.cluster.supervisor import hang_detection, liveness
-from skiff.cluster.supervisor.daemon import Supervisor
-from skiff.cluster.supervisor.hang_detection import HangDetector, ProcessSample
-from tests.waiting import until
+from skiff.node.config.component_processes import ComponentProcess, Probe
+from skiff.node.config.settings import Layout
+from skiff.node.host.probe import ReadinessProber
+from skiff.node.supervisor import hang_detection, liveness
+from skiff.node.supervisor.daemon import Supervisor
+from skiff.node.supervisor.hang_detection import HangDetector, ProcessSample
+from tests.support.waiting import until
 
 #: Serves one connection, and then sleeps.
 DEADLOCK = """

@@ -4,9 +4,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from skiff.cluster.manifests import documents, events
-from skiff.cluster.manifests.files import ManifestError
-from skiff.cluster.manifests.report import Result
+from skiff.manifests import documents, events
+from skiff.manifests.files import ManifestError
+from skiff.manifests.report import Result
 
 
 async def test_syntax_error_does_not_publish_a_password() -> None:

@@ -6,11 +6,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from skiff.cluster.backup.catalog import VOLUMES_TAG, NodeBackup
-from skiff.cluster.backup.node_backup import BackupRun
-from skiff.cluster.backup.restic import RepositoryAccess
-from skiff.cluster.config import node_state
-from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.backup.catalog import VOLUMES_TAG, NodeBackup
+from skiff.backup.node_backup import BackupRun
+from skiff.backup.restic import RepositoryAccess
+from skiff.node.config import node_state
+from skiff.node.config.settings import ClusterSettings, Layout
 
 
 def snapshots(number: int, **fields: Any) -> list[dict[str, Any]]:

@@ -13,14 +13,14 @@ import click
 import pytest
 
 from component_base import mount_table
-from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.health import local
-from skiff.cluster.host import created_resources, mounts, node_file_removal, storage_checks
-from skiff.cluster.phases import legacy_node_adoption, startup, teardown
-from skiff.cluster.supervisor import status
 from skiff.commands.conventions import STATE_DIR
 from skiff.commands.down import deletion_summary
+from skiff.node.config import node_state, settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.health import local
+from skiff.node.host import created_resources, mounts, node_file_removal, storage_checks
+from skiff.node.phases import legacy_node_adoption, startup, teardown
+from skiff.node.supervisor import status
 
 NODE = ClusterSettings(node_name="a", node_ip="192.0.2.1")
 WAL = "etcd/member/wal/0000000000000000-0000000000000000.wal"
@@ -226,7 +226,7 @@ def test_a_running_node_is_found_under_another_path(layout: Layout, tmp_path: Pa
 
 
 def test_delete_keeps_preexisting_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.cluster.host.network.record_network_resources", lambda _: None)
+    monkeypatch.setattr("skiff.node.host.network.record_network_resources", lambda _: None)
     layout = Layout.of(tmp_path / "project")
     owned = {touch(layout.state / name) for name in ("log/my app.log", "builds/1/app", "pki/web.key")}
     for _ in range(2):

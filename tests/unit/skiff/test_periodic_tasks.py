@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from component_base.clock import SystemClock
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.pki import certificates
-from skiff.cluster.supervisor.periodic_tasks import DAY_SECONDS, renew_daily
-from tests.manual_clock import ManualClock
-from tests.waiting import until
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.supervisor.periodic_tasks import DAY_SECONDS, renew_daily
+from skiff.pki import certificates
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 
 WANTED = ClusterSettings(node_name="n1", node_ip="10.0.0.1", server="https://10.0.0.1:6443")
 

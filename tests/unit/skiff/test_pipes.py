@@ -10,9 +10,9 @@ from pathlib import Path
 import click
 import pytest
 
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.supervisor import status
 from skiff.ctl.__main__ import is_mutating_command
+from skiff.node.config.settings import Layout
+from skiff.node.supervisor import status
 
 PROGRAM = """
 import sys

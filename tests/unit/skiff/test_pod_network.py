@@ -6,15 +6,15 @@ from unittest.mock import AsyncMock
 import pytest
 
 from apimachinery.selectable import PEER_ANNOTATION
+from contracts.pod_network import BACKEND_KEY, SETTINGS, PeerRecord
+from contracts.revocations import Revocation
 from kube_proxy.pod_network import wireguard_keys
-from kubeclient.contracts.pod_network import BACKEND_KEY, SETTINGS, PeerRecord
-from kubeclient.contracts.revocations import Revocation
 from kubeclient.kubeconfig import KubeConfig
-from skiff.cluster.addons import bootstrap_objects
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.membership import pod_network
-from skiff.cluster.pki import config_maps, revocation
+from skiff.node.addons import bootstrap_objects
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.membership import pod_network
+from skiff.pki import config_maps, revocation
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.skiff.test_bootstrap_objects import Store
 

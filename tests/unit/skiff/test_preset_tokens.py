@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import CertificateAuthority, CertificateUsage, spki_hash
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases.join import JoinOptions, await_server
-from skiff.cluster.pki import preset_tokens
-from skiff.cluster.pki.preset_tokens import ServerToken
-from tests.quick_clock import QuickClock
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.phases.join import JoinOptions, await_server
+from skiff.pki import preset_tokens
+from skiff.pki.preset_tokens import ServerToken
+from tests.support.quick_clock import QuickClock
 
 TOKEN = ServerToken.generate()
 CA = CertificateAuthority.create("cluster")

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from skiff.cluster.config.component_processes import Probe
-from skiff.cluster.host.probe import ReadinessProber
+from skiff.node.config.component_processes import Probe
+from skiff.node.host.probe import ReadinessProber
 
 
 async def test_local_probe_bypasses_proxy(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,18 +6,18 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from click.testing import CliRunner
 
-from kubeclient.contracts.pod_network import BACKEND_KEY
-from kubeclient.contracts.revocations import Revocation
+from contracts.pod_network import BACKEND_KEY
+from contracts.revocations import Revocation
 from skiff.__main__ import root
-from skiff.cluster.config import protections, settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, preflight
-from skiff.cluster.phases import startup
-from skiff.cluster.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
-from skiff.cluster.pki import encryption, incarnation, revocation
-from skiff.cluster.supervisor import addon_watch
 from skiff.commands.up import start
 from skiff.commands.upgrade import upgrade_node
+from skiff.node.config import protections, settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import directories, preflight
+from skiff.node.phases import startup
+from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
+from skiff.node.supervisor import addon_watch
+from skiff.pki import encryption, incarnation, revocation
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 NODE = ClusterSettings(node_name="cp", node_ip="192.0.2.1")

@@ -3,8 +3,8 @@
 import subprocess
 from pathlib import Path
 
-from skiff.cluster.config import image_pull_environment
-from skiff.cluster.config.settings import Layout
+from skiff.node.config import image_pull_environment
+from skiff.node.config.settings import Layout
 
 
 def test_unset_variables_are_kept_and_empty_ones_removed(tmp_path: Path) -> None:

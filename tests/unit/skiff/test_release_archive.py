@@ -26,7 +26,7 @@ def test_the_same_image_gives_the_same_bytes_which_old_dockers_read(tmp_path: Pa
     for name in ("one.tar", "two.tar"):
         words: list[str | Path] = [
             sys.executable,
-            ROOT / "deploy/release/archive.py",
+            ROOT / "tools/release/archive.py",
             "skiff.local/try:1",
             "skiff.local/node:2",
         ]

@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-ARTIFACTS = Path(__file__).parents[3] / "deploy/release/artifacts.py"
+ARTIFACTS = Path(__file__).parents[3] / "tools/release/artifacts.py"
 
 
 def test_texts_that_name_no_licence_for_machines_are_delivered_too(

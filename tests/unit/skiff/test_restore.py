@@ -23,8 +23,7 @@ from component_base.durability import write_private
 from component_base.pki import spki_hash
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.__main__ import root
-from skiff.cluster import workflow
-from skiff.cluster.backup import (
+from skiff.backup import (
     archive,
     datastore,
     file_move_journal,
@@ -33,13 +32,14 @@ from skiff.cluster.backup import (
     snapshot_rewrite,
     volume_data,
 )
-from skiff.cluster.backup.catalog import NodeBackup
-from skiff.cluster.backup.namespace_restore_plan import CLAIMS, SavedObject
-from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.backup_schedule import BackupSchedule
-from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
-from skiff.cluster.host import storage_checks
-from skiff.cluster.pki import certificates, file_transaction, incarnation
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
+from skiff.node import workflow
+from skiff.node.config import node_state, settings
+from skiff.node.config.backup_schedule import BackupSchedule
+from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.host import storage_checks
+from skiff.pki import certificates, file_transaction, incarnation
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 WAL = "member/wal/0.wal"
@@ -165,7 +165,7 @@ def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volum
 
     tags = NodeBackup(node="a", cluster_id="ours", time=1, volumes={volume: "shop/data"}).tags()
     restic = Mock(snapshots=lambda: [{"id": "1", "hostname": "a", "tags": tags}], restore=extract)
-    monkeypatch.setattr("skiff.cluster.phases.restore.Restic", lambda *_: restic)
+    monkeypatch.setattr("skiff.backup.restore_phases.Restic", lambda *_: restic)
     monkeypatch.setattr(volume_data, "sync_filesystem", lambda _: None)
     monkeypatch.setattr(inventory, "call_api", lambda *_: [])
     write_private(node.state / "password", f"skiff-worker:{owner}:{'0' * 64}".encode())

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster.backup import archive, retention
-from skiff.cluster.config import backup_schedule
-from skiff.cluster.config.backup_schedule import BackupSchedule
-from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.supervisor import periodic_tasks
-from tests.manual_clock import ManualClock
+from skiff.backup import archive, retention
+from skiff.node.config import backup_schedule
+from skiff.node.config.backup_schedule import BackupSchedule
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.supervisor import periodic_tasks
+from tests.support.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
 HOUR = 3600.0

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from component_base import mount_table
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.host.shared_mounts import make_shared, mount_commands
+from skiff.node.config.settings import Layout
+from skiff.node.host.shared_mounts import make_shared, mount_commands
 
 PRIVATE = "1 0 8:1 / / rw - ext4 x rw\n"
 SHARED = "1 0 8:1 / / rw shared:1 - ext4 x rw\n"

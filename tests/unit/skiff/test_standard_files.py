@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from cri_shim.entry import CRI_PLUGIN, containerd_config
-from skiff.cluster.config import component_processes, containerd_drop_ins, standard_paths
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, interoperability, node_file_removal, standard_files
+from skiff.node.config import component_processes, containerd_drop_ins, standard_paths
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import directories, interoperability, node_file_removal, standard_files
 
 
 @pytest.fixture(autouse=True)

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.phases import startup
-from skiff.cluster.supervisor import launch
-from skiff.cluster.supervisor.status import ProcessStatus
-from tests.quick_clock import QuickClock
+from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.phases import startup
+from skiff.node.supervisor import launch
+from skiff.node.supervisor.status import ProcessStatus
+from tests.support.quick_clock import QuickClock
 
 
 @pytest.mark.parametrize(

@@ -19,15 +19,15 @@ from component_base.processes import describe_exit
 from component_base.tasks import spawn
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.config import component_processes
-from skiff.cluster.config.component_processes import ComponentProcess, Probe
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases import startup
-from skiff.cluster.supervisor import launch, log_rotation, status
-from skiff.cluster.supervisor.daemon import Supervisor, backoff_seconds, exec_next_supervisor
-from tests.full_disk import no_space_for
-from tests.quick_clock import QuickClock
-from tests.waiting import until
+from skiff.node.config import component_processes
+from skiff.node.config.component_processes import ComponentProcess, Probe
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.phases import startup
+from skiff.node.supervisor import launch, log_rotation, status
+from skiff.node.supervisor.daemon import Supervisor, backoff_seconds, exec_next_supervisor
+from tests.support.full_disk import no_space_for
+from tests.support.quick_clock import QuickClock
+from tests.support.waiting import until
 
 SLEEP = (sys.executable, "-c", "import time; time.sleep(300)")
 #: Above the kernel's limit, so that a signal to it reaches no process.
@@ -254,7 +254,7 @@ async def test_missing_executable_is_reported_and_retried(layout: Layout) -> Non
 async def test_the_status_appears_when_the_disk_takes_files_again(
     layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.cluster.supervisor.daemon.PUBLISH_RETRY_SECONDS", 0.05)
+    monkeypatch.setattr("skiff.node.supervisor.daemon.PUBLISH_RETRY_SECONDS", 0.05)
     with no_space_for(layout.status):
         running = supervisor(layout, ComponentProcess("server", SLEEP, Probe()))
         task = asyncio.ensure_future(running.run())
@@ -386,8 +386,8 @@ def test_second_handover_does_not_kill_starting_successor(layout: Layout) -> Non
     )
     source = """
 import pathlib, signal, sys
-from skiff.cluster.config import settings
-from skiff.cluster.supervisor import daemon
+from skiff.node.config import settings
+from skiff.node.supervisor import daemon
 signal.signal(signal.SIGHUP, print)
 daemon.exec_next_supervisor(settings.Layout.of(pathlib.Path(sys.argv[1])))
 sys.exit("it has not begun")

@@ -10,11 +10,11 @@ from click.testing import CliRunner
 
 from component_base.clock import SystemClock
 from skiff.__main__ import root
-from skiff.cluster.config import settings
-from skiff.cluster.health import registry
-from skiff.cluster.health.report import HealthReport
-from skiff.cluster.support_bundle import collection, objects, redaction
-from skiff.cluster.support_bundle.redaction import WORD, Redactor
+from skiff.node.config import settings
+from skiff.node.health import registry
+from skiff.node.health.report import HealthReport
+from skiff.node.support_bundle import collection, objects, redaction
+from skiff.node.support_bundle.redaction import WORD, Redactor
 
 
 @pytest.mark.parametrize(

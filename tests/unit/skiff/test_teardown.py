@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from component_base.processes import start_ticks
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.phases import containers, teardown
+from skiff.node.config.settings import Layout
+from skiff.node.phases import containers, teardown
 
 
 def test_only_own_pod_cgroups_are_removed(tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ def test_only_own_firewall_rules_are_removed(network: list[str], tmp_path: Path)
     before = iptables("-S"), iptables("-t", "nat", "-S")
     python("import asyncio; from kubelet.node import network; asyncio.run(network.allow_forwarding(['10.244.0.0/16']))")
     assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 3
-    begin = f"from skiff.cluster.host.network import *; from pathlib import Path; node = Layout.of(Path('{tmp_path}'))"
+    begin = f"from skiff.node.host.network import *; from pathlib import Path; node = Layout.of(Path('{tmp_path}'))"
     listen = "kubelet = socket.create_server(('0.0.0.0', 10250))"
     undo = "release(node); remove(node)"
     python(

@@ -13,10 +13,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from component_base.clock import SystemClock
-from skiff.cluster.config import settings
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
-from skiff.cluster.supervisor import launch, status
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
+from skiff.node.supervisor import launch, status
 from tests.unit.skiff import small_supervisor
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -75,7 +75,7 @@ async def test_components_upgrade_in_order_with_shim_last(layout: Layout) -> Non
 
 
 async def test_unready_component_rolls_back_all(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.cluster.phases.upgrade.MAX_CRASHES", 1)
+    monkeypatch.setattr("skiff.node.phases.upgrade.MAX_CRASHES", 1)
     plan(layout, "2", agent=service("2", "exit('it cannot start')"))
     output: list[str] = []
 

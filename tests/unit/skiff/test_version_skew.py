@@ -2,7 +2,7 @@
 
 import pytest
 
-from skiff.cluster.health.version_skew import evaluate_versions
+from skiff.node.health.version_skew import evaluate_versions
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from cri_shim.images.image_build import LAYER_TYPE, BuiltImage, encode_json, enc
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.node import Node, new_directory, running
 from tests.integration.cri_shim.registry import started_registry
-from tests.registries.scene import ARCHITECTURE
+from tests.registries.environment import ARCHITECTURE
 from tools.bench.node.table import compare
 
 #: Compressed sizes, 483 MB in all, in the proportions of a language's official image with an application on top.

@@ -13,9 +13,9 @@ from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADE
 from component_base.http2.server import GrpcServer
 from component_base.rpc import Code, RpcError, RpcService
 from skiff_pb.etcd import rpc_pb2
+from tests.support.waiting import until
 from tests.unit.component_base.http2.test_calls import KV, Handler
 from tests.unit.component_base.http2.test_untrusted_peers import Wire, asking_for, window
-from tests.waiting import until
 
 
 async def turns() -> None:

@@ -12,7 +12,7 @@ from component_base.http2.channel import Http2Channel
 from component_base.http2.server import GrpcServer
 from component_base.rpc import Code, RpcError
 from tests.unit.component_base.http2.test_calls import ClientAndServer, Handler, hosted
-from tests.unit.kube_proxy.places import Place
+from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 

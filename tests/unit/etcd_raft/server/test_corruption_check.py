@@ -18,7 +18,7 @@ from etcd_raft.store.corruption import CorruptionChecker, compute_hash
 from etcd_raft.store.machine import CORRUPT, StoreMachine
 from etcd_raft.transport.peer_queries import PEER_STORE, PeerQueries
 from skiff_pb.etcd import rpc_pb2
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.etcd_raft.server.single_node import SingleNode
 
 SERVICES = rpc_pb2.DESCRIPTOR.services_by_name

@@ -19,7 +19,7 @@ from etcd_raft.front.server import create_services
 from etcd_raft.front.server.gateway import GrpcJsonGateway
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.etcd_raft.server.single_node import SingleNode
 
 

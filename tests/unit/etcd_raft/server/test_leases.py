@@ -16,7 +16,7 @@ from etcd_raft.store.auth.credentials import SimpleTokens
 from etcd_raft.store.lease.expiry import LeaseExpiryTracker
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 from tests.unit.etcd_raft.server.single_node import Caller, SingleNode
 

@@ -15,7 +15,7 @@ from component_base.rpc import Code, RpcError
 from etcd_raft.front.server import create_services
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import election_pb2, lock_pb2, rpc_pb2
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.etcd_raft.server.single_node import SingleNode
 
 LOCK = lock_pb2.DESCRIPTOR.services_by_name["Lock"]

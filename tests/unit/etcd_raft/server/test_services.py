@@ -22,7 +22,7 @@ from etcd_raft.interfaces import AppliedEntry
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import health_pb2, rpc_pb2
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.etcd_raft.server.single_node import SingleNode
 
 SERVICES = rpc_pb2.DESCRIPTOR.services_by_name

@@ -21,7 +21,7 @@ from etcd_raft.interfaces import EtcdError
 from etcd_raft.store.auth.jwt_tokens import SignedTokens, SigningError, SigningOptions, parse_token_flag
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 from tests.unit.etcd_raft.server.single_node import Caller as Context
 from tests.unit.etcd_raft.server.single_node import SingleNode
 

@@ -10,7 +10,7 @@ from apimachinery import Obj
 from kinds.custom.crd_version import CustomResourceVersion
 from kinds.custom.schema import Schema
 from kinds.custom.validate import ABSENT, validate
-from tests.steps import lines_run
+from tests.support.step_counter import lines_run
 
 
 def complaints(schema: Obj, value: Any, before: Any = ABSENT) -> list[str]:

@@ -15,7 +15,7 @@ from apimachinery.errors import StatusError
 from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
 from skiff.ctl.session import GlobalFlags, Session
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
 
 V1 = "client.authentication.k8s.io/v1"
 

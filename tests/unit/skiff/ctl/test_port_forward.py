@@ -18,9 +18,9 @@ from cri_shim.streaming.server import StreamingServer
 from serving.byte_streams import Connection
 from serving.streaming.pipes import reset_tcp_connection
 from skiff.ctl.commands import port_forward
-from tests.manual_clock import ManualClock
+from tests.support.manual_clock import ManualClock
+from tests.support.waiting import SECONDS
 from tests.unit.skiff.ctl.test_streams import session_for
-from tests.waiting import SECONDS
 
 DATA = random.Random(1).randbytes(6 << 20)
 

@@ -1,0 +1,381 @@
+"""Translates ingress-nginx annotations into route fields, for serving and for migration, without side effects.
+
+An invalid value is reported and the rest is served. If the annotation restricts access, all requests get 503 until it
+is fixed: a protected application must not become public when it moves to another cluster.
+"""
+
+import base64
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_network
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from contracts.routes import (
+    MISSING_BACKEND,
+    AuthRequest,
+    BasicAuthUsers,
+    Cors,
+    HeaderChanges,
+    NginxPath,
+    PathRewrite,
+    Protection,
+    Redirect,
+    RouteAccessPolicy,
+    RouteBackend,
+    RouteFilters,
+    RouteRule,
+    ValueMatch,
+    WeightedBackend,
+)
+from contracts.third_party_ingress_annotations import is_ingress_controller_annotation, restricts_access
+
+CLASS = "nginx"
+PREFIX = "nginx.ingress.kubernetes.io/"
+Data = Mapping[str, str]
+INVALID, IGNORED = "InvalidAnnotation", "AnnotationIgnored"
+UNENFORCEABLE = "UnsupportedAccessControl"
+FAIL_CLOSED_HINT = "until this is changed, all requests get status 503"
+MAX_ENTRIES = 500
+#: The spellings of Go's strconv.ParseBool, in lower case.
+_BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
+MAX_USERS = 1000
+MAX_ALIASES = 20
+_PROTOCOLS = {"HTTP": "http", "HTTPS": "https", "GRPC": "h2c", "GRPCS": "https"}
+_UNITS = {"": 0, "k": 10, "m": 20, "g": 30}
+_DEFAULT_CORS_METHODS = "GET,PUT,POST,DELETE,PATCH,OPTIONS"
+_HEADERS = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
+_SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
+_HOST, _PATH = r"[\w-]+(\.[\w-]+)*", r"/[\w./~!&'()*+,;=:@-]*"
+_ALIAS = rf"(\*\.)?{_HOST}"
+_ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,{MAX_ALIASES - 1}}}"
+#: Variables that `filters.lua` knows; others would stay in the address.
+_VARIABLES = (
+    *("host", "http_host", "best_http_host", "server_name", "scheme", "pass_access_scheme"),
+    *("request_uri", "escaped_request_uri", "request_method", "remote_addr"),
+)
+_VARIABLE = rf"\$({'|'.join(_VARIABLES)})\b"
+_AUTH_URL = rf"https?://({_HOST}|\$(http_)?host)(:\d{{1,5}})?(/([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})*)?"
+_SIGNIN = rf"(https?|\$scheme)://([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})+"
+_REDIRECT_URL = rf"https?://{_HOST}(:[1-5]?\d{{1,4}})?({_PATH}(\?[\w./~!&'()*+,;=:@?%-]*)?|\$request_uri)?"
+#: What events say instead of the longer patterns.
+_DESCRIPTIONS = {
+    **dict.fromkeys(
+        (_AUTH_URL, _SIGNIN), f"an http or https URL with no other variables than ${', $'.join(_VARIABLES)}"
+    ),
+    _REDIRECT_URL: "an http or https URL, or one without a path followed by $request_uri",
+    _ALIASES: f"up to {MAX_ALIASES} comma-separated host names",
+    _SECONDS: "a number from 1 to 999999",
+    _NUMBER: "a number",
+    _PATH: "a path that begins with /",
+    "": "nothing",
+}
+#: `NAME:HASH`, with a hash that takes little time: a proxy computes one for each request.
+_HTPASSWD_LINE = re.compile(
+    r"[\w.@+-]{1,128}:(\$2[aby]\$(0[4-9]|10)\$[\w./]{53}|\$([156]|apr1)\$[\w./]{1,16}\$[\w./]{22,86}|[\w./]{13})",
+    re.ASCII,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Canary:
+    """The settings of an ingress-nginx canary, which diverts some requests to another backend.
+
+    The first matching entry of `conditions` decides. Otherwise `weight` out of every `total` requests go to the canary.
+    """
+
+    conditions: tuple[tuple[ValueMatch, bool], ...]
+    weight: int
+    total: int
+
+    def apply_to_rules(self, canary_rule: RouteRule, rules: Iterable[RouteRule]) -> Iterator[RouteRule]:
+        """Yields a host's rules, splitting the traffic of rules on the canary's path with the canary backend."""
+        for main in rules:
+            if (main.path, main.kind, main.headers) == (canary_rule.path, canary_rule.kind, ()) and main.shares:
+                for match, to_canary in self.conditions:
+                    yield replace(main, headers=(match,), shares=canary_rule.shares if to_canary else main.shares)
+                canary_share = replace(canary_rule.shares[0], weight=min(self.weight, self.total))
+                share = replace(main.shares[0], weight=self.total - canary_share.weight)
+                main = replace(main, shares=(share, canary_share))
+            yield main
+
+
+def server_aliases(annotations: Data) -> list[str]:
+    """Returns the hosts in the annotation `server-alias`; none if it is invalid."""
+    text = annotations.get(f"{PREFIX}server-alias", "").strip()
+    return text.lower().replace(",", " ").split() if re.fullmatch(_ALIASES, text, re.ASCII) else []
+
+
+class NginxAnnotations:
+    """The parsed ingress-nginx annotations of the Ingress `key`.
+
+    With `is_nginx` (class nginx), HTTP redirects to HTTPS by default. `secret` returns a Secret's data by key, or {}.
+    `hosts` are the hostnames of all Ingresses.
+    """
+
+    def __init__(
+        self, key: str, annotations: Data, is_nginx: bool, secret: Callable[[str], Data], hosts: set[str]
+    ) -> None:
+        self._key = key
+        self._annotations = annotations
+        self._secret = secret
+        #: No request may be served.
+        self.is_closed = False
+        self._handled: set[str] = set()
+        #: (reason, message) of events.
+        self.warnings: list[tuple[str, str]] = []
+        #: The names of annotations without an effect.
+        self.rejected: set[str] = set()
+        read = self._read
+        self._filters = RouteFilters(
+            redirect=self._parse_redirect(),
+            admission=self._parse_access_policy(),
+            host=read("upstream-vhost", rf"{_HOST}(:\d+)?"),
+            cors=self._parse_cors(),
+        )
+        policy = self._filters.admission
+        if policy and policy.users and not (policy.auth and "authorization" in policy.auth.headers):
+            self._filters = replace(self._filters, request=HeaderChanges(remove=("authorization",)))
+        self._base_rule = RouteRule(
+            backend_timeout=max(
+                int(read(annotation, _SECONDS, "0")) for annotation in ("proxy-read-timeout", "proxy-send-timeout")
+            ),
+            connect_timeout=int(read("proxy-connect-timeout", _SECONDS, "0")),
+            cookie=read("session-cookie-name", _NAME, "INGRESSCOOKIE") if read("affinity", "cookie") else "",
+        )
+        self._use_regex = self._read_boolean("use-regex")
+        self._rewrite = re.sub(r"\$(\d)", r"\\\1", read("rewrite-target", r"/([\w./~!&'()*+,;=:@-]|\$\d)*"))
+        self._force_ssl_redirect = self._read_boolean("force-ssl-redirect", if_invalid=True)
+        self.ssl_passthrough = self._read_boolean("ssl-passthrough")
+        self._ssl_redirect = self._read_boolean("ssl-redirect", is_nginx or self.ssl_passthrough, if_invalid=is_nginx)
+        #: As in `RouteBackend`; if empty, the Service decides.
+        self.protocol = _PROTOCOLS.get(read("backend-protocol", "|".join(_PROTOCOLS)), "")
+        self.app_root = read("app-root", _PATH)
+        aliases = server_aliases(annotations) if read("server-alias", _ALIASES) else []
+        self.aliases = [alias for alias in aliases if alias not in hosts]
+        if taken := hosts.intersection(aliases):
+            self._reject("server-alias", f"an Ingress has the host {', '.join(sorted(taken))}")
+        self.canary = self._parse_canary()
+        #: The status codes with custom error pages, and the Service that serves them.
+        self.error_codes = tuple(map(int, self._read_list("custom-http-errors", r"[345]\d\d")))
+        self.error_backend = read("default-backend", _HOST)
+        if bool(self.error_codes) != bool(self.error_backend):
+            self._reject("custom-http-errors", "it has an effect only together with the annotation default-backend")
+        for name in sorted(annotations.keys() - self._handled):
+            self._report_unknown(name)
+        if self.is_protected and self.rejected & {f"{PREFIX}use-regex", f"{PREFIX}rewrite-target"}:
+            self._use_regex = True  # taken literally, the paths would match nothing, and so protect nothing
+
+    @property
+    def users(self) -> BasicAuthUsers | None:
+        return self._filters.admission.users if self._filters.admission is not None else None
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether some clients must not reach the Ingress's paths."""
+        admission = self._filters.admission
+        return self.is_closed or (admission is not None and admission.restricts_clients)
+
+    @property
+    def closes_hosts(self) -> bool:
+        """Whether an unenforceable restriction would, in ingress-nginx, also protect other Ingresses of its hosts."""
+        names = f"{PREFIX}auth-tls-secret", f"{PREFIX}server-snippet"
+        return any(restricts_access(name, self._annotations.get(name, "")) for name in names)
+
+    def describe_path(self, host: str, path: str, path_type: str, created: str) -> NginxPath:
+        """Returns how ingress-nginx sees a path of the Ingress, or with an empty `path`, its default backend."""
+        protection = Protection.NONE
+        if self.is_protected:
+            protection = Protection.ACCESS_CONTROL
+        elif self._filters.admission is not None and self._filters.admission.rate:
+            protection = Protection.RATE_LIMIT
+        # A target that skiff does not support counts, too.
+        rewrites = self._annotations.get(f"{PREFIX}rewrite-target", "").strip() not in ("", path or "/")
+        is_regex = self._use_regex or rewrites
+        namespace = self._key.partition("/")[0]
+        policy = self._filters.admission
+        is_lax = bool(protection and not self.is_closed and policy and policy.allows_by_default)
+        return NginxPath(namespace, host, path, path_type, is_regex, protection, created if protection else "", is_lax)
+
+    def reject_users(self, reason: str) -> None:
+        """Rejects the Ingress's basic auth Secret for `reason`: its routes fail closed, and its password hashes are not
+        sent to the proxies.
+        """
+        self._reject("auth-secret", reason, fail_closed=True)
+        self._filters = replace(self._filters, admission=None)
+
+    def _report_unknown(self, name: str) -> None:
+        value = self._annotations[name]
+        # Charts often repeat an annotation for several controllers.
+        equivalent = PREFIX + name.rpartition("/")[2]
+        is_enforced = equivalent in self._handled and self._annotations.get(equivalent) == value
+        if restricts_access(name, value) and not (is_enforced and self.is_protected):
+            self.is_closed = True
+            text = f"annotation {name} may restrict access in a way that skiff cannot enforce; remove it, or use "
+            text += f"{PREFIX}auth-type, auth-url or allowlist-source-range instead; {FAIL_CLOSED_HINT}"
+            self.warnings.append((INVALID if name.startswith(PREFIX) else UNENFORCEABLE, text))
+            self.rejected.add(name)
+        elif is_ingress_controller_annotation(name):
+            self.warnings.append((IGNORED, f"annotation {name} is for another controller and has no effect"))
+            self.rejected.add(name)
+
+    def is_regex_path(self, path: str) -> bool:
+        return self._use_regex or self._rewrite not in ("", path)
+
+    def redirects_to_https(self, has_tls: bool) -> bool:
+        """Whether clients without TLS are redirected to https."""
+        return self._force_ssl_redirect or ((has_tls or self.ssl_passthrough) and self._ssl_redirect)
+
+    def build_rule(self, path: str, kind: str, backend: RouteBackend, has_tls: bool) -> RouteRule:
+        filters = self._filters
+        if filters.redirect is None and self.redirects_to_https(has_tls):
+            filters = replace(filters, redirect=Redirect(308, "https", only_plain=True))
+        if kind == "start" and self._rewrite not in ("", path):
+            filters = replace(filters, path=PathRewrite("regex", self._rewrite))
+        if self.protocol and backend != MISSING_BACKEND:
+            backend = replace(backend, protocol=self.protocol)
+        shares = (WeightedBackend(MISSING_BACKEND if self.is_closed else backend),)
+        rule_filters = filters if filters != RouteFilters() else None
+        return replace(self._base_rule, path=path, kind=kind, filters=rule_filters, shares=shares)
+
+    def _read(self, name: str, pattern: str, default: str = "", fail_closed: bool = False) -> str:
+        """Returns an annotation's value if it matches `pattern`, else `default`.
+
+        With `fail_closed`, an invalid value closes the routes.
+        """
+        self._handled.add(PREFIX + name)
+        text = self._annotations.get(PREFIX + name, "").strip()
+        if text and not re.fullmatch(pattern, text, re.ASCII):
+            self._reject(name, f"{text[:80]!r} is invalid; expected {_DESCRIPTIONS.get(pattern, pattern)}", fail_closed)
+            return default
+        return text or default
+
+    def _read_list(self, name: str, item_pattern: str, default: str = "", fail_closed: bool = False) -> tuple[str, ...]:
+        text = self._read(
+            name, rf"[\s,]*({item_pattern})(\s*,[\s,]*({item_pattern})){{0,499}}[\s,]*", default, fail_closed
+        )
+        return tuple(text.replace(",", " ").split())
+
+    def _read_boolean(self, name: str, default: bool = False, if_invalid: bool = False) -> bool:
+        text = self._read(name, "(?s).*").lower()
+        if text and text not in _BOOLEANS:
+            self._reject(name, f"{text[:80]!r} is neither true nor false")
+        return _BOOLEANS.get(text, if_invalid) if text else default
+
+    def _valid_entries(self, name: str, pattern: str, default: str = "") -> tuple[str, ...]:
+        """Reads a list of what is allowed. Invalid entries are dropped: the default would allow more than was meant."""
+        entries = [entry.strip() for entry in self._read(name, "(?s).*", default).split(",")[:MAX_ENTRIES]]
+        valid = tuple(entry for entry in entries if re.fullmatch(pattern, entry, re.ASCII))
+        if invalid := [entry for entry in entries if entry and entry not in valid]:
+            self._reject(name, f"dropped {', '.join(invalid)[:200]!r}; entries must match {pattern}")
+        return valid
+
+    def _reject(self, name: str, reason: str, fail_closed: bool = False) -> None:
+        hint = f"; {FAIL_CLOSED_HINT}" if fail_closed else ""
+        self.warnings.append((INVALID, f"annotation {PREFIX}{name}: {reason}{hint}"))
+        self.rejected.add(PREFIX + name)
+        self.is_closed |= fail_closed
+
+    def _parse_redirect(self) -> Redirect | None:
+        """Parses the redirect annotations. The only nginx variable supported is `$request_uri`, after the host."""
+        code = int(self._read("permanent-redirect-code", "30[12378]", "301"))
+        permanent = self._read("permanent-redirect", _REDIRECT_URL)
+        temporary = self._read("temporal-redirect", _REDIRECT_URL)
+        address, code = (temporary, 302) if temporary else (permanent, code)
+        if not address.endswith("$request_uri"):
+            return Redirect(code, location=address) if address else None
+        parts = urlsplit(address.removesuffix("$request_uri"))
+        return Redirect(code, parts.scheme, parts.hostname or "", parts.port or 0)
+
+    def _parse_cors(self) -> Cors | None:
+        origins = self._valid_entries("cors-allow-origin", rf"\*|https?://(\*\.)?{_HOST}(:\d+)?", "*")
+        methods = self._valid_entries("cors-allow-methods", "[A-Z]+", _DEFAULT_CORS_METHODS)
+        headers = self._valid_entries("cors-allow-headers", r"\*|[\w-]+", _HEADERS)
+        exposed = self._valid_entries("cors-expose-headers", r"\*|[\w-]+")
+        # With nginx, browsers send no cookies if all origins are allowed. Our responses echo the origin, so they would.
+        allow_credentials = self._read_boolean("cors-allow-credentials", default=True) and "*" not in origins
+        max_age = int(self._read("cors-max-age", _NUMBER, "1728000"))
+        is_enabled = self._read_boolean("enable-cors")
+        return Cors(origins, methods, headers, exposed, allow_credentials, max_age) if is_enabled else None
+
+    def _parse_access_policy(self) -> RouteAccessPolicy | None:
+        ranges: dict[str, tuple[str, ...]] = {}
+        for name in ("whitelist", "allowlist", "denylist"):
+            cidrs = self._read_list(f"{name}-source-range", r"[\da-fA-F:.]+(/\d+)?", fail_closed=True)
+            try:
+                ranges[name] = tuple(str(ip_network(cidr, strict=False)) for cidr in cidrs)
+            except ValueError as error:
+                self._reject(f"{name}-source-range", str(error), fail_closed=True)
+        self._read("auth-tls-secret", "", fail_closed=True)
+        size = self._read("proxy-body-size", r"\d{1,9}[kmgKMG]?", "0").lower()
+        if self._annotations.get(f"{PREFIX}backend-protocol", "").strip().startswith("GRPC"):
+            size = "0"  # gRPC streams have no known length
+        rate = int(self._read("limit-rps", _NUMBER, "0"))
+        allowed = ranges.get("whitelist", ()) + ranges.get("allowlist", ())
+        policy = RouteAccessPolicy(
+            () if {"0.0.0.0/0", "::/0"} <= set(allowed) else allowed,
+            ranges.get("denylist", ()),
+            self._parse_basic_auth(),
+            self._read("auth-realm", r"[\w .,:!-]*"),
+            self._parse_external_auth(),
+            int(size.rstrip("kmg")) << _UNITS[size.lstrip("0123456789")],
+            rate,
+            self._key if rate else "",
+        )
+        return policy if policy != RouteAccessPolicy() else None
+
+    def _parse_external_auth(self) -> AuthRequest | None:
+        """Parses `auth-url` and related annotations. The caller resolves `host` to a backend."""
+        scheme, _, address = self._read("auth-url", _AUTH_URL, fail_closed=True).partition("://")
+        host, _, path = address.partition("/")
+        method = self._read("auth-method", "GET|HEAD|POST|PUT|DELETE", "GET")
+        # Only the listed headers are removed from requests. Without the list, a client could state its own identity.
+        headers = self._read_list("auth-response-headers", r"[\w-]+", fail_closed=bool(address))
+        signin = self._read("auth-signin", _SIGNIN)
+        parameter = self._read("auth-signin-redirect-param", _NAME, "rd")
+        if signin and not re.search(rf"[?&]{re.escape(parameter)}=", signin):
+            signin += f"{'&' if '?' in signin else '?'}{parameter}=$scheme://$http_host$escaped_request_uri"
+        host += f":{443 if scheme == 'https' else 80}" if ":" not in host else ""
+        lower_headers = tuple(header.lower() for header in headers)
+        return AuthRequest(host, f"/{path}", MISSING_BACKEND, method, lower_headers, signin) if address else None
+
+    def _parse_basic_auth(self) -> BasicAuthUsers | None:
+        """Reads basic auth users from a Secret: a map of names to hashes, or an htpasswd file under the key `auth`."""
+        namespace = self._key.partition("/")[0]
+        name = self._read("auth-secret", rf"({namespace}/)?{_HOST}", fail_closed=True).rpartition("/")[2]
+        is_map = self._read("auth-secret-type", "auth-file|auth-map") == "auth-map"
+        if not self._read("auth-type", "basic", fail_closed=True):
+            return None
+        data = self._secret(f"{namespace}/{name}")
+        decoded = {key: base64.b64decode(value).decode(errors="replace").strip() for key, value in data.items()}
+        lines = [f"{user}:{value}" for user, value in decoded.items()] if is_map else decoded.get("auth", "").split()
+        users = tuple(line for line in lines[:MAX_USERS] if _HTPASSWD_LINE.fullmatch(line))
+        if invalid_users := [line.partition(":")[0][:80] for line in lines if line not in users]:
+            text = f"the name or hash of {', '.join(invalid_users[:5])} cannot be used; make it with `htpasswd -B`"
+            self._reject("auth-secret", text)
+        if not users:
+            self._reject("auth-secret", f'secret "{name}" has no users', fail_closed=True)
+        first_by_name: dict[str, str] = {}
+        for line in users:
+            first_by_name.setdefault(line.partition(":")[0], line)
+        return BasicAuthUsers(tuple(first_by_name.values()), namespace) if users else None
+
+    def _parse_canary(self) -> Canary | None:
+        total = int(self._read("canary-weight-total", _SECONDS, "100"))
+        weight = int(self._read("canary-weight", _NUMBER, "0"))
+        header = self._read("canary-by-header", _NAME).lower()
+        cookie = self._read("canary-by-cookie", _NAME)
+        value = self._read("canary-by-header-value", ".*")
+        keywords = (("always", True), ("never", False))
+        conditions = [
+            (ValueMatch(header, value or keyword), to_canary)
+            for keyword, to_canary in keywords[: 1 if value else 2]
+            if header
+        ]
+        for keyword, to_canary in keywords if cookie else ():
+            # Each cookie matches in one way only, or a dozen of them would exceed the proxy's limit of steps.
+            cookie_regex = rf"(?:[^;]*;)*? ?{re.escape(cookie)}={keyword}(?:;.*)?"
+            conditions.append((ValueMatch("cookie", cookie_regex, is_regex=True), to_canary))
+        return Canary(tuple(conditions), weight, total) if self._read_boolean("canary") else None

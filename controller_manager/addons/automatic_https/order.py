@@ -1,0 +1,71 @@
+"""Runs one ACME order in a child process, `acme_client.py`, and talks to it in lines of JSON.
+
+certbot's library blocks and is large. A process can be stopped when leadership is lost, and returns its memory.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+import msgspec
+
+from component_base import subprocesses
+from component_base.async_subprocesses import start_subprocess
+from contracts.ingress_settings import AcmeSettings
+
+TIMEOUT_SECONDS = 300.0
+MAX_ERROR_LENGTH = 700
+
+
+class OrderRequest(msgspec.Struct, frozen=True):
+    settings: AcmeSettings
+    account_key: str
+    host: str
+
+
+class Challenge(msgspec.Struct, frozen=True, tag=True):
+    """An HTTP-01 challenge. The child continues when it reads an empty line."""
+
+    key_authorization: str
+
+
+class Issued(msgspec.Struct, frozen=True, tag=True):
+    """A certificate chain and its private key, in PEM."""
+
+    chain: str
+    key: str
+
+
+class Failed(msgspec.Struct, frozen=True, tag=True):
+    message: str
+    #: The seconds that the CA asks to wait.
+    retry_after: float = 0.0
+
+
+#: Makes the proxies serve a key authorization. Returns why they do not, or "".
+ChallengePresenter = Callable[[str], Awaitable[str]]
+
+
+async def run_order(request: OrderRequest, present: ChallengePresenter) -> Issued | Failed:
+    """Orders a certificate. Errors of `present` are passed on."""
+    pipe = asyncio.subprocess.PIPE
+    child = await start_subprocess(subprocesses.python_command(f"{__package__}.acme_client"), stdin=pipe, stdout=pipe)
+    assert child.stdin is not None
+    assert child.stdout is not None
+    try:
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            child.stdin.write(msgspec.json.encode(request) + b"\n")
+            while line := await child.stdout.readline():
+                message = msgspec.json.decode(line, type=Challenge | Issued | Failed)
+                if not isinstance(message, Challenge):
+                    return message
+                if error := await present(message.key_authorization):
+                    return Failed(error)
+                child.stdin.write(b"\n")
+        return Failed("the ACME client exited; see `skiff logs controller_manager`")
+    except TimeoutError:
+        return Failed(f"the order did not finish within {TIMEOUT_SECONDS:.0f} s")
+    finally:
+        with suppress(ProcessLookupError):
+            child.kill()
+        await child.wait()

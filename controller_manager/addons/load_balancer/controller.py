@@ -1,0 +1,326 @@
+"""Writes the addresses of Services of type LoadBalancer into their status; kube_proxy on each node does the rest.
+
+All Services are decided on together, since they compete for ports and addresses. Events have upstream's reasons.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+import msgspec
+
+from component_base.error_isolation import ErrorIsolator
+from contracts import host_ports, routes
+from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, LoadBalancerIPPool
+from contracts.pod_network import SETTINGS
+from controller_manager.addons.load_balancer import assignment
+from controller_manager.addons.load_balancer.assignment import (
+    AddressAssignment,
+    AddressRequest,
+    CandidateNode,
+    PortOwners,
+)
+from controller_manager.conditions import set_condition, to_json
+from controller_manager.endpointslice.backend_pods import ip_families
+from controller_manager.endpointslice.controller import COLLECTION
+from controller_manager.endpointslice.slices import service_keys
+from controller_manager.views import Condition, ConfigMap, EndpointSlice, Node, Service, find_condition
+from kubeclient.controller_runner import Controller
+from kubeclient.events import build_object_reference
+from kubeclient.informer import InformerFactory
+from kubeclient.reconcile_plan import Action, Batches, Event, Patch, Plan
+from kubeclient.rest import MERGE_PATCH
+from kubeclient.views import BalancerPort, LoadBalancerIngress
+
+#: The only key: there is one decision for all Services.
+SYNC_KEY = "load balancers"
+#: The condition of a Service that says whether it has an address.
+READY_CONDITION = "LoadBalancerReady"
+ENSURED, ENSURING, SYNC_FAILED = "EnsuredLoadBalancer", "EnsuringLoadBalancer", "SyncLoadBalancerFailed"
+#: Upstream's label for nodes that load balancers leave out.
+EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
+
+
+class LoadBalancerController(Controller):
+    name = "load-balancer"
+
+    def __init__(self, informers: InformerFactory, pool: LoadBalancerIPPool | None = None) -> None:
+        """Without a pool, Services get the nodes' own addresses."""
+        self._services = informers.informer_for("/api/v1/services", Service)
+        self._nodes = informers.informer_for("/api/v1/nodes", Node)
+        self._slices = informers.informer_for(COLLECTION, EndpointSlice)
+        self._settings = informers.informer_for("/api/v1/namespaces/kube-system/configmaps", ConfigMap, SETTINGS)
+        self._services.add_index("load balancer", lambda service: [SYNC_KEY] if _is_managed(service) else [])
+        self._services.add_index(
+            "waiting",
+            lambda service: [SYNC_KEY] if _is_managed(service) and load_balancer_failure_message(service) else [],
+        )
+        self._services.add_index("former", lambda service: [SYNC_KEY] if _needs_cleanup(service) else [])
+        self._services.add_index("node port", _node_ports)
+        self._services.add_index("external", lambda service: [SYNC_KEY] if service.spec.externalIPs else [])
+        self._slices.add_index("service", service_keys)
+        self._pool = pool
+        self._errors = ErrorIsolator(self.name)
+
+    def watch(self, enqueue: Callable[[str], None]) -> None:
+        def keys_for_service(service: Service) -> list[str]:
+            # Services keep the ports they have, so changes of other Services only matter if one waits for a port.
+            may_block = _node_ports(service) and self._services.by_index("waiting", SYNC_KEY)
+            return [SYNC_KEY] if _is_managed(service) or _needs_cleanup(service) or may_block else []
+
+        def keys_for_node(node: Node) -> list[str]:
+            return (
+                [SYNC_KEY]
+                if self._services.by_index("load balancer", SYNC_KEY) or _to_host(node).port_annotations
+                else []
+            )
+
+        def on_slice(key: str) -> None:
+            service = self._services.get(key)
+            if service is not None and _is_managed(service) and service.spec.externalTrafficPolicy == "Local":
+                enqueue(SYNC_KEY)
+
+        self._services.add_key_handler(enqueue, keys_for_service)
+        self._nodes.add_key_handler(
+            enqueue, keys_for_node, lambda node: (_to_host(node), _is_eligible_node(node), node.status.addresses)
+        )
+        self._settings.add_key_handler(enqueue, lambda _: [SYNC_KEY])
+        self._slices.add_key_handler(on_slice, service_keys)
+
+    def reconcile(self, key: str, now: float) -> Plan:
+        ordered = sorted(self._services.by_index("load balancer", SYNC_KEY), key=_precedence)
+        services = {svc.metadata.key: svc for svc in ordered}
+        requests = list(self._errors.map_isolated(services, self._address_request).values())
+        results = dict[str, AddressAssignment]()
+        eligible_nodes = {name: node for name, node in sorted(self._nodes.items()) if _is_eligible_node(node)}
+        hosts_by_node = self._errors.map_isolated(
+            eligible_nodes, lambda node: [replace(_to_host(node), address=ip) for ip in node.addresses]
+        )
+        hosts = [host for node_hosts in hosts_by_node.values() for host in node_hosts]
+        if self._pool is None:
+            port_owners = self._port_owners(ordered, requests)  # a Gateway over the limit still reserves its port
+            requests, results = assignment.apply_port_limit(requests, port_owners)
+            results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
+        else:
+            results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))
+            if (settings := self._settings.get(f"kube-system/{SETTINGS}")) and SUSPENDED_KEY in settings.data:
+                # The cluster that this one was restored from may still announce the same addresses.
+                results = {
+                    name: replace(result, announcing_node="", waits_for=RESUME_COMMAND)
+                    for name, result in results.items()
+                }
+            requests, port_owners = [], PortOwners()  # pool addresses have no port conflicts
+        # Services belong to many users: a rejected write for one Service or node must not stop the others.
+        independent: list[Batches] = []
+        for _, node in sorted(self._nodes.items()):
+            if changes := assignment.port_annotation_changes(
+                requests if _is_eligible_node(node) else [], _to_host(node), port_owners
+            ):
+                port_annotations = {host_ports.annotation_key(port): value for port, value in changes.items()}
+                path = f"/api/v1/nodes/{node.metadata.name}/status"
+                independent.append([[Patch(path, {"metadata": {"annotations": port_annotations}}, MERGE_PATCH)]])
+        updates = {name: (services[name], result) for name, result in results.items()}
+        independent += self._errors.map_isolated(
+            updates, lambda update: self._plan_status_update(*update, now)
+        ).values()
+        independent += [[[_cleanup_status(service)]] for service in self._services.by_index("former", SYNC_KEY)]
+        return Plan(independent=independent, requeue_after=self._errors.retry_delay)
+
+    def _address_request(self, service: Service) -> AddressRequest:
+        spec = service.spec
+        key = service.metadata.key
+        ports = tuple((port.protocol.lower(), port.port) for port in spec.ports)
+        announcer = service.metadata.annotations.get(ANNOUNCING_NODE_ANNOTATION, "")
+        nodes = None
+        if spec.externalTrafficPolicy == "Local":
+            nodes = frozenset(_local_nodes(self._slices.by_index("service", key)))
+        source, requested = _metallb_annotation(service, "loadBalancerIPs")
+        if spec.loadBalancerIP:
+            source, requested = "spec.loadBalancerIP", spec.loadBalancerIP
+        requested_ips = tuple(requested.replace(",", " ").split())
+        families = tuple(ip_families(service))
+        return AddressRequest(
+            key,
+            ports,
+            _ingress_ips(service),
+            announcer,
+            requested_ips,
+            families,
+            nodes,
+            source,
+            _sharing_group(service),
+        )
+
+    def _reserved_addresses(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:
+        """Returns the node addresses and the Services' `externalIPs`, each with their owners."""
+        node_ips = {
+            entry.address: f"node {name}" for name, node in self._nodes.items() for entry in node.status.addresses
+        }
+        # A node can report any address, which must not take it from a Service.
+        for service in self._services.by_index("load balancer", SYNC_KEY):
+            if not any(entry.ports for entry in service.status.loadBalancer.ingress):  # only node IPs come with ports
+                for address in _ingress_ips(service):
+                    node_ips.pop(address, None)
+        external_ips: dict[str, set[str]] = {}
+        for service in self._services.by_index("external", SYNC_KEY):
+            for address in service.spec.externalIPs:
+                external_ips.setdefault(pool.find(address), set()).add(service.metadata.key)
+        return node_ips, external_ips
+
+    def _port_owners(self, managed: list[Service], requests: list[AddressRequest]) -> PortOwners:
+        """Returns the ports that Services hold as load balancers and as nodePorts."""
+        port_owners = PortOwners()
+        for service in reversed(managed):
+            ingress = service.status.loadBalancer.ingress
+            ports = [(port.protocol.lower(), port.port) for entry in ingress for port in entry.ports or ()]
+            port_owners.assigned |= {(entry.ip, port): service.metadata.key for entry in ingress for port in ports}
+        for port in {port for request in requests for port in request.ports}:
+            for service in self._services.by_index("node port", f"{port[0]}-{port[1]}"):
+                port_owners.node_ports[port] = service.metadata.key
+        held = sorted({(port, key) for (_, port), key in port_owners.assigned.items()})
+        # Not by their status, which is empty while no node is ready.
+        for request in requests:
+            for port in request.ports if request.key.startswith(f"{routes.NAMESPACE}/") else ():
+                port_owners.ingress_ports.setdefault(port, [request.key])
+        for port, key in held:
+            if (holders := port_owners.ingress_ports.get(port)) and key != holders[0]:
+                holders.append(key)
+        return port_owners
+
+    def _only_adds_ports(self, service: Service) -> bool:
+        """Returns whether a Service still wants all its granted ports, and the nodes will be asked for the others."""
+        granted = {(p.protocol, p.port) for entry in service.status.loadBalancer.ingress for p in entry.ports or ()}
+        wanted = {(port.protocol, port.port) for port in service.spec.ports}
+        added = (f"{protocol.lower()}-{number}" for protocol, number in wanted - granted)
+        return bool(granted) and granted < wanted and not any(self._services.by_index("node port", p) for p in added)
+
+    def _plan_status_update(self, service: Service, result: AddressAssignment, now: float) -> Batches:
+        """The actions that update the Service's status, and then record events about the changes."""
+        meta = service.metadata
+        status = service.status
+        is_pending = not (result.addresses or result.error or result.waits_for)
+        if is_pending and (not _ingress_ips(service) or self._only_adds_ports(service)):
+            return []  # the nodes have not checked their ports yet
+        if result.error:
+            reason = SYNC_FAILED
+        elif result.waits_for:
+            reason = ENSURING
+        else:
+            reason = ENSURED
+        message = result.error or (f"waiting for {result.waits_for}" if result.waits_for else "")
+        current = Condition(READY_CONDITION, "True" if result.addresses else "False", reason, message)
+        conditions = set_condition(status.conditions, current, now)
+        announcer = meta.annotations.get(ANNOUNCING_NODE_ANNOTATION, "")
+        # The first of the nodes' addresses comes with the ports that the nodes have granted, the same on all.
+        ingress = [LoadBalancerIngress(address, ipMode="VIP") for address in result.addresses]
+        if ingress and self._pool is None:
+            ports = [BalancerPort(port.port, port.protocol) for port in service.spec.ports]
+            ingress[0] = msgspec.structs.replace(ingress[0], ports=ports)
+        is_unchanged = ingress == status.loadBalancer.ingress and result.announcing_node == announcer
+        if is_unchanged and conditions == status.conditions:
+            return []
+        # Guarded by resourceVersion, since other controllers may have changed their conditions meanwhile.
+        metadata: dict[str, object] = {"resourceVersion": meta.resourceVersion}
+        if result.announcing_node != announcer:
+            metadata["annotations"] = {ANNOUNCING_NODE_ANNOTATION: result.announcing_node or None}
+        balancer = {"ingress": msgspec.to_builtins(ingress) or None}
+        new_status = {"loadBalancer": balancer, "conditions": to_json(conditions)}
+        body = {"metadata": metadata, "status": new_status}
+        reference = build_object_reference("v1", "Service", meta)
+        events: list[Action] = []
+        if result.addresses and not is_unchanged:
+            message = f"Ensured load balancer: {', '.join(assignment.truncate_list(result.addresses))}"
+            events.append(Event(reference, "Normal", ENSURED, message))
+        if current.reason == ENSURING and not result.addresses and conditions != status.conditions:
+            events.append(Event(reference, "Normal", ENSURING, f"Ensuring load balancer: {message}"))
+        if result.error and result.error != load_balancer_failure_message(service):
+            events.append(Event(reference, "Warning", SYNC_FAILED, f"Error syncing load balancer: {result.error}"))
+        return [[Patch(f"{meta.path('/api/v1/services')}/status", body, MERGE_PATCH)], events]
+
+
+def load_balancer_failure_message(service: Service) -> str:
+    """Returns why a LoadBalancer Service lacks some or all addresses, from its status condition, or ""."""
+    ready = find_condition(service.status.conditions, READY_CONDITION)
+    return ready.message if ready is not None and ready.reason == SYNC_FAILED else ""
+
+
+def _metallb_annotation(service: Service, name: str) -> tuple[str, str]:
+    """Returns the key and value of an annotation with MetalLB's current or former prefix, or two empty strings."""
+    for key in (f"metallb.io/{name}", f"metallb.universe.tf/{name}"):
+        if value := service.metadata.annotations.get(key):
+            return key, value
+    return "", ""
+
+
+def _sharing_group(service: Service) -> tuple[str, ...]:
+    """Returns what Services must have in common to share an address.
+
+    Unlike in MetalLB, that includes the namespace: a tenant could otherwise copy the key and take another's ports.
+    """
+    _, key = _metallb_annotation(service, "allow-shared-ip")
+    if not key:
+        return ()
+    if service.spec.externalTrafficPolicy != "Local":
+        return service.metadata.namespace, key
+    # The announcing node needs endpoints of all of them.
+    pods = repr(sorted(service.spec.selector.items())) if service.spec.selector else service.metadata.name
+    return service.metadata.namespace, key, pods
+
+
+def _is_managed(service: Service) -> bool:
+    spec = service.spec
+    # Proxies serve the addresses of a terminating Service, which a finalizer can keep forever.
+    is_served = service.metadata.deletionTimestamp is None or bool(_ingress_ips(service))
+    return spec.type == "LoadBalancer" and spec.loadBalancerClass in (None, CLASS) and is_served
+
+
+def _precedence(service: Service) -> tuple[bool, bool, str, str]:
+    """Returns the sort key: Services that have an address, then those that are not terminating, then the oldest."""
+    meta = service.metadata
+    return not _ingress_ips(service), meta.deletionTimestamp is not None, meta.creationTimestamp or "", meta.key
+
+
+def _needs_cleanup(service: Service) -> bool:
+    """Returns whether a Service is no longer a LoadBalancer but still has this controller's condition."""
+    is_live = service.metadata.deletionTimestamp is None
+    return (
+        service.spec.type != "LoadBalancer"
+        and is_live
+        and find_condition(service.status.conditions, READY_CONDITION) is not None
+    )
+
+
+def _cleanup_status(service: Service) -> Action:
+    meta = service.metadata
+    others = [c for c in service.status.conditions if c.type != READY_CONDITION]
+    metadata = {"resourceVersion": meta.resourceVersion, "annotations": {ANNOUNCING_NODE_ANNOTATION: None}}
+    path = f"{meta.path('/api/v1/services')}/status"
+    return Patch(path, {"metadata": metadata, "status": {"conditions": to_json(others) or None}}, MERGE_PATCH)
+
+
+def _node_ports(service: Service) -> list[str]:
+    return [f"{port.protocol.lower()}-{port.nodePort}" for port in service.spec.ports if port.nodePort]
+
+
+def _ingress_ips(service: Service) -> frozenset[str]:
+    return frozenset(entry.ip for entry in service.status.loadBalancer.ingress)
+
+
+def _local_nodes(slices: Iterable[EndpointSlice]) -> set[str]:
+    """Returns the nodes with ready endpoints, or else with serving terminating endpoints, as kube-proxy chooses."""
+    endpoints = [
+        (endpoint.nodeName, endpoint.conditions) for s in slices for endpoint in s.endpoints or () if endpoint.nodeName
+    ]
+    ready = {node for node, state in endpoints if state.ready is not False}
+    return ready or {node for node, state in endpoints if state.serving and state.terminating}
+
+
+def _is_eligible_node(node: Node) -> bool:
+    return EXCLUDE_NODE_LABEL not in node.metadata.labels
+
+
+def _to_host(node: Node) -> CandidateNode:
+    address = next(iter(node.addresses), "")
+    return CandidateNode(
+        node.metadata.name, address, node.is_available, host_ports.parse_annotations(node.metadata.annotations)
+    )

@@ -1,0 +1,271 @@
+"""The provisioner of the StorageClass `standard`: a volume is a directory on the node of its first pod. Upstream leaves
+provisioners to others.
+
+It behaves like an external provisioner, with the same annotations and events, and leaves binding to the binder.
+`contracts/local_path_volumes.py` describes its communication with the nodes.
+"""
+
+from collections.abc import Callable, Mapping
+
+from apimachinery import Obj
+from contracts import local_path_volumes, volumes
+from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
+from controller_manager.storage_protection import set_finalizer
+from controller_manager.views import Node
+from controller_manager.volumes.binding import RELEASED_PHASES, claim_reference, volume_reference
+from kubeclient.controller_runner import Controller
+from kubeclient.informer import InformerFactory
+from kubeclient.reconcile_plan import (
+    EMPTY_PLAN,
+    Action,
+    Create,
+    Delete,
+    Event,
+    OutcomeEvents,
+    Patch,
+    Plan,
+    merge_status,
+)
+from kubeclient.rest import MERGE_PATCH
+
+NODES = "/api/v1/nodes"
+HOSTNAME_LABEL = "kubernetes.io/hostname"
+#: Upstream's finalizer: a volume with policy Delete stays until its data are deleted, whoever deletes the volume.
+FINALIZER = "external-provisioner.volume.kubernetes.io/finalizer"
+SUPPORTED_ACCESS_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
+
+
+class LocalPathProvisioner(Controller):
+    """Provisions and deletes PVs backed by node directories. Queue keys are PV names."""
+
+    name = "node-folder-provisioner-controller"
+
+    def __init__(self, informers: InformerFactory) -> None:
+        self._claims = informers.informer_for(volumes.CLAIMS, volumes.PersistentVolumeClaim)
+        self._volumes = informers.informer_for(volumes.VOLUMES, volumes.PersistentVolume)
+        self._classes = informers.informer_for(volumes.CLASSES, volumes.StorageClass)
+        self._nodes = informers.informer_for(NODES, Node)
+        self._claims.add_index("volume to be made", _volumes_to_provision)
+        self._volumes.add_index("local volume node", lambda volume: [node_of_volume(volume)])
+        self._nodes.add_index(
+            "local volume", lambda node: list(local_path_volumes.parse_annotations(node.metadata.annotations))
+        )
+
+    def watch(self, enqueue: Callable[[str], None]) -> None:
+        self._claims.add_key_handler(enqueue, _volumes_to_provision)
+        self._classes.add_key_handler(enqueue, lambda _: _volumes_to_provision(*self._claims.values()))
+        self._claims.add_key_handler(enqueue, lambda claim: [claim.spec.volumeName] if claim.is_bound else [])
+        self._volumes.add_key_handler(
+            enqueue, lambda volume: [volume.metadata.name] if is_local_path_volume(volume) else []
+        )
+
+        def on_node(old: Node | None, new: Node | None) -> None:
+            before = _volume_states(old)
+            after = _volume_states(new)
+            for name in before.keys() | after.keys():
+                if before.get(name) != after.get(name) or (old and new and old.is_unreachable != new.is_unreachable):
+                    enqueue(name)
+            if old is None and new is not None:  # a node that rejoins may have pending volume operations
+                for volume in self._volumes.by_index("local volume node", new.metadata.name):
+                    enqueue(volume.metadata.name)
+
+        self._nodes.add_handler(on_node)
+
+    def reconcile(self, key: str, now: float) -> Plan:
+        states = {node.metadata.name: _volume_states(node)[key] for node in self._nodes.by_index("local volume", key)}
+        volume = self._volumes.get(key)
+        if volume is not None:
+            if not is_local_path_volume(volume):
+                return EMPTY_PLAN
+            node_name = node_of_volume(volume)
+            return Plan(
+                [
+                    _clean_up_other_nodes(key, states, node_name),
+                    *self._sync_volume(volume, node_name, states.get(node_name, "")),
+                ]
+            )
+        claim = next(iter(self._claims.by_index("volume to be made", key)), None)
+        if claim is None or claim.spec.volumeName or claim.metadata.deletionTimestamp is not None:
+            return Plan([_clean_up_other_nodes(key, states, "")])
+        node_name = claim.metadata.annotations.get(volumes.SELECTED_NODE, "")
+        return Plan(
+            [
+                _clean_up_other_nodes(key, states, node_name),
+                *self._provision(claim, node_name, states.get(node_name, "")),
+            ]
+        )
+
+    def _provision(self, claim: volumes.PersistentVolumeClaim, node_name: str, state: str) -> list[list[Action]]:
+        """Returns the next provisioning step for a PVC. `node_name` is "" until the scheduler has selected a node."""
+        storage_class = self._classes.get(claim.class_name)
+        if storage_class is None or storage_class.provisioner != PROVISIONER:
+            return []
+        if not node_name and storage_class.waits_for_consumer:
+            return []
+        if reason := _rejection_reason(claim, storage_class):
+            return [[_failure_event(claim, reason)]]
+        node = self._nodes.get(node_name)
+        if node is None:
+            return _reschedule(claim, f'node "{node_name}" not found')
+        if node.metadata.labels.get(HOSTNAME_LABEL) != node_name:
+            # A node sets this label itself. If it were trusted, a node could make another one give access to its files.
+            return _reschedule(claim, f'node "{node_name}" does not have its name in the label {HOSTNAME_LABEL}')
+        if node.is_unreachable:  # a node that is only NotReady still creates directories
+            return _reschedule(claim, f'node "{node_name}" is unreachable')
+        if reason := local_path_volumes.parse_failure(state):
+            return _reschedule(claim, f'node "{node_name}": {reason}')
+        if path := local_path_volumes.parse_path(state):
+            return [[_create_volume(claim, storage_class, node_name, path)]]
+        if state == MAKE:
+            return []
+        message = f'External provisioner is provisioning volume for claim "{claim.metadata.key}"'
+        return [
+            [
+                Event(claim_reference(claim), "Normal", "Provisioning", message),
+                request_node_volume_operation(node_name, volume_name(claim), MAKE),
+            ]
+        ]
+
+    def _sync_volume(self, volume: volumes.PersistentVolume, node_name: str, state: str) -> list[list[Action]]:
+        """Returns the next step for an existing PV: expansion, or deletion of its data.
+
+        The reclaim policy may change.
+        """
+        name = volume.metadata.name
+        deletes_data = volume.spec.persistentVolumeReclaimPolicy == "Delete"
+        is_released = volume.status.phase in RELEASED_PHASES
+        deleted = volume.metadata.deletionTimestamp is not None and volume.status.phase != "Bound"
+        if not deletes_data or not (is_released or deleted):
+            cleanup: list[Action] = (
+                [request_node_volume_operation(node_name, name, None)] if local_path_volumes.parse_path(state) else []
+            )
+            return [
+                [*cleanup, *set_finalizer(volume.metadata, volume.path, FINALIZER, deletes_data)],
+                *self._expand(volume),
+            ]
+        if state == GONE:
+            return [
+                set_finalizer(volume.metadata, volume.path, FINALIZER, False),
+                [Delete(volume.path, volume.metadata.uid)],
+            ]
+        if self._nodes.get(node_name) is None:
+            if deleted:  # deleted by somebody who knows that the node is gone
+                return [set_finalizer(volume.metadata, volume.path, FINALIZER, False)]
+            message = (
+                f'node "{node_name}" not found; the directory is removed when it returns, or delete the PV manually'
+            )
+            return [[Event(volume_reference(volume), "Warning", "VolumeFailedDelete", message)]]
+        return [] if state == REMOVE else [[request_node_volume_operation(node_name, name, REMOVE)]]
+
+    def _expand(self, volume: volumes.PersistentVolume) -> list[list[Action]]:
+        """Writes the PVC's requested size to the PV and the PVC. A directory has no size to change."""
+        claim = self._claims.get(volume.spec.claimRef.key) if volume.spec.claimRef is not None else None
+        if claim is None or claim.status.phase != "Bound" or claim.spec.volumeName != volume.metadata.name:
+            return []
+        size = claim.spec.resources.requests.get("storage", "0")
+        writes: list[list[Action]] = []
+        if volumes.storage_bytes(volume.spec.capacity) < volumes.storage_bytes({"storage": size}):
+            writes.append([Patch(volume.path, {"spec": {"capacity": {"storage": size}}}, MERGE_PATCH)])
+        if volumes.storage_bytes(claim.status.capacity) < volumes.storage_bytes({"storage": size}):
+            event = Event(claim_reference(claim), "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
+            writes.append([merge_status(claim.path, {"capacity": {"storage": size}}), event])
+        return writes
+
+
+def volume_name(claim: volumes.PersistentVolumeClaim) -> str:
+    """Returns the conventional name of a dynamically provisioned PV, `pvc-UID`."""
+    return f"pvc-{claim.metadata.uid}"
+
+
+def is_local_path_volume(volume: volumes.PersistentVolume) -> bool:
+    return volume.metadata.annotations.get(volumes.PROVISIONED_BY) == PROVISIONER
+
+
+def node_of_volume(volume: volumes.PersistentVolume) -> str:
+    """Returns the node that holds the PV's directory, or "" if another provisioner created the PV."""
+    affinity = volume.spec.nodeAffinity
+    if not is_local_path_volume(volume) or affinity is None or affinity.required is None:
+        return ""
+    terms = affinity.required.nodeSelectorTerms
+    values = [r.values for term in terms for r in term.matchExpressions if r.key == HOSTNAME_LABEL]
+    return values[0][0] if values and values[0] else ""
+
+
+def request_node_volume_operation(node: str, volume: str, operation: str | None) -> Patch:
+    """Returns a patch of the Node annotation that requests a volume operation; None clears it.
+
+    It uses the status subresource, through which the node's spec cannot be changed.
+    """
+    return Patch(f"{NODES}/{node}/status", {"metadata": {"annotations": {PREFIX + volume: operation}}}, MERGE_PATCH)
+
+
+def _volume_states(node: Node | None) -> Mapping[str, str]:
+    return local_path_volumes.parse_annotations(node.metadata.annotations) if node is not None else {}
+
+
+def _volumes_to_provision(*claims: volumes.PersistentVolumeClaim) -> list[str]:
+    """Returns the PV names for the PVCs assigned to this provisioner."""
+    return [volume_name(pvc) for pvc in claims if pvc.metadata.annotations.get(volumes.PROVISIONER) == PROVISIONER]
+
+
+def _clean_up_other_nodes(volume: str, states: Mapping[str, str], node_name: str) -> list[Action]:
+    """Cancels the requests on nodes that are no longer selected, and removes their obsolete responses."""
+    stale = {node: state for node, state in states.items() if node != node_name and state not in (REMOVE, DISCARD)}
+    return [
+        request_node_volume_operation(node, volume, None if state == GONE else DISCARD) for node, state in stale.items()
+    ]
+
+
+def _rejection_reason(claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass) -> str:
+    """Why such a volume is impossible on every node; "" if it is possible."""
+    spec = claim.spec
+    if not storage_class.waits_for_consumer:
+        return "the StorageClass needs volumeBindingMode: WaitForFirstConsumer, as the node has to be known"
+    if storage_class.parameters:
+        return f"StorageClass parameters are not supported: {', '.join(sorted(storage_class.parameters))}"
+    if storage_class.mountOptions:
+        return "StorageClass mountOptions are not supported: the volume is a directory"
+    if spec.volumeMode != "Filesystem":
+        return f"volumeMode {spec.volumeMode} is not supported: the volume is a directory"
+    if unsupported := sorted(set(spec.accessModes) - SUPPORTED_ACCESS_MODES):
+        return f"access mode {unsupported[0]} is not supported: the volume is on one node; use ReadWriteOnce"
+    if spec.selector is not None:
+        return "claim Selector is not supported"
+    if spec.dataSource is not None or spec.dataSourceRef is not None:
+        return "dataSource is not supported"
+    return ""
+
+
+def _failure_event(claim: volumes.PersistentVolumeClaim, reason: str) -> Event:
+    message = f'failed to provision volume with StorageClass "{claim.class_name}": {reason}'
+    return Event(claim_reference(claim), "Warning", "ProvisioningFailed", message)
+
+
+def _reschedule(claim: volumes.PersistentVolumeClaim, reason: str) -> list[list[Action]]:
+    """Lets the scheduler choose again: another node, or later the same one."""
+    body = {"metadata": {"uid": claim.metadata.uid, "annotations": {volumes.SELECTED_NODE: None}}}
+    return [[_failure_event(claim, reason), Patch(claim.path, body, MERGE_PATCH)]]
+
+
+def _create_volume(
+    claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass, node_name: str, path: str
+) -> Create:
+    name = volume_name(claim)
+    policy = storage_class.reclaimPolicy
+    requirement = {"key": HOSTNAME_LABEL, "operator": "In", "values": [node_name]}
+    meta: Obj = {"name": name, "annotations": {volumes.PROVISIONED_BY: PROVISIONER}}
+    if policy == "Delete":
+        meta["finalizers"] = [FINALIZER]
+    spec = {
+        "capacity": {"storage": claim.spec.resources.requests.get("storage", "0")},
+        "accessModes": claim.spec.accessModes,
+        "claimRef": claim_reference(claim),
+        "persistentVolumeReclaimPolicy": policy,
+        "storageClassName": storage_class.metadata.name,
+        "volumeMode": claim.spec.volumeMode,
+        "local": {"path": path},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}},
+    }
+    on_success = ("ProvisioningSucceeded", f"Successfully provisioned volume {name}")
+    body = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": meta, "spec": spec}
+    return Create(volumes.VOLUMES, body, ignore_exists=True, events=OutcomeEvents(claim_reference(claim), on_success))

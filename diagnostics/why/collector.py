@@ -1,0 +1,128 @@
+"""Sends the requests that the rules ask for, and runs the rules again until they ask for no more."""
+
+import asyncio
+import re
+from collections.abc import Sequence
+
+from apimachinery import Obj
+from apimachinery.errors import StatusError
+from component_base.size_limits import SizeLimitExceededError
+from diagnostics.client import Reader, UnavailableError, resource_path
+from diagnostics.trace.collector import trace
+from diagnostics.trace.listener import read_sockets
+from diagnostics.trace.model import TraceError
+from diagnostics.why.evidence import (
+    Collected,
+    GetQuery,
+    HttpQuery,
+    HttpResult,
+    ListQuery,
+    LogQuery,
+    PodHttpQuery,
+    Probe,
+    Query,
+    SocketsQuery,
+    TraceQuery,
+)
+from diagnostics.why.model import Diagnosis
+from diagnostics.why.rules import evaluate
+
+MAX_ROUNDS = 24
+MAX_QUERIES = 1000
+CONCURRENT_QUERIES = 8
+PAGE_BYTES = 64 * 1024
+LOG_LINES = 300
+LOG_BYTES = 256 * 1024
+
+
+def summarize(obj: Obj, now: float) -> Diagnosis:
+    """Diagnoses an object by its own fields, without requests. The verdict is "unknown" if that is not enough."""
+    return evaluate(obj, Collected(), now)[0]
+
+
+async def diagnose(reader: Reader, obj: Obj, now: float, probe: bool = True) -> Diagnosis:
+    """Diagnoses an object and its dependencies; for a Namespace, everything in it.
+
+    `now` is the cluster's Unix time. Without `probe`, only objects, events and logs are read: nothing connects to a pod
+    or runs in one. Failed requests are reported in the result and never raised.
+    """
+    return (await diagnose_all(reader, [obj], now, probe))[0]
+
+
+async def diagnose_all(reader: Reader, objects: Sequence[Obj], now: float, probe: bool = True) -> list[Diagnosis]:
+    """Diagnoses several objects as `diagnose` does, and reads what they share only once."""
+    collected = Collected()
+    slots = asyncio.Semaphore(CONCURRENT_QUERIES)
+
+    async def collect(query: Query) -> None:
+        async with slots:
+            try:
+                if len(collected.results) >= MAX_QUERIES:
+                    raise UnavailableError(f"the limit of {MAX_QUERIES} requests was reached")
+                collected.results[query] = await _fetch(reader, query, now, probe)
+            except UnavailableError as error:
+                collected.results[query] = error
+
+    results = [evaluate(obj, collected, now) for obj in objects]
+    for _ in range(MAX_ROUNDS):
+        pending = list(dict.fromkeys(query for _, queries in results for query in queries))
+        if not pending:
+            break
+        # Probes come last: they are slow, and objects or logs may make them unnecessary.
+        reads = [query for query in pending if not isinstance(query, Probe)]
+        await asyncio.gather(*map(collect, reads or pending))
+        results = [evaluate(obj, collected, now) if old[1] else old for obj, old in zip(objects, results, strict=True)]
+    return [diagnosis for diagnosis, _ in results]
+
+
+async def _fetch(reader: Reader, query: Query, now: float, probe: bool) -> object:
+    match query:
+        case GetQuery(kind, namespace, name):
+            return await reader.get(kind, namespace, name)
+        case ListQuery(kind, namespace, fields):
+            return await reader.list(kind, namespace, fields=fields)
+        case LogQuery():
+            return await _read_log(reader, query)
+        case SocketsQuery() | HttpQuery() | PodHttpQuery() if not probe:
+            raise UnavailableError("probes are off")
+        case HttpQuery(namespace, service, port, path):
+            return await _request_page(reader, resource_path("Service", namespace, f"{service}:{port}"), path)
+        case PodHttpQuery(namespace, name, scheme, port, path):
+            return await _request_page(reader, resource_path("Pod", namespace, f"{scheme}:{name}:{port}"), path)
+        case SocketsQuery(namespace, name):
+            pod = await reader.get("Pod", namespace, name)
+            if not pod or (sockets := await read_sockets(reader, pod, "TCP")) is None:
+                raise UnavailableError("that needs pods/exec, and cat in a running container")
+            return sockets
+        case TraceQuery(namespace, source, destination, protocol):
+            try:
+                return await trace(reader, source, destination, namespace, now, protocol=protocol, probe=probe)
+            except TraceError as error:
+                raise UnavailableError(str(error)) from error
+
+
+async def _request_page(reader: Reader, resource: str, path: str) -> HttpResult:
+    try:
+        await reader.fetch(f"{resource}/proxy{path}", max_bytes=PAGE_BYTES)
+    except UnavailableError as error:
+        if dial := re.match("error trying to reach service: (dial tcp .*)?", str(error)):
+            if not dial[1] and re.search("(?i)time|deadline", str(error)):
+                raise
+            return HttpResult(0, dial[1] or "")
+        if isinstance(error.__cause__, StatusError) and not error.__cause__.reason:  # the apiserver's errors have one
+            return HttpResult(error.code, body=str(error))
+        if not isinstance(error.__cause__, SizeLimitExceededError):
+            raise
+    return HttpResult(200)
+
+
+async def _read_log(reader: Reader, query: LogQuery) -> str:
+    path = f"{resource_path('Pod', query.namespace, query.pod)}/log"
+    params = {"container": query.container, "previous": str(query.previous).lower(), "limitBytes": str(LOG_BYTES)}
+    for lines in (LOG_LINES, 20, 1):  # limitBytes cuts off the end, which is where the error is
+        log = await reader.fetch(path, params | {"tailLines": str(lines)}, LOG_BYTES)
+        if log.startswith(b"unable to retrieve container logs"):  # kubelets send this with status 200
+            raise UnavailableError("the container has been removed")
+        if len(log) < LOG_BYTES:
+            return log.decode(errors="replace")
+    raise UnavailableError(f"its last line is longer than {LOG_BYTES} bytes")

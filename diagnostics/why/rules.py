@@ -1,0 +1,112 @@
+"""Selects the rules for an object's kind, and widens the search if the object itself is healthy."""
+
+from apimachinery import Obj
+from diagnostics.client import API_VERSIONS
+from diagnostics.why import (
+    cluster_policies,
+    conditions,
+    dangling,
+    datastores,
+    pods,
+    rbac,
+    services,
+    volumes,
+    workloads,
+)
+from diagnostics.why.evidence import Collected, Evidence, Query, Rule
+from diagnostics.why.model import Diagnosis, Finding
+from diagnostics.why.objects import controller_of, field, labels_of, name_of, namespace_of, owner_of
+from diagnostics.why.report import build_diagnosis
+
+_WORKLOADS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController")
+_CONTROLLERS = (*_WORKLOADS, "CronJob", "Job")
+#: What a namespace's diagnosis covers. Problems of earlier kinds tend to cause those of later ones.
+_NAMESPACE_KINDS = (
+    *_CONTROLLERS,
+    "Pod",
+    "PersistentVolumeClaim",
+    "Service",
+    "Ingress",
+    "Gateway",
+    "HTTPRoute",
+    "GRPCRoute",
+    "HorizontalPodAutoscaler",
+    "PodDisruptionBudget",
+    "NetworkPolicy",
+)
+
+
+def evaluate(obj: Obj, collected: Collected, now: float) -> tuple[Diagnosis, list[Query]]:
+    """Returns the diagnosis that `collected` supports, and the queries whose results could change it."""
+    evidence = Evidence(obj, _check, collected, now)
+    findings = evidence.follow(obj)
+    if not findings and not evidence.pending and obj["kind"] in (*_WORKLOADS, "Pod"):
+        findings = evidence.apply(_check_dependents, obj) + evidence.apply(datastores.check_storage, obj)
+    return build_diagnosis(obj, findings, evidence), list(evidence.pending)
+
+
+def _check(obj: Obj, evidence: Evidence) -> list[Finding]:
+    if field(obj, "metadata.deletionTimestamp"):
+        return conditions.check_deletion(obj, evidence)
+    group = API_VERSIONS.get(obj["kind"], "").rpartition("/")[0]
+    if "apiVersion" in obj and obj["apiVersion"].rpartition("/")[0] != group:  # such as Knative's Service
+        return conditions.check_other(obj, evidence)
+    return _RULES.get(obj["kind"], conditions.check_other)(obj, evidence)
+
+
+def _check_dependents(obj: Obj, evidence: Evidence) -> list[Finding]:
+    """Checks the Services, Ingresses, HTTPRoutes and autoscalers of a healthy workload or pod."""
+    namespace = namespace_of(obj)
+    labels = labels_of(field(obj, "spec.template", obj))
+    related = [
+        service
+        for service in evidence.objects("Service", namespace) or ()
+        if service["spec"].get("selector")
+        if workloads.selector_of(service).matches(labels) or name_of(service) == name_of(obj)
+    ]
+    names = set(map(name_of, related))
+    for kind in ("Ingress", "HTTPRoute") if names else ():
+        for route in evidence.objects(kind, namespace, optional=kind == "HTTPRoute") or ():
+            if names & {name for _, name in services.backends(route)}:
+                related.append(route)
+    for autoscaler in evidence.objects("HorizontalPodAutoscaler", namespace) or ():
+        target = autoscaler["spec"]["scaleTargetRef"]
+        if f"{target['kind'].lower()}/{target['name']}" == owner_of(obj):
+            related.append(autoscaler)
+    findings = [finding for other in related for finding in evidence.follow(other)]
+    return findings or dangling.check_references(obj, related, evidence)
+
+
+def _check_namespace(namespace: Obj, evidence: Evidence) -> list[Finding]:
+    objects = [obj for kind in _NAMESPACE_KINDS for obj in evidence.objects(kind, name_of(namespace)) or ()]
+    controllers = {obj["metadata"]["uid"] for obj in objects if obj["kind"] in _CONTROLLERS}
+    if not any(obj["kind"] == "Pod" for obj in objects) and not controllers:
+        evidence.note("it has no pods or workloads")
+    # Controllers choose which of their pods and Jobs matter.
+    roots = [obj for obj in objects if controller_of(obj).get("uid") not in controllers]
+    return [finding for obj in roots for finding in evidence.follow(obj)]
+
+
+_RULES: dict[str, Rule] = {
+    **dict.fromkeys(_WORKLOADS, workloads.check_workload),
+    "Pod": pods.check_pod,
+    "Job": workloads.check_job,
+    "CronJob": workloads.check_cron_job,
+    "PersistentVolumeClaim": volumes.check_claim,
+    "PersistentVolume": volumes.check_volume,
+    "Service": services.check_service,
+    "Ingress": services.check_ingress,
+    "Gateway": services.check_gateway,
+    "HTTPRoute": services.check_route,
+    "GRPCRoute": services.check_route,
+    "NetworkPolicy": services.check_network_policy,
+    "HorizontalPodAutoscaler": cluster_policies.check_autoscaler,
+    "PodDisruptionBudget": cluster_policies.check_budget,
+    "ResourceQuota": cluster_policies.check_quota,
+    "ValidatingWebhookConfiguration": cluster_policies.check_webhooks,
+    "MutatingWebhookConfiguration": cluster_policies.check_webhooks,
+    "RoleBinding": rbac.check_binding,
+    "ClusterRoleBinding": rbac.check_binding,
+    "Node": cluster_policies.check_node,
+    "Namespace": _check_namespace,
+}

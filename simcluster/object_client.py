@@ -1,0 +1,229 @@
+"""Reads and writes objects by the names that kubectl takes, such as `deployment/web`: the calls of `skiff.testing`."""
+
+import asyncio
+import json
+from contextlib import suppress
+
+import msgspec
+
+from apimachinery import Obj
+from apimachinery.errors import StatusError
+from apimachinery.schema.json_body import BodySyntaxError
+from component_base.clock import SystemClock
+from diagnostics.client import Reader
+from kubeclient.discovery import Resource, fetch_discovery_documents
+from kubeclient.rest import APPLY_PATCH, MERGE_PATCH, RestClient
+from kubeclient.rest_mapper import RESTMapper, UnknownResourceError, build_rest_mapper
+
+#: How long the apiserver may take to serve a new CustomResourceDefinition.
+ESTABLISH_SECONDS = 10.0
+POLL_SECONDS = 0.1
+
+
+class InvalidRequestError(Exception):
+    """A manifest or resource name is invalid; the message says why."""
+
+
+class ObjectClient:
+    """The object operations behind `skiff.testing`, which calls them by name. Arguments and results are JSON; errors
+    are StatusError or InvalidRequestError.
+    """
+
+    def __init__(self, client: RestClient, owner: str) -> None:
+        """`owner` is the field manager of all writes."""
+        self._client = client
+        self._field_manager = owner
+        self._mapper = RESTMapper((), ())
+
+    async def refresh_discovery(self) -> None:
+        self._mapper = build_rest_mapper(await fetch_discovery_documents(self._client))
+
+    async def apply(self, objects: list[tuple[str, Obj | str]], namespace: str) -> list[Obj]:
+        """Applies manifests with server-side apply, forcing conflicts, and returns the resulting objects.
+
+        Each entry of `objects` is a file name for error messages, and either an object or YAML or JSON text.
+        """
+        manifests = [document for file, obj in objects for document in parse_manifests(obj, file)]
+        return [await self._apply(location, obj, namespace) for location, obj in manifests]
+
+    async def _apply(self, location: str, obj: Obj, namespace: str) -> Obj:
+        """Errors begin with `location` and the namespace."""
+        locations = [location] if location else []
+        try:
+            resource = await self._resource_for(obj)
+            if resource.namespaced:
+                locations.append(f"namespace {_namespace(obj, namespace)}")
+            name = (obj.get("metadata") or {}).get("name")
+            if not name:
+                raise InvalidRequestError(
+                    f"a {resource.kind} without metadata.name cannot be applied; use create for generateName"
+                )
+            path = resource.path(_namespace(obj, namespace), name)
+            stored = await self._client.patch(
+                path, obj, APPLY_PATCH, {"fieldManager": self._field_manager, "force": "true"}
+            )
+            await self._wait_until_usable(resource, stored)
+            return stored
+        except (StatusError, InvalidRequestError) as error:
+            text = ": ".join(filter(None, (", ".join(locations), str(error))))
+            if isinstance(error, StatusError):
+                raise StatusError(error.code, error.reason, text, error.details) from None
+            raise InvalidRequestError(text) from None
+
+    async def create(self, obj: Obj | str, namespace: str) -> Obj:
+        manifests = [document for _, document in parse_manifests(obj)]
+        if len(manifests) != 1:
+            raise InvalidRequestError(f"create takes one object, not {len(manifests)}; use apply for several")
+        resource = await self._resource_for(manifests[0])
+        path = resource.path(_namespace(manifests[0], namespace))
+        stored = await self._client.create(path, manifests[0], {"fieldManager": self._field_manager})
+        await self._wait_until_usable(resource, stored)
+        return stored
+
+    async def get(self, reference: str, namespace: str) -> Obj | None:
+        """Returns an object such as `deployment/web`, or None if it does not exist."""
+        return await self._client.find(await self._path(reference, namespace))
+
+    async def read_subresource(self, reference: str, subresource: str, namespace: str) -> str:
+        """The text of a subresource such as `log`; empty if there is no such object, or if the request fails."""
+        try:
+            response = await self._client.get_bytes(
+                f"{await self._path(reference, namespace)}/{subresource}", accept="*/*"
+            )
+        except StatusError as error:
+            if error.code == 403:
+                raise
+            return ""
+        return response.decode("utf-8", "replace")
+
+    async def trace(self, source: str, destination: str, protocol: str, namespace: str) -> Obj:
+        """Returns what `skiffctl trace -o json` prints."""
+        from diagnostics.trace import collector, model  # most clusters never need these
+
+        try:
+            result = await collector.trace(self._new_reader(), source, destination, namespace, self._now(), protocol)
+        except model.TraceError as error:
+            raise InvalidRequestError(str(error)) from None
+        return msgspec.json.decode(msgspec.json.encode(result))
+
+    def _new_reader(self) -> Reader:
+        return Reader(self._client)
+
+    def _now(self) -> float:
+        return SystemClock().now()
+
+    async def list_objects(self, reference: str, namespace: str, selector: str) -> list[Obj]:
+        """Lists a resource such as `pods`. An empty `namespace` means all namespaces."""
+        resource = await self._resolve_resource(reference)
+        listing = await self._client.get(resource.path(namespace), {"labelSelector": selector} if selector else None)
+        type_meta = {"apiVersion": resource.api_version, "kind": resource.kind}
+        return [{**type_meta, **item} for item in listing.get("items") or ()]
+
+    async def patch(self, reference: str, patch: Obj, namespace: str, subresource: str) -> Obj:
+        """Applies a JSON merge patch (RFC 7396) to an object such as `deployment/web`, or to its subresource, and
+        returns the result.
+        """
+        path = await self._path(reference, namespace)
+        return await self._client.patch(f"{path}/{subresource}" if subresource else path, patch, MERGE_PATCH)
+
+    async def delete(self, reference: str, namespace: str) -> None:
+        await self._client.delete(await self._path(reference, namespace))
+
+    async def wait_for_change(self, reference: str, namespace: str, since: str, timeout: float) -> Obj | None:
+        """Waits up to `timeout` for an object's resourceVersion to differ from `since` ("" if absent), and returns the
+        object or None.
+        """
+        path = await self._path(reference, namespace)
+        collection = path.rpartition("/")[0]
+        name = reference.rpartition("/")[2]
+        listing = await self._client.get(collection, {"fieldSelector": f"metadata.name={name}"})
+        current = await self.get(reference, namespace)
+        if (current["metadata"]["resourceVersion"] if current else "") != since:
+            return current
+        query = {"fieldSelector": f"metadata.name={name}", "resourceVersion": listing["metadata"]["resourceVersion"]}
+        try:
+            async with asyncio.timeout(timeout):
+                async for event in self._client.watch(collection, query):
+                    if event.type == "ERROR":  # its object is a Status
+                        return await self.get(reference, namespace)
+                    return None if event.type == "DELETED" else json.loads(event.object)
+        except TimeoutError:
+            pass
+        return current
+
+    # Names
+
+    async def _path(self, reference: str, namespace: str) -> str:
+        kind, slash, name = reference.partition("/")
+        if not slash or not name:
+            raise InvalidRequestError(f"{reference!r} is not of the form kind/name, such as deployment/web")
+        name, _, subresource = name.partition("/")
+        return (await self._resolve_resource(kind)).path(namespace, name, subresource)
+
+    async def _resolve_resource(self, resource_name: str, api_version: str = "") -> Resource:
+        """Resolves a kubectl resource name (`deploy`, `deployments.v1.apps`), or a kind if `api_version` is given."""
+        for _ in range(2):  # retry once after refreshing discovery
+            with suppress(UnknownResourceError):
+                return (
+                    self._mapper.for_kind(api_version, resource_name)
+                    if api_version
+                    else self._mapper.find(resource_name)
+                )
+            await self.refresh_discovery()
+        raise InvalidRequestError(
+            f"the cluster has no resource {resource_name!r}; is its CustomResourceDefinition applied?"
+        )
+
+    async def _resource_for(self, obj: Obj) -> Resource:
+        if not obj.get("apiVersion") or not obj.get("kind"):
+            raise InvalidRequestError(
+                f"an object needs apiVersion and kind; this one has {', '.join(obj) or 'nothing'}"
+            )
+        return await self._resolve_resource(obj["kind"], obj["apiVersion"])
+
+    async def _wait_until_usable(self, resource: Resource, created: Obj) -> None:
+        """Waits until the object can be used: until a new kind is served, or a namespace has its ServiceAccount."""
+        async with asyncio.timeout(ESTABLISH_SECONDS):
+            if resource.kind == "CustomResourceDefinition":
+                group_resource = created["spec"]["group"], created["spec"]["names"]["plural"]
+                while not any((served.group, served.plural) == group_resource for served in self._mapper.types):
+                    await self._poll_delay()
+                    await self.refresh_discovery()
+            elif resource.kind == "Namespace":
+                while await self.get("serviceaccount/default", created["metadata"]["name"]) is None:
+                    await self._poll_delay()
+
+    async def _poll_delay(self) -> None:
+        """Gives the controllers time."""
+        await asyncio.sleep(POLL_SECONDS)
+
+
+def parse_manifests(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
+    """Returns (location for error messages, object) for each object, with Lists flattened."""
+    from apimachinery.schema import yaml_body
+
+    manifests: list[tuple[str, Obj]] = []
+    if not isinstance(obj, str):
+        manifests.append((file, obj))
+    else:
+        for number, part in enumerate(yaml_body.split_documents(obj), 1):
+            location = f"{file}, document {number}" if file else f"document {number}"
+            try:
+                document = yaml_body.parse(part.encode())[0]
+            except BodySyntaxError as error:
+                raise InvalidRequestError(f"{location}: invalid YAML: {error}") from None
+            if document and not isinstance(document, dict):
+                raise InvalidRequestError(f"{location}: not an object with apiVersion and kind")
+            if document:
+                manifests.append((location, document))
+    return [
+        (location, item)
+        for location, manifest in manifests
+        for item in (
+            manifest["items"] if str(manifest.get("kind", "")).endswith("List") and "items" in manifest else [manifest]
+        )
+    ]
+
+
+def _namespace(obj: Obj, default: str) -> str:
+    return str((obj.get("metadata") or {}).get("namespace") or default)

@@ -1,0 +1,81 @@
+"""Queries the API for this node's pods and for the volumes that a backup should contain."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import httpx
+
+from apimachinery import Obj
+from apimachinery.errors import StatusError, tolerate
+from contracts.volumes import VOLUMES
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.paths import path_segment
+from kubeclient.rest import RestClient
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+
+HOSTNAME = "kubernetes.io/hostname"
+T = TypeVar("T")
+
+
+def call_api(config: ClusterSettings, layout: Layout, request: Callable[[RestClient], Awaitable[T]]) -> T:
+    """Calls the API as administrator, or on a worker as its kubelet. Raises SettingsError."""
+    kubeconfig = layout.own_kubeconfig(config.role)
+
+    async def run() -> T:
+        async with RestClient(KubeConfig.load(kubeconfig), "skiff") as client:
+            return await request(client)
+
+    try:
+        return asyncio.run(run())
+    except StatusError as error:
+        raise SettingsError(error.message) from error
+    except httpx.TransportError as error:
+        raise SettingsError(f"the apiserver does not respond ({error}); `skiff up` starts the cluster") from error
+
+
+async def list_active_node_pods(node: str, client: RestClient) -> list[Obj]:
+    """Returns the node's pods that have not terminated."""
+    pods = (await client.get("/api/v1/pods", {"fieldSelector": f"spec.nodeName={node}"}))["items"]
+    return [pod for pod in pods if pod["status"].get("phase") not in ("Succeeded", "Failed")]
+
+
+def pod_pvc_keys(pod: Obj) -> list[str]:
+    """Returns the pod's PVCs as NAMESPACE/NAME."""
+    namespace = pod["metadata"]["namespace"]
+    names = []
+    for volume in pod["spec"].get("volumes") or ():
+        if "persistentVolumeClaim" in volume:
+            names.append(volume["persistentVolumeClaim"]["claimName"])
+        elif "ephemeral" in volume:
+            names.append(f"{pod['metadata']['name']}-{volume['name']}")
+    return [f"{namespace}/{name}" for name in names]
+
+
+def claim_path(claim: str) -> str:
+    namespace, _, name = claim.partition("/")
+    return f"/api/v1/namespaces/{path_segment(namespace)}/persistentvolumeclaims/{path_segment(name)}"
+
+
+async def bound_volumes(config: ClusterSettings, pods: list[Obj], client: RestClient) -> list[Obj]:
+    """Returns all bound PersistentVolumes. A worker may only read those of its `pods`."""
+    if config.role != "worker":
+        return [volume for volume in (await client.get(VOLUMES))["items"] if volume["status"].get("phase") == "Bound"]
+    volumes = []
+    for name in sorted({name for pod in pods for name in pod_pvc_keys(pod)}):
+        with tolerate(400, 403, 404):  # the name is invalid, or the pod has been deleted meanwhile
+            if volume := (await client.get(claim_path(name)))["spec"].get("volumeName"):
+                volumes.append(await client.get(f"{VOLUMES}/{path_segment(volume)}"))
+    return volumes
+
+
+def volume_node_name(volume: Obj) -> str:
+    """Returns the node of a `standard` PersistentVolume."""
+    terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
+    requirements = [requirement for term in terms for requirement in term.get("matchExpressions") or ()]
+    return next((requirement["values"][0] for requirement in requirements if requirement["key"] == HOSTNAME), "")
+
+
+def node_affinity_for(node: str) -> Obj:
+    requirement = {"key": HOSTNAME, "operator": "In", "values": [node]}
+    return {"required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}}

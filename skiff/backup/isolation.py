@@ -1,0 +1,122 @@
+"""Removes from a backup's objects everything by which a restored copy would reach the original's nodes. Pure.
+
+Components find nodes and pods only through these objects, so none of them needs a check of its own. A node publishes
+its addresses again once it is adopted.
+"""
+
+from collections.abc import Iterator, Mapping, Set
+
+from apimachinery import Obj, timestamps
+from apimachinery.selectable import PEER_ANNOTATION
+from contracts import local_path_volumes, pod_network
+from contracts.incarnation import ID_KEY, NOT_ADOPTED, SUSPENDED_KEY
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
+from kubelet.volumes.local_path_store import is_local_path_volume
+from skiff.backup import inventory
+from skiff.pki.config_maps import ROTATION
+
+SETTINGS_KEY = f"/registry/configmaps/kube-system/{pod_network.SETTINGS}"
+#: Prefixes of the datastore's keys: the objects that `isolate` needs, and the state of the original's processes.
+EDITED_PREFIXES = tuple(
+    f"/registry/{name}/" for name in ("minions", "pods", "services", "endpointslices", "persistentvolumes")
+)
+DELETED_PREFIXES = (
+    "/registry/masterleases/",
+    "/registry/certificatesigningrequests/",
+    "/registry/leases/kube-node-lease/",
+    "/registry/leases/kube-system/kube-controller-manager",
+    "/registry/leases/kube-system/kube-scheduler",
+    f"/registry/configmaps/kube-system/{ROTATION}",
+)
+#: Marks the PersistentVolumes whose reclaim policy was Delete.
+RETAINED_LABEL = "skiff.dev/retained-by-restore"
+_NOT_ADOPTED_MESSAGE = "the cluster was restored on another host; `skiff join --server` on this node adopts it"
+
+
+def isolate(objects: Mapping[str, Obj], node_name: str, incarnation: str, now: float) -> None:
+    """Edits `objects`, which are keyed as in the datastore. `node_name` is the node that this host replaces."""
+    addresses = {address for obj in objects.values() for address in _own_addresses(obj)}
+    for obj in objects.values():
+        match obj["kind"]:
+            case "Node":
+                _detach_node(obj, now)
+            case "Pod":
+                _detach_pod(obj, now)
+            case "Service":
+                _detach_service(obj, addresses)
+            case "Endpoints":
+                _filter_subsets(obj, addresses)
+            case "EndpointSlice":
+                obj["endpoints"] = [
+                    endpoint
+                    for endpoint in obj.get("endpoints") or ()
+                    if not endpoint.get("nodeName") and addresses.isdisjoint(endpoint["addresses"])
+                ]
+            case "PersistentVolume":
+                _retain_foreign_data(obj, node_name)
+    if settings := objects.get(SETTINGS_KEY):
+        settings["data"] = {
+            key: value
+            for key, value in (settings.get("data") or {}).items()
+            if not key.startswith(pod_network.PEER_PREFIX) and key not in (ID_KEY, SUSPENDED_KEY)
+        } | ({ID_KEY: incarnation, SUSPENDED_KEY: "true"} if incarnation else {})
+
+
+def _own_addresses(obj: Obj) -> Iterator[str]:
+    """Yields the addresses of a Node, a pod, or the control-plane hosts, which need not have a Node."""
+    status = obj.get("status") or {}
+    yield from (entry["address"] for entry in status.get("addresses") or ())
+    yield from (entry["ip"] for entry in status.get("podIPs") or ())
+    for record in pod_network.control_plane_records(obj.get("data") or {}).values():
+        yield from (record.address, *record.tunnelIPs)
+    if (obj["metadata"].get("namespace"), obj["metadata"]["name"]) == ("default", "kubernetes"):
+        yield from (address for endpoint in obj.get("endpoints") or () for address in endpoint["addresses"])
+
+
+def _detach_node(node: Obj, now: float) -> None:
+    node.get("status", {}).pop("addresses", None)
+    node["metadata"]["annotations"] = {
+        key: value
+        for key, value in (node["metadata"].get("annotations") or {}).items()
+        # A volume whose deletion was pending may have been recovered since.
+        if key != PEER_ANNOTATION and not key.startswith(local_path_volumes.PREFIX)
+    }
+    _set_ready(node, now, status="Unknown", reason=NOT_ADOPTED, message=_NOT_ADOPTED_MESSAGE)
+
+
+def _detach_pod(pod: Obj, now: float) -> None:
+    for field in ("podIP", "podIPs", "hostIP", "hostIPs"):
+        pod.get("status", {}).pop(field, None)
+    _set_ready(pod, now, status="False")
+
+
+def _set_ready(obj: Obj, now: float, **fields: str) -> None:
+    for condition in obj.get("status", {}).get("conditions") or ():
+        if condition["type"] == "Ready" and condition | fields != condition:
+            condition.update(fields, lastTransitionTime=timestamps.format(now))
+
+
+def _detach_service(service: Obj, addresses: Set[str]) -> None:
+    """Stops the announcement of a pool address, which the Service keeps, and drops the addresses of nodes."""
+    (service["metadata"].get("annotations") or {}).pop(ANNOUNCING_NODE_ANNOTATION, None)
+    if ingress := (service.get("status", {}).get("loadBalancer") or {}).get("ingress"):
+        ingress[:] = [entry for entry in ingress if entry.get("ip") not in addresses]
+
+
+def _filter_subsets(endpoints: Obj, addresses: Set[str]) -> None:
+    subsets = endpoints.pop("subsets", None) or ()
+    for subset in subsets:
+        for field in ("addresses", "notReadyAddresses"):
+            entries = subset.pop(field, None) or ()
+            if kept := [entry for entry in entries if not entry.get("nodeName") and entry["ip"] not in addresses]:
+                subset[field] = kept
+        if "addresses" in subset or "notReadyAddresses" in subset:
+            endpoints.setdefault("subsets", []).append(subset)
+
+
+def _retain_foreign_data(volume: Obj, node_name: str) -> None:
+    """Keeps a deletion in the copy from removing data on shared storage, or on a node that is adopted later."""
+    is_here = is_local_path_volume(volume) and inventory.volume_node_name(volume) == node_name
+    if not is_here and volume["spec"].get("persistentVolumeReclaimPolicy") != "Retain":
+        volume["spec"]["persistentVolumeReclaimPolicy"] = "Retain"
+        volume["metadata"]["labels"] = {**(volume["metadata"].get("labels") or {}), RETAINED_LABEL: "true"}

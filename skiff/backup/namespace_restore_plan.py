@@ -1,0 +1,166 @@
+"""Decides which objects of a backup are created to restore a namespace, in which order and in which form. Pure."""
+
+import copy
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from apimachinery import Obj
+from contracts.third_party_ingress_annotations import restricts_access
+from kubeclient.paths import path_segment
+
+CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
+#: Cluster-scoped resources of which a namespace may need some objects.
+CLUSTER_SCOPED = "namespaces", CRDS, VOLUMES
+_TRANSIENT = {"events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io"}
+#: Their controllers create them again.
+_DERIVED = {
+    "pods", "replicasets.apps", "controllerrevisions.apps", "jobs.batch", "endpointslices.discovery.k8s.io",
+    "resourceclaims.resource.k8s.io",
+}  # fmt: skip
+#: These start no pods and grant no access. They precede quotas, which may have been lowered since they were created.
+_DATA = *CLUSTER_SCOPED, CLAIMS, "serviceaccounts", "secrets", "configmaps"
+#: Resources that restrict workloads. CNI providers have their own kinds, such as ciliumnetworkpolicies.cilium.io.
+_RESTRICTIONS = re.compile(r"namespaces|limitranges|resourcequotas|\w*networkpolicies\..*")
+#: What follows the restrictions, before all other resources.
+_PREREQUISITES = "roles.rbac.authorization.k8s.io", "rolebindings.rbac.authorization.k8s.io", "services"
+INGRESSES = "ingresses.networking.k8s.io"
+_JOB_UID_LABELS = "controller-uid", "batch.kubernetes.io/controller-uid"
+_STALE_ANNOTATIONS = (
+    "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node",
+    "kubernetes.io/service-account.uid",
+)  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class SavedObject:
+    """An object of a backup. `resource` is PLURAL.GROUP, or PLURAL in the core group."""
+
+    resource: str
+    body: Obj
+
+    @property
+    def name(self) -> str:
+        return self.body["metadata"]["name"]
+
+    @property
+    def collection(self) -> str:
+        version = self.body["apiVersion"]
+        namespace = self.body["metadata"].get("namespace")
+        scope = f"/namespaces/{namespace}" if namespace else ""
+        return f"/{'apis' if '/' in version else 'api'}/{version}{scope}/{self.resource.partition('.')[0]}"
+
+    @property
+    def path(self) -> str:
+        return f"{self.collection}/{path_segment(self.name)}"
+
+    @property
+    def is_restriction(self) -> bool:
+        return _RESTRICTIONS.fullmatch(self.resource) is not None
+
+    @property
+    def needs_restrictions(self) -> bool:
+        """Whether it may start pods, expose them, or let a tenant in."""
+        return self.resource not in _DATA and not self.is_restriction
+
+    @property
+    def is_open_ingress(self) -> bool:
+        """Whether it is an Ingress without access control, which would also serve the paths of a missing one."""
+        annotations = self.body["metadata"].get("annotations") or {}
+        return self.resource == INGRESSES and not any(restricts_access(*item) for item in annotations.items())
+
+    def __str__(self) -> str:
+        return f"{self.resource}/{self.name}"
+
+
+def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
+    """Returns the namespace and its objects with their CRDs and PersistentVolumes, in the order of creation."""
+    live = [saved for saved in objects if not saved.body["metadata"].get("deletionTimestamp")]
+    namespaced = [saved for saved in live if saved.body["metadata"].get("namespace") == namespace]
+    services_with_selector = {
+        saved.name for saved in namespaced if saved.resource == "services" and saved.body["spec"].get("selector")
+    }
+    namespaced = [saved for saved in namespaced if not _is_skipped(saved, services_with_selector)]
+    needed = {("namespaces", namespace), *((CRDS, saved.resource) for saved in namespaced)}
+    needed |= {(VOLUMES, saved.body["spec"].get("volumeName")) for saved in namespaced if saved.resource == CLAIMS}
+    required = (saved for saved in live if (saved.resource, saved.name) in needed)
+    selected = [*(saved for saved in required if not _is_foreign_volume(saved, namespace)), *namespaced]
+    return sorted(selected, key=_creation_order)
+
+
+def _creation_order(saved: SavedObject) -> tuple[bool, bool, int]:
+    first = _PREREQUISITES if saved.needs_restrictions else _DATA
+    rank = first.index(saved.resource) if saved.resource in first else len(first)
+    return saved.needs_restrictions, saved.is_open_ingress, rank
+
+
+def _is_foreign_volume(saved: SavedObject, namespace: str) -> bool:
+    """Returns whether this is another namespace's PersistentVolume. A pending PVC can name any volume."""
+    claim = saved.body["spec"].get("claimRef") if saved.resource == VOLUMES else None
+    return claim is not None and claim.get("namespace") != namespace
+
+
+def _is_skipped(saved: SavedObject, services_with_selector: set[str]) -> bool:
+    metadata = saved.body["metadata"]
+    status = saved.body.get("status") or {}
+    controllers = [owner["kind"] for owner in metadata.get("ownerReferences") or () if owner.get("controller")]
+    if saved.resource in _TRANSIENT or (saved.resource in _DERIVED and controllers):
+        return True
+    match saved.resource:
+        case "endpoints":
+            return saved.name in services_with_selector
+        case "configmaps":
+            return saved.name == "kube-root-ca.crt"
+        case "persistentvolumeclaims":
+            return controllers == ["Pod"]
+        case "pods":  # finished work must not run a second time
+            return status.get("phase") in ("Succeeded", "Failed")
+        case "jobs.batch":
+            conditions = {condition["type"]: condition["status"] for condition in status.get("conditions") or ()}
+            return "True" in (conditions.get("Complete"), conditions.get("Failed"))
+    return False
+
+
+def manifest_for_restore(saved: SavedObject) -> Obj:
+    """Returns the object without status and server-assigned fields.
+
+    Owner references are added once the new UIDs are known.
+    """
+    body = msgspec.json.decode(msgspec.json.encode(saved.body))  # the API accepts objects too deep for deepcopy
+    body.pop("status", None)
+    preserved_fields = "name", "namespace", "labels", "annotations", "managedFields"
+    metadata = body["metadata"] = {
+        field: value for field, value in body["metadata"].items() if field in preserved_fields
+    }
+    _drop(metadata.get("annotations"), _STALE_ANNOTATIONS)
+    spec = body.get("spec") or {}
+    match saved.resource:
+        case "persistentvolumes":
+            _drop(spec.get("claimRef"), ("uid", "resourceVersion"))
+        case "pods":
+            _drop(spec, ("nodeName", "priority", "ephemeralContainers"))
+        case "jobs.batch" if not spec.get("manualSelector"):
+            spec.pop("selector", None)
+            _drop(metadata.get("labels"), _JOB_UID_LABELS)
+            _drop(spec["template"]["metadata"].get("labels"), _JOB_UID_LABELS)
+        case "secrets" if body.get("type") == "kubernetes.io/service-account-token":
+            body.pop("data", None)  # the token names the ServiceAccount's old UID
+    return body
+
+
+def without_rejected_ips_and_ports(service: Obj, error: str) -> Obj:
+    """Returns a Service without the cluster IPs or node ports that a validation error names."""
+    body = copy.deepcopy(service)
+    if "clusterIP" in error:
+        _drop(body["spec"], ("clusterIP", "clusterIPs"))
+    if "nodeport" in error.lower():
+        for fields in (body["spec"], *(body["spec"].get("ports") or ())):
+            _drop(fields, ("nodePort", "healthCheckNodePort"))
+    return body
+
+
+def _drop(mapping: Obj | None, keys: Sequence[str]) -> None:
+    for key in keys:
+        (mapping or {}).pop(key, None)

@@ -1,0 +1,233 @@
+"""Runs restic, version 0.14 or later, which encrypts, deduplicates and transfers the backups in a repository."""
+
+import os
+import re
+import secrets
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import orjson
+
+from component_base.durability import make_directories, write_private
+from skiff.backup import worker_passwords
+from skiff.node.config.settings import SettingsError
+from skiff.node.sandbox import volume_access
+from skiff.node.sandbox.volume_access import Confinement
+
+#: Environment variables that configure restic's storage backends. A schedule stores them.
+_BACKEND_VARIABLE = re.compile(r"(AWS|B2|AZURE|GOOGLE|OS|RCLONE|RESTIC_REST|SSL_CERT)_\w+|(?i:(https?|no)_proxy)")
+_BACKEND = re.compile(r"(s3|sftp|rest|b2|azure|gs|swift|rclone):")
+#: Backends that run helper programs or connect to sockets, whose files skiff cannot know.
+_NEEDS_HOST_FILES = ("sftp:", "rclone:", "azure:", "gs:", "rest:http+unix:")
+#: Environment variables that name files or directories with credentials and CA certificates.
+_FILE_VARIABLE = re.compile(r"(AWS|MINIO)_\w+_FILE|SSL_CERT_(FILE|DIR)|RESTIC_(CACERT|TLS_CLIENT_CERT)")
+_NO_DATA = Confinement()
+PROGRESS_SECONDS = 5.0
+#: restic itself retries an unreachable server for up to 15 minutes.
+CONNECT_SECONDS = 120.0
+MAX_SECONDS = 7 * 86_400.0
+#: Pruning locks the repository exclusively, and all control-plane nodes share it.
+LOCK_ATTEMPTS, LOCK_PAUSE_SECONDS = 60, 10.0
+#: restic's exit code for a snapshot that lacks unreadable files.
+INCOMPLETE = 3
+
+
+class ResticError(SettingsError):
+    """restic has failed; the text ends with its own message."""
+
+
+def read_password(file: Path | None) -> str:
+    """Returns the password from --password-file or the environment. Raises SettingsError, OSError."""
+    password = file.read_text().strip() if file else os.environ.get("RESTIC_PASSWORD", "")
+    if not password:
+        raise SettingsError("the repository needs a password: put it in a file and pass --password-file")
+    return password
+
+
+class RepositoryAccess(msgspec.Struct, frozen=True):
+    """The location and credentials of a repository."""
+
+    location: str
+    password: str
+    environment: Mapping[str, str] = {}
+
+    @classmethod
+    def from_flags(cls, location: str, password_file: Path | None) -> "RepositoryAccess":
+        """Returns a restic repository's location and credentials, from command-line flags and environment variables.
+
+        A worker node's password selects that worker's own repository below `location`. Raises SettingsError or OSError.
+        """
+        password = read_password(password_file)
+        if location.startswith("s3://"):
+            raise SettingsError("--repository: include the S3 endpoint, like s3:https://HOST/BUCKET")
+        environment = {name: value for name, value in os.environ.items() if _BACKEND_VARIABLE.fullmatch(name)}
+        if _BACKEND.match(location):
+            return cls(worker_passwords.location_for(location, password), password, environment)
+        if re.match(r"\w+:", location):
+            raise SettingsError("--repository: pass a directory, or a URL like s3:https://HOST/BUCKET")
+        return cls(worker_passwords.location_for(os.path.abspath(location), password), password)
+
+    def for_worker(self, node: str) -> "RepositoryAccess":
+        """Returns the location and derived password of the separate restic repository that the worker `node` has below
+        this one.
+
+        Raises SettingsError.
+        """
+        password = worker_passwords.derive(self.password, node)
+        return RepositoryAccess(worker_passwords.location_for(self.location, password), password, self.environment)
+
+    def __repr__(self) -> str:
+        return re.sub(r"//[^/]*@", "//", self.location)
+
+
+class Restic:
+    """Runs the restic binary, confined by `volume_access`. All methods raise ResticError or OSError.
+
+    Only one instance at a time may use a `cache` directory.
+    """
+
+    def __init__(self, access: RepositoryAccess, cache: Path | None, report: Callable[[str], None]) -> None:
+        if shutil.which("restic") is None:
+            raise ResticError("--repository needs restic; install it, for example with `apt install restic`")
+        self.access = access
+        self._report = report
+        self._cache = cache.resolve() if cache else None
+        self._directory = None if _BACKEND.match(access.location) else Path(os.path.realpath(access.location))
+        overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
+        self._environment = {
+            **{name: value for name, value in os.environ.items() if not name.startswith(overridden)},
+            **access.environment,
+            "RESTIC_REPOSITORY": str(self._directory or access.location),
+            "RESTIC_PASSWORD": access.password,
+            "RESTIC_PROGRESS_FPS": str(1 / PROGRESS_SECONDS),
+        }
+        self._credential_files = [Path(os.path.expanduser(name)) for name in ("~/.aws", "~/.mc")]
+        for name in filter(_FILE_VARIABLE.fullmatch, self._environment):
+            # Some hold lists. restic does not run in the caller's directory.
+            self._environment[name] = re.sub("[^:,]+", lambda path: os.path.abspath(path[0]), self._environment[name])
+            self._credential_files += map(Path, re.findall("[^:,]+", self._environment[name]))
+
+    def snapshots(self, create: bool = False) -> list[dict[str, Any]]:
+        """Returns all snapshots as restic describes them. With `create`, initializes a missing repository."""
+        try:
+            return orjson.loads(self._run("snapshots", "--json", "--no-lock", timeout=CONNECT_SECONDS).stdout) or []
+        except ResticError as error:
+            if not create or "unable to open config file" not in str(error):
+                raise
+        if self._directory:
+            make_directories(self._directory, 0o700)
+        self._run("init", timeout=CONNECT_SECONDS)
+        self._report(f"created repository {self.access}; without its password nothing can be restored")
+        return []
+
+    def backup(
+        self, directory: Path, names: Sequence[str], host: str, tags: Sequence[str], parent: str = ""
+    ) -> tuple[str, str]:
+        """Stores entries of a directory at the root of a new snapshot. Files unchanged since `parent` are not read.
+
+        Returns the snapshot's ID, and an error message if some files could not be read.
+        """
+        flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
+        data = Confinement(sources=[directory.resolve()], working_directory=directory.resolve())
+        result = self._run("backup", "--json", *flags, "--", *names, data=data)
+        summary = next(orjson.loads(line) for line in result.stdout.splitlines() if b'"snapshot_id"' in line)
+        total = summary["total_bytes_processed"] / 1e6
+        added = summary["data_added"] / 1e6
+        self._report(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
+        return summary["snapshot_id"], _error_message(result) if result.returncode else ""
+
+    def restore(self, snapshot: str, names: Sequence[str], target: Path) -> None:
+        """Extracts and verifies entries of a snapshot's root. Works on read-only repositories."""
+        target = target.resolve()
+        make_directories(target, 0o700)
+        flags = [f"--target={target}", *(f"--include=/{name}" for name in names)]
+        if b"--sparse" in self._run("restore", "--help").stdout:
+            flags.append("--sparse")
+        self._run("restore", snapshot, "--json", "--no-lock", "--verify", *flags, data=Confinement(targets=[target]))
+        for name in names:
+            if (target / name).is_symlink():  # skiff stores none, and a pod would get the host's files as its volume
+                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a symbolic link; choose another --snapshot")
+            if not (target / name).exists():
+                raise ResticError(f"snapshot {snapshot[:8]} of {self.access} lacks {name}; choose another --snapshot")
+            if not ((target / name).is_dir() or (target / name).is_file()):  # a device would stand for a host's disk
+                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a special file; choose another --snapshot")
+
+    def forget(self, snapshots: Sequence[str]) -> None:
+        """Removes snapshots, and the data that only they use."""
+        self._run("forget", "--prune", *snapshots)
+
+    def _run(
+        self, *arguments: str, data: Confinement = _NO_DATA, timeout: float = MAX_SECONDS
+    ) -> subprocess.CompletedProcess[bytes]:
+        for attempt in range(LOCK_ATTEMPTS):
+            result = self._run_once(arguments, data, timeout)
+            if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
+                return result
+            if b"already locked" not in result.stderr:
+                break
+            self._report("waiting for another user of the repository")
+            time.sleep(LOCK_PAUSE_SECONDS if attempt else 0)
+            # Removes only stale locks. With another PID, it sees that the PID in our own old locks is unused.
+            self._run_once(["unlock"], Confinement(pid=_NO_DATA.pid + 1), CONNECT_SECONDS)
+        message = _error_message(result).replace(self.access.location, str(self.access))
+        raise ResticError(f"repository {self.access}: restic {arguments[0]} failed: {message}")
+
+    def _confinement(self, data: Confinement, read_only: bool) -> Confinement:
+        """Returns `data` extended by the repository and the cache."""
+        # Whoever can write to a NAS can put links into a repository, so it is untrusted too.
+        repository = [self._directory] if self._directory and self._directory.is_dir() else []
+        return replace(
+            data,
+            sources=[*data.sources, *repository],
+            targets=[*data.targets, *([] if read_only else repository), *([self._cache] if self._cache else [])],
+            readable=[] if self._directory else self._credential_files,
+            network=not self._directory,
+            host_files=self.access.location.startswith(_NEEDS_HOST_FILES),
+            hostname=self._lock_hostname(),
+        )
+
+    def _lock_hostname(self) -> str:
+        """Returns the host name for restic's locks, which is unique to the cache directory. Creates that directory.
+
+        restic takes a lock for stale if it has its own host name and an unused PID. From a PID namespace, every process
+        of the host looks dead. With this name, only our own earlier locks are judged so; others expire by age.
+        """
+        name = f"skiff-{secrets.token_hex(8)}"
+        if self._cache is None:
+            return name
+        file = self._cache / "lock-hostname"
+        if not file.exists():
+            make_directories(self._cache.parent, 0o700)
+            make_directories(self._cache, 0o700)
+            write_private(file, name.encode())
+        return file.read_text()
+
+    def _run_once(
+        self, arguments: Sequence[str], data: Confinement, timeout: float
+    ) -> subprocess.CompletedProcess[bytes]:
+        command = ["restic", f"--cache-dir={self._cache}" if self._cache else "--no-cache", *arguments]
+        pipe = subprocess.PIPE
+        confinement = self._confinement(data, read_only="--no-lock" in arguments)
+        with volume_access.start(command, confinement, env=self._environment, stdout=pipe, stderr=pipe) as process:
+            for _ in range(int(timeout / PROGRESS_SECONDS)):
+                try:
+                    output, errors = process.communicate(timeout=PROGRESS_SECONDS)
+                    return subprocess.CompletedProcess(command, process.returncode, output, errors)
+                except subprocess.TimeoutExpired as expired:
+                    percentages = re.findall(rb'"percent_done":([-\d.e]+),', (expired.output or b"")[-4096:])
+                    self._report(
+                        f"restic {arguments[0]}: {f'{float(percentages[-1]):.0%}' if percentages else 'running'}"
+                    )
+            process.kill()
+        raise ResticError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
+
+
+def _error_message(result: subprocess.CompletedProcess[bytes]) -> str:
+    lines = result.stderr.decode(errors="replace").strip().splitlines()
+    return " ".join(lines[-4:])[-1000:] or f"exit code {result.returncode}"

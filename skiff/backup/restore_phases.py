@@ -1,0 +1,398 @@
+"""The phases of `skiff restore`: for the whole node, for its volumes only, and for one namespace.
+
+Every list verifies, confirms and downloads before it changes anything.
+"""
+
+import asyncio
+import os
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Protocol
+
+import msgspec
+
+from apimachinery import timestamps
+from component_base.clock import SystemClock
+from component_base.processes import read_text_or_empty
+from component_base.rpc import RpcError
+from etcd_raft.entry import is_snapshot
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from skiff.backup import (
+    catalog,
+    etcd_snapshot,
+    file_move_journal,
+    images,
+    inventory,
+    namespace_restore,
+    restore,
+    volume_data,
+    worker_passwords,
+)
+from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
+from skiff.backup.file_move_journal import FileMoveJournal, Move
+from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.manifests.lock import lock_manifests
+from skiff.node import workflow
+from skiff.node.config import node_state, protections, settings
+from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.host import node_file_removal, storage_checks
+from skiff.node.phases import teardown
+from skiff.node.supervisor import launch
+from skiff.node.workflow import Phase, Reporter
+from skiff.pki import incarnation
+
+COMMAND = "skiff restore"
+
+
+class RestoreConfirmations(Protocol):
+    """Asks the user to confirm the destructive steps of `skiff restore`. Each method may exit the command."""
+
+    def replace_datastore(self, description: str) -> None: ...
+
+    def overwrite_volumes(self, claims: Sequence[str]) -> bool: ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class RestoreOptions:
+    """The flags of `skiff restore`. The backup is in either `file` or `repository`."""
+
+    file: Path | None = None
+    repository: RepositoryAccess | None = None
+    snapshot: str = ""
+    namespace: str = ""
+    volumes_only: bool = False
+    node_ip: str = ""
+    volumes_dir: Path | None = None
+    restore_keys: bool = False
+    accept_namespace_labels: bool = False
+
+
+@dataclass
+class RestoreContext:
+    """The state shared by the phases of `skiff restore`: the node's paths, the flags, and the results of earlier
+    phases.
+    """
+
+    layout: Layout
+    options: RestoreOptions
+    confirm: RestoreConfirmations
+    report: Reporter
+    cleanup: ExitStack = field(default_factory=ExitStack)
+    restic: Restic | None = None
+    #: A backup file has no volumes.
+    source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
+    #: The worker that wrote the repository, unless it is this node. It may have forged all of it.
+    other_worker: str = ""
+    #: All backups in the repository.
+    backups: Sequence[NodeBackup] = ()
+    backup: restore.UnpackedBackup = field(init=False)
+    plan: restore.RestorePlan | None = None
+    objects: Sequence[SavedObject] = ()
+    volumes: Sequence[str] = ()
+    #: The PVCs whose present data will be replaced.
+    overwritten: Sequence[str] = ()
+    moves: list[Move] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+    @property
+    def volumes_directory(self) -> Path:
+        if self.plan is not None:
+            return Path(self.plan.config.volumes_dir or self.layout.default_volumes)
+        return storage_checks.volumes_directory(self.layout)
+
+
+def run(layout: Layout, options: RestoreOptions, confirm: RestoreConfirmations, report: Reporter) -> list[str]:
+    """Completes an interrupted restore, then runs the requested one. Returns what could not be restored."""
+    storage_checks.check_mounts(layout)
+    storage_checks.check_not_deleting(layout)
+    protections.check(layout)
+    current = restore.current_settings(layout)
+    if current is not None and current.role == "worker" and options.repository:
+        if not worker_passwords.worker_name_from_password(
+            options.repository.password
+        ):  # it may take over another worker's volumes
+            worker_passwords.check_owner(options.repository.password, current.role, current.node_name)
+        options = replace(options, volumes_only=True)
+    has_source = options.file or options.repository
+    interrupted = file_move_journal.pending(layout)
+    if interrupted is not None:
+        if interrupted.command != COMMAND:
+            file_move_journal.check_finished(layout)
+        report("completing the interrupted restore")
+        _complete(layout, interrupted)
+        if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
+            return []
+        if not has_source:
+            return ["the volumes are in place; repeat the original command with --keep-volumes to restore the rest"]
+    if not has_source:
+        raise SettingsError("pass a backup file or --repository; `skiff backup --list` shows the scheduled files")
+    phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
+    if options.namespace or options.volumes_only:
+        settings.require(layout)
+        phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
+    node_file_removal.record_preexisting(layout)
+    context = RestoreContext(layout, options, confirm, report)
+    with context.cleanup:
+        context.cleanup.enter_context(restore.staging_directory(layout))
+        workflow.run(phases, context)
+    return context.problems
+
+
+def _fetch(context: RestoreContext) -> None:
+    options = context.options
+    staging = context.layout.restore_staging
+    if options.repository is not None:
+        restic = context.restic = Restic(options.repository, staging / "cache", context.report)
+        context.backups = catalog.parse(restic.snapshots())
+        worker_passwords.check_contents(options.repository.password, context.backups)
+        source = context.source = _select_backup(context)
+        context.report(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
+        if defects := source.defects - {"no-volumes"}:
+            context.report(f"warning: this backup is marked {', '.join(sorted(defects))}")
+        owner = worker_passwords.worker_name_from_password(options.repository.password)
+        current = restore.current_settings(context.layout)
+        if owner and (current is None or (current.role, current.node_name) != ("worker", owner)):
+            # A loaded image takes the place of the registry's, for the pods of every namespace.
+            context.other_worker = owner
+            context.report(f"the images of worker {owner} are not restored on another node; build or load them again")
+        else:
+            restic.restore(source.id, [IMAGES] if options.volumes_only else [IMAGES, CLUSTER_FILE], staging)
+    if options.file and is_snapshot(options.file):
+        context.backup = etcd_snapshot.as_backup(options.file, context.layout, staging / "backup")
+        context.report("the etcd snapshot is undamaged, and of this cluster")
+    elif not options.volumes_only:
+        context.backup = restore.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
+        context.report("the backup is complete and undamaged")
+
+
+def _select_backup(context: RestoreContext) -> NodeBackup:
+    options = context.options
+    current = restore.current_settings(context.layout)
+    if options.snapshot:
+        selected = catalog.find_backup_by_id(context.backups, options.snapshot)
+        if not (selected.has_datastore or options.volumes_only):
+            raise SettingsError(f"this backup is of worker {selected.node}: join under that name, then restore it")
+        return selected
+    node = current.node_name if current else os.uname().nodename.lower()
+    if options.volumes_only:
+        candidates = [backup for backup in context.backups if backup.node == node]
+        candidates = [backup for backup in candidates if not options.namespace or backup.volumes_in(options.namespace)]
+    else:
+        candidates = [backup for backup in context.backups if backup.has_datastore]
+    return catalog.newest(candidates, node)
+
+
+def _prepare_datastore(context: RestoreContext) -> None:
+    layout = context.layout
+    options = context.options
+    summary = context.backup.summary
+    plan = restore.prepare(context.backup, layout, options.node_ip, options.restore_keys)
+    if options.volumes_dir is not None:
+        if layout.settings.exists() and options.volumes_dir != storage_checks.volumes_directory(layout):
+            raise SettingsError("--volumes-dir is for a new host; `skiff volumes move` relocates existing volumes")
+        volume_data.check_dedicated_volumes_dir(options.volumes_dir)
+        plan = replace(plan, config=msgspec.structs.replace(plan.config, volumes_dir=str(options.volumes_dir)))
+    elif plan.config.volumes_dir and not layout.settings.exists():
+        # On this host, the directory that the backup names may be somebody else's.
+        directory = Path(plan.config.volumes_dir)
+        if not (directory / storage_checks.VOLUMES_MARKER).exists():
+            volume_data.check_dedicated_volumes_dir(directory)
+        storage_checks.check_not_shared(directory)  # as on a NAS, where the copy would use the original's data
+    context.plan = plan
+    if restore.replaces_data(layout):
+        replaced = "datastore" if plan.keeps_keys else "datastore, keys and settings"
+        origin = "a backup" if plan.is_same_cluster else "a backup of ANOTHER cluster"
+        time = f" from {timestamps.format(summary.time)}" if summary.time else ""
+        context.confirm.replace_datastore(f"This stops the node and replaces its {replaced} with {origin}{time}.")
+        context.report(f"replaced files are moved to {plan.replaced_directory}")
+
+
+def _read_objects(context: RestoreContext) -> None:
+    if not context.options.volumes_only:
+        config = settings.require(context.layout)
+        if config.role == "worker":
+            raise SettingsError("this host is a worker; restore objects on a control-plane node")
+        context.objects = namespace_restore.read(context.backup, context.options.namespace)
+        namespace_restore.keep_default_pod_security(context.objects[0], context.backup.config, config)
+
+
+def _pause_manifests(context: RestoreContext) -> None:
+    """Keeps this node from creating empty PVCs, or scaling their pods up, until the restore ends."""
+    if context.layout.run.exists():
+        context.cleanup.enter_context(lock_manifests(context.layout, context.report))
+
+
+def _check_conflicts(context: RestoreContext) -> None:
+    if context.objects:
+        config = settings.require(context.layout)
+        accept_labels = context.options.accept_namespace_labels
+        check = partial(namespace_restore.check_conflicts, context.objects, accept_labels=accept_labels)
+        inventory.call_api(config, context.layout, check)
+
+
+def _choose_volumes(context: RestoreContext) -> None:
+    source = context.source
+    options = context.options
+    names = source.volumes_in(options.namespace) if options.namespace else list(source.volumes)
+    node = (context.plan.config if context.plan else settings.require(context.layout)).node_name
+    is_same_cluster = context.plan is not None or source.cluster_id == node_state.load(context.layout).cluster_id
+    if source.node != node and is_same_cluster and not options.volumes_only:
+        names = []  # the backup of another control-plane node, to which its volumes are bound
+    existing = [name for name in names if os.path.lexists(context.volumes_directory / name)]
+    store = LocalPathVolumeStore(context.volumes_directory)
+    claims = [str(store.claim(name)) if context.other_worker else source.volumes[name] for name in existing]
+    if existing and context.confirm.overwrite_volumes(claims):
+        context.volumes = names
+        context.overwritten = claims
+    else:
+        context.volumes = [name for name in names if name not in existing]
+    for name in context.volumes if context.other_worker else ():
+        claim = store.claim(name)  # a deleted or lost volume has one, too
+        if (name in existing or claim.name) and not str(claim).startswith(f"{options.namespace}/"):
+            alternative = "--keep-volumes, or " if name in existing else ""
+            raise SettingsError(
+                f"the backup of worker {context.other_worker} would overwrite this node's PVC {claim}; pass "
+                f"{alternative}--namespace with that PVC's namespace if its volume came from that worker"
+            )
+
+
+def _check_unused(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    for pod in inventory.call_api(config, context.layout, partial(inventory.list_active_node_pods, config.node_name)):
+        if used := set(inventory.pod_pvc_keys(pod)) & set(context.overwritten):
+            raise SettingsError(f"pod {pod['metadata']['name']} uses PVC {min(used)}; scale it down and run this again")
+
+
+def _download(context: RestoreContext) -> None:
+    layout = context.layout
+    if context.restic is None:
+        return
+    if context.volumes:
+        context.report(f"volumes: {', '.join(context.source.volumes[name] for name in context.volumes)}")
+        staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
+        context.moves += volume_data.download(context.restic, context.source, context.volumes, staging)
+    if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
+        file_move_journal.remove(layout.restored_images)
+        (layout.restore_staging / IMAGES).chmod(0o700)
+        context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
+
+
+def _stop_node(context: RestoreContext) -> None:
+    if node_state.has_run(context.layout) and (context.plan or context.overwritten):
+        teardown.stop_node(context.layout, context.report)
+
+
+def _apply(context: RestoreContext) -> None:
+    layout = context.layout
+    plan = context.plan
+    moves = [*context.moves, *(restore.plan_file_moves(plan, layout) if plan else ())]
+    if plan is not None:  # now, since the command that completes an interrupted restore has no plan
+        if plan.is_new_incarnation:
+            context.report("this is a new incarnation of the cluster, with its own CAs; users' kubeconfigs stay valid")
+        for message in plan.messages:
+            context.report(message)
+    if moves:
+        summary = plan.backup.summary if plan else None
+        _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary))
+    if context.overwritten:
+        context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes list`")
+
+
+def _complete(layout: Layout, move_journal: FileMoveJournal) -> None:
+    def finish() -> None:
+        volumes = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+        if move_journal.restored is not None:
+            storage_checks.record_restore(layout)
+            incarnation_id = read_text_or_empty(layout.pki / incarnation.ID_FILE)
+            node_state.update(layout, cluster_id=move_journal.restored.cluster_id, incarnation=incarnation_id)
+            for name in move_journal.restored.volumes:
+                volumes.locate(name)
+        storage_checks.accept_current_storage(layout)
+        if settings.require(layout).volumes_dir:
+            volume_data.make_private(volumes.directory)
+        file_move_journal.remove(volumes.directory / volume_data.STAGING)
+        file_move_journal.remove(layout.restore_staging)
+
+    file_move_journal.complete(layout, move_journal, finish)
+
+
+def _import_images(context: RestoreContext) -> None:
+    if launch.supervisor_pid(context.layout):  # otherwise `skiff up` does it
+        try:
+            asyncio.run(images.import_restored(context.layout, context.report))
+        except RpcError as error:
+            context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
+
+
+def _create_objects(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    volumes = LocalPathVolumeStore(context.volumes_directory)
+    for saved in context.objects:
+        if saved.resource != VOLUMES or not is_local_path_volume(saved.body):
+            continue
+        title = f"PVC {ClaimRecord.from_pv(saved.body)}"
+        node = inventory.volume_node_name(saved.body)
+        if path := volumes.locate(saved.name):  # the backup may be of another cluster or directory
+            saved.body["spec"] |= {
+                "local": {"path": str(path)},
+                "nodeAffinity": inventory.node_affinity_for(config.node_name),
+            }
+        elif node == config.node_name:
+            context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
+        else:
+            context.problems.append(
+                f"{title} is on node {node}. Unless `skiff volumes list` there still shows it, run `skiff restore "
+                f"--repository ... --namespace {context.options.namespace} --volumes-only` there"
+            )
+    accept = context.options.accept_namespace_labels
+    create = partial(namespace_restore.create, context.objects, SystemClock(), context.report, accept_labels=accept)
+    context.problems += inventory.call_api(config, context.layout, create)
+
+
+def _report(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    present = set(LocalPathVolumeStore(context.volumes_directory).names())
+    listed = set(context.backup.summary.volumes)
+    context.report(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
+    if absent := listed - present:
+        context.report(
+            f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
+            "on each node that has lost volumes, run `skiff restore --repository ... --volumes-only`"
+        )
+    context.report("volumes that are newer than the backup keep their data; see `skiff volumes list` on each node")
+    if context.options.repository and not context.layout.backup_repository.exists():
+        context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
+
+
+_FETCH, _DOWNLOAD, _APPLY = Phase("fetch", _fetch), Phase("download", _download), Phase("apply", _apply)
+_CHOOSE_VOLUMES, _CHECK_UNUSED = Phase("choose-volumes", _choose_volumes), Phase("check-unused", _check_unused)
+_STOP, _IMAGES = Phase("stop-node", _stop_node), Phase("import-images", _import_images)
+NODE_PHASES = (
+    _FETCH,
+    Phase("prepare-datastore", _prepare_datastore),
+    _CHOOSE_VOLUMES,
+    _DOWNLOAD,
+    _STOP,
+    _APPLY,
+    Phase("report", _report),
+)
+VOLUMES_ONLY_PHASES = (_FETCH, _CHOOSE_VOLUMES, _DOWNLOAD, _STOP, _APPLY, _IMAGES)
+_CHECK_CONFLICTS = Phase("check-conflicts", _check_conflicts)
+NAMESPACE_PHASES = (
+    Phase("pause-manifests", _pause_manifests),
+    _FETCH,
+    Phase("read-objects", _read_objects),
+    _CHECK_CONFLICTS,
+    _CHOOSE_VOLUMES,
+    _CHECK_UNUSED,
+    _DOWNLOAD,
+    _CHECK_UNUSED,  # again, since the download may have taken hours
+    _CHECK_CONFLICTS,
+    _APPLY,
+    _IMAGES,
+    Phase("create-objects", _create_objects),
+)

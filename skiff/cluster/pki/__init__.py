@@ -1,1 +1,0 @@
-"""Certificate authorities, certificates, kubeconfigs, encryption keys and bootstrap tokens."""

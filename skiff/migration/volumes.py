@@ -1,0 +1,119 @@
+"""Adapts imported PersistentVolumes, and finds the directories whose data the user has to copy."""
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path, PurePosixPath
+
+import msgspec
+
+from apimachinery import Obj
+from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
+from contracts.volumes import PROVISIONED_BY
+from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from skiff.backup.inventory import node_affinity_for
+from skiff.migration.objects import ImportPlan, SourceObject, lookup
+from skiff.migration.skip_rules import LOCAL_PATH
+
+HOSTNAME = "kubernetes.io/hostname"
+RANCHER_PROVISIONER = "rancher.io/local-path"
+#: On a PersistentVolume that became a `standard` volume: where its data are on the source's node.
+SOURCE_PATH = "import.skiff.dev/source-path"
+#: hostPath volumes below these directories give access to the node, and hold no application data.
+_SYSTEM_DIRECTORIES = (
+    "/dev", "/proc", "/sys", "/run", "/tmp", "/lib", "/usr", "/var/run", "/var/log", "/var/lib/kubelet", "/etc/cni",
+    "/opt/cni", "/var/lib/cni", "/var/lib/calico", "/var/lib/docker/containers",
+)  # fmt: skip
+
+
+class DataDirectory(msgspec.Struct, frozen=True):
+    """A path on a node at which pods expect existing data."""
+
+    user: str
+    #: Empty if the pods may run on any node.
+    nodes: list[str]
+    source_path: str
+    path: str
+
+    def __str__(self) -> str:
+        where = f" on {', '.join(self.nodes)}" if self.nodes else ""
+        action = self.path if self.path == self.source_path else f"cp -aT {self.source_path} {self.path}"
+        return f"{self.user}{where}: {action}"
+
+
+def adapt(plan: ImportPlan, renamed: dict[str, str], volumes_directory: Path) -> None:
+    """Changes PersistentVolumes, PVCs and StorageClasses. `renamed` maps a node's former name to its new one."""
+    replaces_provisioner = LOCAL_PATH in plan.skipped
+    for volume in plan.of_kind("PersistentVolume"):
+        spec = volume.spec
+        if spec["persistentVolumeReclaimPolicy"] != "Retain":
+            spec["persistentVolumeReclaimPolicy"] = "Retain"
+            plan.changed["The reclaim policy becomes Retain"].append(str(volume))
+        for requirement in _node_requirements(spec):
+            if renamed.keys() & requirement["values"]:
+                requirement["values"] = [renamed.get(name, name) for name in requirement["values"]]
+                plan.changed["The node affinity gets the node's new name"].append(str(volume))
+        is_rancher = replaces_provisioner and volume.annotations.get(PROVISIONED_BY) == RANCHER_PROVISIONER
+        if is_rancher and VOLUME_NAME.fullmatch(volume.name) and len(_nodes(spec)) == 1 and _path(spec):
+            _convert_to_standard(volume, volumes_directory)
+            plan.changed["local-path volumes get a path in skiff's volumes directory"].append(str(volume))
+        elif "hostPath" in spec and "claimRef" in spec:
+            old_type = spec["hostPath"].get("type") or ""
+            spec["hostPath"]["type"] = old_type.removesuffix("OrCreate") or "Directory"
+            if spec["hostPath"]["type"] != old_type:
+                plan.changed["The hostPath must exist, so that no pod starts without its data"].append(str(volume))
+        elif not spec.keys() & {"hostPath", "local", "csi", "nfs"}:
+            plan.warnings["skiff cannot mount these volume types; use a CSI driver"].append(str(volume))
+    for storage_class in plan.of_kind("StorageClass"):
+        if replaces_provisioner and storage_class.body["provisioner"] == RANCHER_PROVISIONER:
+            storage_class.body["provisioner"] = PROVISIONER
+            storage_class.body.pop("parameters", None)
+            plan.changed["New volumes come from skiff's provisioner"].append(str(storage_class))
+    for claim in plan.of_kind("PersistentVolumeClaim"):
+        stale = [name for name in claim.annotations if name.endswith(("io/storage-provisioner", "io/selected-node"))]
+        if stale and not claim.spec.get("volumeName"):
+            for name in stale:
+                del claim.annotations[name]
+            plan.changed["Provisioning starts again"].append(str(claim))
+
+
+def _convert_to_standard(volume: SourceObject, volumes_directory: Path) -> None:
+    # The data cannot stay in place: k3s-uninstall.sh deletes them, and skiff's backups would not include them.
+    spec = volume.spec
+    volume.annotations.update({PROVISIONED_BY: PROVISIONER, SOURCE_PATH: _path(spec)})
+    spec.pop("hostPath", None)
+    spec["local"] = {"path": str(volumes_directory / volume.name)}
+    spec["nodeAffinity"] = node_affinity_for(_nodes(spec)[0])
+
+
+def _path(spec: Obj) -> str:
+    return lookup(spec, "local", "path") or lookup(spec, "hostPath", "path") or ""
+
+
+def _node_requirements(spec: Obj) -> Iterator[Obj]:
+    for term in lookup(spec, "nodeAffinity", "required", "nodeSelectorTerms") or ():
+        for requirement in (*term.get("matchExpressions", ()), *term.get("matchFields", ())):
+            if requirement["key"] in (HOSTNAME, "metadata.name") and requirement["operator"] == "In":
+                yield requirement
+
+
+def _nodes(spec: Obj) -> list[str]:
+    return sorted({name for requirement in _node_requirements(spec) for name in requirement["values"]})
+
+
+def data_directories(volumes: Iterable[Obj], pods: Iterable[Obj], volumes_directory: Path) -> list[DataDirectory]:
+    """Returns the paths of claimed local and hostPath PersistentVolumes, and of the pods' own hostPath volumes."""
+    found: dict[tuple[str, ...], DataDirectory] = {}
+    for volume in volumes:
+        spec = volume["spec"]
+        if _path(spec) and "claimRef" in spec and lookup(volume, "status", "phase") not in ("Released", "Failed"):
+            source = lookup(volume, "metadata", "annotations", SOURCE_PATH) or _path(spec)
+            path = str(volumes_directory / volume["metadata"]["name"]) if is_local_path_volume(volume) else _path(spec)
+            nodes = _nodes(spec)
+            found[path, *nodes] = DataDirectory(f"PVC {ClaimRecord.from_pv(volume)}", nodes, source, path)
+    for pod in pods:
+        node = lookup(pod, "spec", "nodeSelector", HOSTNAME)
+        nodes = [node] if node else []
+        for path in filter(None, map(_path, pod["spec"].get("volumes") or ())):
+            if not any(map(PurePosixPath(path).is_relative_to, _SYSTEM_DIRECTORIES)):
+                user = f"Pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
+                found.setdefault((path, *nodes), DataDirectory(user, nodes, path, path))
+    return list(found.values())

@@ -1,0 +1,1 @@
+"""Configuration of a node: file layout, settings, and the components' command lines."""

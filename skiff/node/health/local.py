@@ -1,0 +1,119 @@
+"""The health checks that need only this host's files: data, version, certificates, clock and addresses.
+
+`skiff up` handles a changed node IP and expired certificates where possible.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from component_base.clock import Clock
+from component_base.hosts import is_local_ip
+from component_base.pki import LEAF_DAYS
+from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError
+from skiff.node.host import fallback_address, node_ip, preflight, storage_checks
+from skiff.node.host.preflight import Finding
+from skiff.node.membership import node_versions
+from skiff.node.supervisor import launch, status
+from skiff.pki import certificates, rotation_record, worker_certificates
+
+EXPIRY_WARNING_DAYS = 14.0
+#: With less than this fraction of a certificate's age left, automatic renewal has failed.
+OVERDUE_FRACTION = 0.05
+#: The clocks of two hosts may differ a little.
+MAX_CLOCK_SKEW_SECONDS = 60.0
+
+
+def inspect_node(layout: Layout) -> Iterator[Finding]:
+    """Checks this node for missing data and for components that run outdated code, and yields a `skiff doctor` result
+    for each problem.
+
+    Works even if the settings file is missing.
+    """
+    try:
+        storage_checks.check(layout)
+    except SettingsError as error:
+        yield Finding("data", False, "this node cannot start", str(error))
+    if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):
+        hint = "this node is partly stopped; run `skiff down` to finish that, or `skiff up`"
+        yield Finding("supervisor", False, "shutting down", hint)
+    if names := node_versions.outdated(layout):
+        detail = f"skiff's code has changed, but the old code is still running in {', '.join(names)}"
+        yield Finding("version", False, detail, "`skiff upgrade` restarts them; pods keep running", fatal=False)
+
+
+def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
+    """Yields findings on certificates, clock, node IP and ports. Read-only; contacts no other host."""
+    try:
+        expiries = certificates.expiries(layout, clock)
+    except SettingsError as error:
+        expiries = []
+        yield Finding("certificates", False, str(error), "run `skiff up`; if that fails, restore the file")
+    # A notBefore in the future means that the clock was set back.
+    ahead = max((expiry.not_before for expiry in expiries), default=0.0) - clock.now()
+    clock_ok = ahead <= MAX_CLOCK_SKEW_SECONDS
+    detail = "consistent with certificates" if clock_ok else f"{ahead / 3600:.1f} h before certificates are valid"
+    hint = "set the clock (`timedatectl set-ntp true`); if it was wrong when they were issued, `skiff certs renew`"
+    yield Finding("clock", clock_ok, detail, hint)
+    yield from _inspect_addresses(node)
+    if node.role == "worker" and worker_certificates.has_expired(layout, clock):
+        hint = worker_certificates.rejoin_hint(node.node_name)
+        yield Finding("node credentials", False, "its certificate has expired", hint)
+    # Certificates expire with their CA, and nothing rotates a CA automatically.
+    expiring_cas = [expiry for expiry in expiries if expiry.name.endswith("ca") and expiry.days < LEAF_DAYS]
+    for first in (expiring_cas or expiries)[:1]:
+        detail = f"{first.name} expires in {first.days:.0f} days" if first.days > 0 else f"{first.name} has expired"
+        age_days = max(0.0, clock.now() - first.not_before) / 86_400
+        yield Finding(
+            "certificates",
+            not expiring_cas and first.days > EXPIRY_WARNING_DAYS,
+            detail,
+            _renewal_hint(first.name),
+            first.days <= min(EXPIRY_WARNING_DAYS, OVERDUE_FRACTION * age_days),
+        )
+    if rotation := rotation_record.local_state(layout).unfinished:
+        hint = f"run `skiff certs rotate-{rotation}` on a control-plane node to complete it"
+        yield Finding("key rotation", False, "unfinished: the old keys are still in use", hint, fatal=False)
+    if not launch.supervisor_pid(layout):
+        has_components = any(status.is_running(entry.pid, entry.argv) for entry in status.processes(layout.status))
+        if not has_components and (conflict := launch.find_port_conflict(node)):
+            yield Finding("components", False, conflict, "stop that process")
+        return
+    for version in node.ip_versions if node.pods else ():  # the kubelet has turned it on
+        sysctl = "net.ipv4.ip_forward" if version == 4 else "net.ipv6.conf.all.forwarding"
+        is_on = Path("/proc/sys", *sysctl.split(".")).read_text().strip() != "0"
+        detail = "on" if is_on else "off: pods cannot reach external hosts or pods on other nodes"
+        yield Finding(f"IPv{version} forwarding", is_on, detail, f"sysctl -w {sysctl}=1")
+
+
+def _inspect_addresses(node: ClusterSettings) -> Iterator[Finding]:
+    for version, address in zip(node.ip_versions, node.node_ips, strict=False):
+        is_fallback = fallback_address.is_fallback(address)
+        is_local = is_local_ip(address)
+        detail = address if is_local else f"this host no longer has {address}, which the cluster uses"
+        if is_fallback:
+            detail = f"this host no longer has {address}, which the cluster uses, so other hosts cannot reach this node"
+        if address == fallback_address.OFFLINE_IP:
+            detail = f"{address}, a placeholder that other hosts cannot reach"
+        is_explicit = address in node.explicit_node_ips
+        is_pinned = is_explicit or bool(node.node_interface)
+        if not is_explicit and (new_address := node_ip.replacement_node_ip(node, version)):
+            hint = f"`skiff up` changes it to {new_address}"
+        elif is_pinned:
+            hint = "bring its interface up, or change it with `skiff up --node-ip=ADDRESS` or `--node-ip=auto`"
+        else:
+            hint = f"{preflight.missing_address_message(version)}; connect it to a network"
+        yield Finding("node IP", is_local and not is_fallback, detail, hint, fatal=is_pinned or not is_local)
+
+
+def _renewal_hint(name: str) -> str:
+    """How to replace the certificate that `certificates.expiries` calls `name`."""
+    is_ca = name.endswith("ca")
+    if f"{name}.crt" in EXTERNAL_ETCD_FILES:
+        directory = "a new DIRECTORY" if is_ca else "its DIRECTORY"
+        return (
+            f"run `skiff certs etcd` with {directory}, install the etcd members' certificates, and run `skiff up "
+            "--etcd-certificates DIRECTORY` on each control-plane node"
+        )
+    return (
+        "run `skiff certs rotate-ca`; after the expiry, on each control-plane node" if is_ca else "`skiff up` renews it"
+    )

@@ -1,0 +1,113 @@
+"""Lists the health checks, and runs them.
+
+To add one, write a generator, plain or async, that takes (node, layout, clock) and yields Findings, and list it in
+CHECKS. It runs in its own process. A SettingsError becomes a problem; other errors and timeouts become "not checked".
+"""
+
+from collections.abc import AsyncIterable, Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+
+from component_base.clock import Clock
+from skiff.backup import schedules
+from skiff.manifests.report import check_manifests
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.connectivity import diagnosis
+from skiff.node.health import api, components, datastore, disks, isolation, local, version_skew
+from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader, HealthReport, Result, not_checked
+from skiff.node.host import interoperability, preflight
+from skiff.node.host.preflight import Finding
+from skiff.node.host.unapplied_config import check_config_file
+from skiff.node.membership import etcd_members
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    subject: str
+    run: Callable[[ClusterSettings, Layout, Clock], Iterable[Result] | AsyncIterable[Result]]
+    #: Whether it also runs while the node is stopped.
+    offline: bool = False
+
+
+def _check_backups(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
+    return schedules.check_backup_schedules(node, layout, clock.now())
+
+
+def _check_network(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
+    is_active = components.inactive_reason(layout) is None
+    for finding in diagnosis.inspect_network(node, layout, clock, diagnosis.DOCTOR_SECONDS, lambda _: None, is_active):
+        is_duplicate = finding.subject in ("node", "other nodes") and "NotReady" in finding.detail  # see check_nodes
+        if not is_duplicate:
+            yield finding
+
+
+CHECKS = [
+    Check("certificates and addresses", local.inspect_cluster, offline=True),
+    Check("disks", disks.check_disks, offline=True),
+    Check("supervisor", components.check_supervisor),
+    Check("haproxy", components.check_haproxy),
+    Check("datastore", datastore.check_datastore),
+    Check("apiservers", api.check_apiservers),
+    Check("leaders", api.check_leaders),
+    Check("nodes", api.check_nodes),
+    Check("version skew", version_skew.check_versions),
+    Check("revocations", version_skew.check_revocations),
+    Check("restored copy", api.check_suspension),
+    Check("configuration", lambda node, _layout, _clock: check_config_file(node), offline=True),
+    Check("manifests", check_manifests),
+    Check("CNI and standard paths", lambda node, layout, _clock: interoperability.inspect(node, layout)),
+    Check("backups", _check_backups, offline=True),
+    Check("network", _check_network, offline=True),
+]
+
+
+async def _remote_leaders(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterable[Result]:
+    """Yields the leaders that other control-plane nodes report while this one is stopped."""
+    if node.role == "control-plane" and len(etcd_members.known_urls(node, layout)) > 1:
+        for check in (datastore.check_datastore, api.check_leaders):
+            async for result in check(node, layout, clock):
+                if isinstance(result, ComponentLeader) and result.name != UNKNOWN_LEADER:
+                    yield result
+
+
+def run_checks(
+    layout: Layout, clock: Clock, timeout: float, progress: Callable[[str], None], with_host: bool = False
+) -> HealthReport:
+    """Runs all checks for up to `timeout` seconds.
+
+    `with_host` adds the host's prerequisites; a host without a cluster is then not a problem.
+    """
+    report = HealthReport()
+    try:
+        node = settings.load(layout.settings)
+        inactive = components.inactive_reason(layout)
+    except SettingsError as error:
+        node = None
+        inactive = Finding("cluster", False, str(error))
+    jobs: list[tuple[str, isolation.Job]] = []
+    if with_host:
+        jobs.append(("host", partial(preflight.inspect_host, node is None or node.pods)))
+    jobs.append(("data", partial(local.inspect_node, layout)))
+    jobs.append(("components", partial(components.check_components, None if inactive else node, layout, clock)))
+    if node is not None:
+        report.node = node.node_name
+        report.role = node.role
+        checks = [check for check in CHECKS if check.offline or not inactive]
+        if inactive:
+            checks.append(Check("leaders", _remote_leaders))
+        jobs += [(check.subject, partial(check.run, node, layout, clock)) for check in checks]
+    for (subject, _), outcome in zip(jobs, isolation.run_jobs(jobs, timeout, progress), strict=True):
+        for result in outcome.items:
+            report.add(result)
+        if isinstance(outcome.error, SettingsError):
+            report.add(Finding(subject, False, str(outcome.error)))
+        elif isinstance(outcome.error, TimeoutError):
+            report.add(not_checked(subject, str(outcome.error), "on a slow or busy host, raise --timeout"))
+        elif outcome.error is not None:
+            report.add(not_checked(subject, str(outcome.error)))
+    # With a missing disk, the advice to create a cluster would be wrong.
+    expects_cluster = not with_host and not any(finding.subject == "data" for finding in report.findings)
+    if inactive and (layout.settings.exists() or expects_cluster):
+        report.add(inactive)
+    return report

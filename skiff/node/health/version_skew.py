@@ -1,0 +1,98 @@
+"""Checks that all nodes run one version of skiff, and that every apiserver enforces the revocations."""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
+from functools import partial
+
+import httpx
+
+from apimachinery import Obj
+from component_base.clock import Clock
+from component_base.logs import escape_control_chars
+from contracts.revocations import Revocation
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
+from kubeclient.rest import RestClient
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.report import REQUEST_SECONDS, Result, describe_error, not_checked, settle
+from skiff.node.host.preflight import Finding
+from skiff.node.membership import node_versions
+from skiff.pki import revocation
+
+SKEW, REVOCATIONS = "version skew", "revocations"
+MAX_NAMES = 10
+
+
+async def check_versions(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Finding]:
+    """Compares the versions of all nodes, with credentials that workers have too."""
+    try:
+        async with (
+            asyncio.timeout(2 * REQUEST_SECONDS),
+            RestClient(KubeConfig.load(layout.own_kubeconfig(node.role)), "skiff") as client,
+            RestClient(KubeConfig.load(layout.kubeconfigs / "kube-proxy.conf"), "skiff") as agent,
+        ):
+            recorded = await node_versions.recorded_versions(client)
+            nodes = (await agent.get("/api/v1/nodes")).get("items") or ()
+    except failures(KubeConfigError) as error:
+        yield not_checked(SKEW, describe_error(error))
+        return
+    yield evaluate_versions(recorded, nodes)
+
+
+def evaluate_versions(control_plane: Mapping[str, str], nodes: Sequence[Obj]) -> Finding:
+    """Compares the source hashes that control-plane nodes have recorded, and that skiff's kubelets report."""
+    versions = {}
+    for node in nodes:
+        reported = ((node.get("status") or {}).get("nodeInfo") or {}).get("kubeletVersion") or ""
+        _, is_skiff, build = reported.partition("+skiff")
+        if is_skiff:
+            versions[node["metadata"]["name"]] = escape_control_chars(build[1:13]) or "an earlier version"
+    names_by_version: dict[str, list[str]] = {}
+    for name, version in sorted({**versions, **control_plane}.items()):
+        names_by_version.setdefault(version, []).append(name)
+    if len(names_by_version) < 2:
+        return Finding(SKEW, True, "none")
+    detail = "; ".join(
+        f"{version} on {', '.join(names[:MAX_NAMES])}{' and others' if names[MAX_NAMES:] else ''}"
+        for version, names in names_by_version.items()
+    )
+    hint = "older nodes may lack protections; run the newest version's `skiff upgrade` on them, control plane first"
+    return Finding(SKEW, False, detail, hint, fatal=False)
+
+
+async def check_revocations(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Result]:
+    """Tests one revocation of each type on every apiserver, and looks for revoked Nodes. Workers may not do that."""
+    if node.role == "worker":
+        return
+    try:
+        config = KubeConfig.load(layout.super_admin_kubeconfig)
+        async with asyncio.timeout(2 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
+            revoked = await revocation.read_merged(client, layout)
+            remaining = await revocation.remaining_nodes(client, revoked)
+    except failures(KubeConfigError) as error:
+        yield not_checked(REVOCATIONS, describe_error(error))
+        return
+    for name in remaining:
+        hint = f"run `skiff node remove {name} --force` on an upgraded node"
+        yield Finding(REVOCATIONS, False, f"node {name} was removed, but its Node exists", hint)
+    # The last of each type, since entries that the API lacks come last.
+    samples = {(entry.kind, entry.is_kubeconfig): entry for entry in revoked.entries}
+    servers = revocation.apiservers(config, layout) if samples else []
+    probes = (settle(partial(_probe, server, list(samples.values())), clock) for server in servers)
+    for results in await asyncio.gather(*probes):
+        for result in results:
+            yield result
+
+
+async def _probe(config: KubeConfig, samples: Sequence[Revocation]) -> list[Result]:
+    try:
+        async with RestClient(config, "skiff") as client:
+            enforced = [await revocation.is_enforced(client, entry) for entry in samples]
+    except httpx.ConnectError:
+        return []  # `check_apiservers` reports it
+    except failures() as error:
+        return [not_checked(REVOCATIONS, f"{config.server}: {describe_error(error)}")]
+    if all(enforced):
+        return [Finding(REVOCATIONS, True, f"enforced by {config.server}")]
+    hint = "run `skiff upgrade` there if it has an earlier version, or else `skiff certs sync` here"
+    return [Finding(REVOCATIONS, False, f"{config.server} does not enforce all of them", hint)]

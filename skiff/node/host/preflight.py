@@ -1,0 +1,191 @@
+"""Properties of the host: name, addresses, tools, kernel settings. Only reads; `doctor` explains the results."""
+
+import os
+import shlex
+import shutil
+import socket
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from component_base import subprocesses
+from component_base.hosts import default_route_ip
+from kubelet.entry import BRIDGE
+from skiff.node.config.component_processes import CNI_DIRECTORIES
+from skiff.node.config.settings import SettingsError
+from skiff.node.host import fallback_address, runc_advisories
+
+#: tool -> the Debian package that contains it
+TOOLS = {
+    "containerd": "containerd",
+    "containerd-shim-runc-v2": "containerd",
+    "runc": "runc",
+    "nft": "nftables",
+    "ip": "iproute2",
+    "mount": "mount",
+    "haproxy": "haproxy",
+    "CNI plugins": "containernetworking-plugins",
+}
+#: Virtual interfaces, which keep their addresses while the host is offline. IPv4 addresses are labelled with their
+#: interface.
+VIRTUAL_INTERFACES = (BRIDGE, "skiff-vxlan", "skiff-wg", "docker0", "cni0", "flannel.", fallback_address.LABEL)
+CGROUPS = Path("/sys/fs/cgroup")
+CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "mount", "haproxy", "CNI plugins")
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One line of `skiff doctor`: what was checked, whether it is fine, and what to do if not."""
+
+    subject: str
+    ok: bool
+    detail: str
+    hint: str = ""
+    #: False for a warning.
+    fatal: bool = True
+    #: False if the check could not be completed.
+    checked: bool = True
+
+    @property
+    def status(self) -> str:
+        if not self.checked:
+            return "unknown"
+        if self.ok:
+            return "ok"
+        return "problem" if self.fatal else "warning"
+
+
+def _locate_tools(pods: bool) -> dict[str, str | None]:
+    """Returns the path of each required tool, or None if it is missing."""
+    plugins = next((str(directory) for directory in CNI_DIRECTORIES if (directory / "bridge").exists()), None)
+    tools = [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
+    return {tool: plugins if tool == "CNI plugins" else shutil.which(tool) for tool in tools}
+
+
+def require_tools(pods: bool) -> None:
+    """Raises SettingsError listing the missing tools. Container tools are only required if `pods` is set."""
+    missing = {tool: TOOLS[tool] for tool, path in _locate_tools(pods).items() if path is None}
+    if missing:
+        packages = " ".join(sorted(set(missing.values())))
+        raise SettingsError(
+            f"missing on this host: {', '.join(missing)}; on Debian or Ubuntu: apt-get install {packages}"
+        )
+
+
+def has_ipv6() -> bool:
+    sysctl = Path("/proc/sys/net/ipv6/conf/all/disable_ipv6")
+    return sysctl.exists() and sysctl.read_text().strip() == "0"
+
+
+def missing_address_message(version: int) -> str:
+    if version == 6 and not has_ipv6():
+        return "IPv6 is disabled on this host (sysctl net.ipv6.conf.all.disable_ipv6)"
+    return f"this host has no IPv{version} address other than loopback"
+
+
+def primary_ip(version: int = 4, excluded: Sequence[str] = ()) -> str | None:
+    """Returns the host's outbound address, or else the first global address of an interface not in `excluded`."""
+    if outbound := default_route_ip(version):
+        return outbound
+    from pyroute2 import IPRoute  # imported late: rarely needed, and slow to import
+
+    with IPRoute() as route:
+        for message in route.get_addr(family=socket.AF_INET if version == 4 else socket.AF_INET6):
+            address = str(message.get_attr("IFA_ADDRESS"))
+            is_local = address.startswith(("127.", "fe80:")) or address == "::1"
+            interface = message.get_attr("IFA_LABEL") or socket.if_indextoname(message["index"])
+            if not is_local and not interface.startswith(tuple(excluded)):
+                return address
+    return None
+
+
+def port_conflict(address: str, port: int) -> str | None:
+    """Returns an error message if the port is in use, otherwise None."""
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((address, port))
+        except OSError as error:
+            return f"port {port} on {address} is not free: {error.strerror}"
+    return None
+
+
+def sudo_command(command: str = "") -> str:
+    """Returns the sudo command line for `command`, by default the current one.
+
+    Uses a full path, since sudo ignores virtual environments.
+    """
+    return f"`sudo {executable_command()} {command or shlex.join(sys.argv[1:])}`"
+
+
+def require_root(reason: str) -> None:
+    """Raises SettingsError unless running as root."""
+    if os.geteuid() != 0:
+        raise SettingsError(f"{reason}; run {sudo_command()}")
+
+
+def executable_command() -> str:
+    """Returns the command that runs skiff from any directory."""
+    name = sys.argv[0]
+    if name.endswith("__main__.py"):
+        return " ".join(subprocesses.python_command("skiff"))
+    return os.path.abspath(name) if os.sep in name else name
+
+
+def inspect_host(pods: bool = True) -> list[Finding]:
+    """Runs the host checks of `skiff doctor`. Container requirements are only checked if `pods` is set."""
+    findings = [
+        Finding("root", os.geteuid() == 0, f"running as uid {os.geteuid()}", f"run as root: {sudo_command('up')}")
+    ]
+    for tool, path in _locate_tools(pods).items():
+        findings.append(Finding(tool, path is not None, path or "not found", f"apt-get install {TOOLS[tool]}"))
+    address = primary_ip()
+    hint = "a cluster works on this host alone; other nodes need a network"
+    findings += [Finding("address", address is not None, address or "loopback only", hint, fatal=False)]
+    if (CGROUPS / "cgroup.controllers").exists():
+        controllers = (CGROUPS / "cgroup.controllers").read_text().split()
+        version = "v2"
+    else:
+        controllers = [path.name for path in CGROUPS.iterdir()] if CGROUPS.exists() else []
+        version = "v1"
+    detail = version
+    hint = ""
+    if missing := ", ".join(name for name in ("cpu", "memory", "pids") if name not in controllers):
+        detail = f"{version}, without {missing}: disabled in the kernel or on its command line"
+        hint = "on a Raspberry Pi, add `cgroup_enable=memory` to the line in /boot/firmware/cmdline.txt, and reboot"
+    elif pods and version == "v1":
+        detail = "v1: the OOM killer may kill a single process and leave its container running"
+        hint = "boot with `systemd.unified_cgroup_hierarchy=1`"
+    findings.append(Finding("cgroups", detail == version, detail, hint, fatal=bool(missing)))
+    # Limits that cause confusing errors when they are exhausted, such as `too many open files` from inotify.
+    minimums = {"fs.inotify.max_user_instances": 256, "fs.inotify.max_user_watches": 65536, "fs.file-max": 100000}
+    for name, minimum in minimums.items():
+        file = Path("/proc/sys", name.replace(".", "/"))
+        value = int(file.read_text()) if file.exists() else None
+        is_enough = value is None or value >= minimum
+        findings.append(Finding(name, is_enough, str(value), f"sysctl -w {name}={minimum}", fatal=False))
+    gigabytes = shutil.disk_usage("/var/lib").free / 1024**3
+    hint = "free at least 2 GiB"
+    findings.append(Finding("disk space at /var/lib", gigabytes > 2, f"{gigabytes:.1f} GiB free", hint, fatal=False))
+    return [*findings, *_inspect_optional_features(pods)]
+
+
+def _inspect_optional_features(pods: bool) -> Iterator[Finding]:
+    """Checks features that only some pods or clusters need."""
+    from cri_shim.entry import apparmor_profile, has_user_namespaces, runc_features  # late: slow, and rarely needed
+
+    if pods and (runc := shutil.which("runc")):
+        yield Finding("runc version", *runc_advisories.inspect(runc), runc_advisories.UPGRADE_HINT, fatal=False)
+    if pods:
+        is_supported = has_user_namespaces(runc_features())
+        detail = "supported" if is_supported else "pods with `hostUsers: false` do not start"
+        yield Finding(
+            "user namespaces", is_supported, detail, "they need runc 1.2 and Linux 6.3, or newer", fatal=False
+        )
+        is_supported = not apparmor_profile.is_enabled() or apparmor_profile.find_parser() is not None
+        detail = "ok" if is_supported else "enabled in the kernel, but containers run without a profile"
+        hint = "apt-get install apparmor; then `skiff down` and `skiff up`"
+        yield Finding("AppArmor", is_supported, detail, hint, fatal=False)
+    detail = "on" if has_ipv6() else "off: this host cannot be part of an IPv6 or dual-stack cluster"
+    yield Finding("IPv6", has_ipv6(), detail, "sysctl -w net.ipv6.conf.all.disable_ipv6=0", fatal=False)

@@ -1,0 +1,44 @@
+"""Lets a host without a default route reach cluster IPs.
+
+The kernel needs a route to a cluster IP before nftables can translate it. No packet follows these routes.
+"""
+
+import logging
+
+from component_base import subprocesses
+from component_base.clock import Clock
+from component_base.hosts import is_local_ip, source_ip_for
+from skiff.node.config.settings import ClusterSettings, parse_cidrs
+from skiff.node.host import interfaces
+
+log = logging.getLogger(__name__)
+
+#: Marks these routes. kube-proxy would delete routes with its own number.
+PROTOCOL = 158
+POLL_SECONDS = 5.0
+
+
+async def maintain(node: ClusterSettings, clock: Clock) -> None:
+    """Adds a route to each Service CIDR whenever the host has none, until cancelled."""
+    logged: set[str] = set()
+    while True:
+        errors = ensure(node)
+        for error in errors - logged:
+            log.warning("this host cannot reach cluster IPs: %s", error)
+        logged = errors
+        await clock.sleep(POLL_SECONDS)
+
+
+def ensure(node: ClusterSettings) -> set[str]:
+    """Adds a host route to each Service CIDR that has none, and returns the error messages of failed attempts."""
+    errors = set()
+    for cidr, address in zip(parse_cidrs(node.service_cidr), node.node_ips, strict=False):
+        if source_ip_for(str(cidr[1])) or not is_local_ip(address):
+            continue
+        # The table `default` is consulted last. IPv6 has no such table, and rejects what is routed to loopback.
+        where = ("lo", "table", "default") if cidr.version == 4 else (interfaces.interface_with_address(address),)
+        command = ["ip", "route", "add", str(cidr), "dev", *where, "src", address, "proto", str(PROTOCOL)]
+        result = subprocesses.run(command, capture_output=True, text=True, check=False)
+        if result.returncode:
+            errors.add(f"{' '.join(command)}: {result.stderr.strip()}")
+    return errors

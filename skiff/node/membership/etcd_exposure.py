@@ -1,0 +1,66 @@
+"""Decides whether the datastore listens on the node's address: only once other control-plane nodes need it."""
+
+import asyncio
+
+import msgspec
+
+from component_base.clock import Clock
+from component_base.rpc import RpcError
+from skiff.node.config import component_processes, settings
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host.probe import ReadinessProber, accepts_connections
+from skiff.node.membership import etcd_members
+from skiff.node.supervisor import launch
+from skiff.node.workflow import Reporter
+
+RESTART_SECONDS = 120.0
+
+
+async def expose(layout: Layout, clock: Clock, report: Reporter) -> None:
+    """Makes the running datastore reachable for a control-plane node that is about to join. Raises SettingsError."""
+    node = settings.require(layout)
+    # The port, not only the setting: an earlier call may have been interrupted before the restart.
+    if node.etcd_servers or (node.etcd_on_lan and await accepts_connections(node.node_ip, node.ports.etcd_peer)):
+        _save(node, layout, exposed=True)
+        return
+    if not launch.supervisor_pid(layout):
+        raise SettingsError("the supervisor is not running; run `skiff up` first")
+    report(f"restarting the datastore, to listen on {node.node_ip} for other control-plane nodes")
+    _save(node, layout, exposed=True)
+    await _restart(layout, clock)
+
+
+async def migrate(layout: Layout, clock: Clock, report: Reporter) -> None:
+    """Restricts an earlier version's single-member datastore to localhost. Raises SettingsError."""
+    node = settings.require(layout)
+    if node.etcd_exposed is not None or node.role == "worker" or node.etcd_servers:
+        return
+    try:
+        async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
+            is_single_member = not node.store_peers and len(await etcd.members()) == 1
+    except RpcError as error:
+        raise SettingsError(f"cannot list the datastore's members: {error.message}; run this again") from error
+    _save(node, layout, exposed=not is_single_member)
+    if is_single_member:
+        report("restarting the datastore, to listen on localhost only until `skiff token create --control-plane`")
+        await _restart(layout, clock)
+
+
+def _save(node: ClusterSettings, layout: Layout, *, exposed: bool) -> None:
+    settings.save(layout.settings, msgspec.structs.replace(node, etcd_exposed=exposed))
+
+
+async def _restart(layout: Layout, clock: Clock) -> None:
+    await launch.replace_supervisor(layout, clock)
+    try:
+        async with asyncio.timeout(RESTART_SECONDS):
+            async for process in launch.watch_startup(layout, clock, RESTART_SECONDS):
+                if process.name == "etcd" and process.state == "ready":
+                    break
+            # The status of the apiserver does not say whether it has reconnected.
+            while not await ReadinessProber().is_ready(
+                component_processes.apiserver(settings.require(layout), layout).probe
+            ):
+                await clock.sleep(launch.POLL_SECONDS)
+    except TimeoutError:
+        raise SettingsError(f"the datastore has not restarted; {launch.log_tail(layout, 'etcd')}") from None

@@ -1,0 +1,78 @@
+"""Which version of skiff each control-plane node runs, recorded in the cluster so that workers are upgraded after them.
+
+Versions are compared by their sources: a clone may have changed without a new number.
+"""
+
+import sys
+from pathlib import Path
+
+import httpx
+
+from apimachinery.errors import StatusError
+from component_base.source_version import source_files, source_hash
+from contracts.pod_network import PEER_PREFIX
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import RestClient
+from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
+from skiff.node.addons.bootstrap_objects import patch_if_changed
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.supervisor import status
+
+PATH = f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}"
+PREFIX = "version."
+
+
+def running_version(layout: Layout) -> str:
+    """Returns the version of the running components; "" if they differ, or if the sources changed after they
+    started.
+    """
+    last_modified = max(path.stat().st_mtime for path in source_files())
+    components = [process for process in status.processes(layout.status) if process.argv[1:2] == ["-m"]]
+    up_to_date = [process.argv[0] == sys.executable and process.since > last_modified for process in components]
+    return source_hash() if components and all(up_to_date) else ""
+
+
+def outdated(layout: Layout) -> list[str]:
+    """Returns the components of this installation that were started before its sources changed, as by `git pull`."""
+    last_modified = max(path.stat().st_mtime for path in source_files())
+    running = [process for process in status.processes(layout.status) if status.is_running(process.pid, process.argv)]
+    components = [process for process in running if Path(process.argv[0]).parent == Path(sys.executable).parent]
+    return [process.name for process in components if process.since < last_modified]
+
+
+async def record(client: RestClient, node_name: str, version: str) -> None:
+    """Records a control-plane node's version. Raises StatusError, TransportError."""
+    await patch_if_changed(client, PATH, {"data": {PREFIX + node_name: version}})
+
+
+async def remove(client: RestClient, node_name: str) -> bool:
+    """Removes a control-plane node's version record.
+
+    Returns False if there is none. Raises StatusError, TransportError.
+    """
+    await patch_if_changed(client, PATH, {"data": {PEER_PREFIX + node_name: None}})  # withdraws its WireGuard key
+    if node_name not in await recorded_versions(client):
+        return False
+    await patch_if_changed(client, PATH, {"data": {PREFIX + node_name: None}})
+    return True
+
+
+async def check_control_plane(node: ClusterSettings, layout: Layout) -> None:
+    """Raises SettingsError unless all control-plane nodes run this version."""
+    try:
+        async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
+            recorded = await recorded_versions(client)
+    except (StatusError, httpx.TransportError) as error:
+        raise SettingsError(f"cannot read the control-plane nodes' versions from {node.server}: {error}") from error
+    others = sorted(name for name, version in recorded.items() if version != source_hash())
+    if others or not recorded:
+        names = ", ".join(others) or node.server
+        raise SettingsError(
+            f"upgrade the control plane first: {names} runs a different version; run `skiff upgrade` there"
+        )
+
+
+async def recorded_versions(client: RestClient) -> dict[str, str]:
+    """Returns the version of each control-plane node."""
+    data: dict[str, str] = (await client.get(PATH)).get("data") or {}
+    return {key.removeprefix(PREFIX): value for key, value in data.items() if key.startswith(PREFIX)}

@@ -1,0 +1,250 @@
+"""The phases of `skiff down` and `skiff delete`; the lists are at the end of this file."""
+
+import asyncio
+import os
+import shutil
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from component_base.clock import Clock, SystemClock
+from component_base.processes import terminate_pid
+from component_base.rpc import RpcError
+from cri_shim.entry import stop_docker_containers
+from kube_proxy.entry import http_proxy_pid
+from kubeclient.kubeconfig import KubeConfigError
+from skiff.node import workflow
+from skiff.node.config import node_state, settings, user_kubeconfig
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import (
+    created_resources,
+    mounts,
+    network,
+    node_file_removal,
+    standard_files,
+    storage_checks,
+    systemd,
+)
+from skiff.node.membership import control_plane_join
+from skiff.node.phases import containers, legacy_node_adoption
+from skiff.node.supervisor import launch, status
+from skiff.node.workflow import Phase, Reporter
+
+EXIT_TIMEOUT_SECONDS = 10.0
+#: Components that others depend on stop after the rest, in this order.
+STOP_LAST = (("apiserver", "cri_shim"), ("etcd", "containerd"))
+
+
+@dataclass
+class TeardownContext:
+    """The state shared by the phases of `skiff down` and `skiff delete`: the node's paths, the progress reporter and
+    the limit on pod grace periods.
+    """
+
+    layout: Layout
+    report: Reporter
+    #: Caps each pod's grace period, in seconds.
+    max_grace: int | None = None
+    clock: Clock = field(default_factory=SystemClock)
+    #: Whether the cluster continues on other control-plane nodes.
+    has_left: bool = False
+
+    @property
+    def node(self) -> ClusterSettings | None:
+        return readable_settings(self.layout)
+
+
+def readable_settings(layout: Layout) -> ClusterSettings | None:
+    """Returns the node's stored settings, or None if they are missing or damaged, so that such a node can still be
+    stopped and deleted.
+    """
+    try:
+        return settings.load(layout.settings)
+    except SettingsError:
+        return None
+
+
+def stop_node(layout: Layout, report: Reporter, max_grace: int | None = None) -> None:
+    """Stops all pods and components. Raises SettingsError."""
+    with workflow.lock(layout, report):
+        workflow.run(DOWN, TeardownContext(layout, report, max_grace))
+
+
+def delete_node(layout: Layout, report: Reporter, max_grace: int | None = None) -> None:
+    """Removes the node from its cluster and from this host. Raises SettingsError."""
+    with workflow.lock(layout, report):
+        workflow.run(DELETE, TeardownContext(layout, report, max_grace))
+
+
+def stop_for_systemd(layout: Layout, report: Reporter) -> None:
+    """Implements the unit's ExecStop. It takes no command lock, whose holder may be waiting for systemd."""
+    workflow.run(RESTART if systemd.is_restarting() else DOWN, TeardownContext(layout, report))
+
+
+def _record_mounts(context: TeardownContext) -> None:
+    """Records disks that were mounted while the node was running."""
+    with suppress(OSError, SettingsError):  # a node with a full disk must stop, too
+        legacy_node_adoption.adopt(context.layout)
+        if launch.supervisor_pid(context.layout):
+            storage_checks.record_mounts(context.layout)
+
+
+def _stop_unit(context: TeardownContext) -> None:
+    if systemd.is_unit_active(context.layout):
+        systemd.stop()
+
+
+async def _begin_shutdown(context: TeardownContext) -> None:
+    await launch.begin_shutdown(context.layout, context.clock)
+
+
+async def _stop_pods(context: TeardownContext) -> None:
+    """Stops the pods while DNS, Services and the API still work, since preStop hooks may need them."""
+    node = context.node
+    recorded = status.processes(context.layout.status)
+    await _terminate([process for process in recorded if process.name == "kubelet"])
+    uses_shims = node is None or not (
+        node.container_runtime == "docker" or "kubelet.container-runtime-endpoint" in node.extra_config
+    )
+    if not (containers.containerd_shim_pids(context.layout) if uses_shims else mounts.component_mounts(context.layout)):
+        return
+    node = node or ClusterSettings(node_name="", role="worker")
+    if await containers.stop_pods(node, context.layout, context.max_grace, context.clock, context.report):
+        context.report("pods are stopped")
+    else:
+        context.report("warning: not all pods could be stopped gracefully; their containers are killed")
+
+
+async def _stop_components(context: TeardownContext) -> None:
+    """Stops the supervisor, and the components that a killed supervisor has left."""
+    await launch.stop_supervisor(context.layout)
+    if (current := status.read(context.layout.status)) is None:
+        return
+    await _terminate([p for p in current.processes if not any(p.name in group for group in STOP_LAST)])
+    for group in STOP_LAST:
+        await _terminate([process for process in current.processes if process.name in group])
+    for process in current.processes:
+        if status.is_running(process.pid, process.argv):
+            raise SettingsError(f"{process.name} (PID {process.pid}) does not exit; check its disk with `dmesg`")
+        if process.state != "stopped":
+            process.pid, process.state, process.since = 0, "stopped", context.clock.now()
+    with suppress(OSError):
+        status.write_json(context.layout.status, current)
+    shutil.rmtree(context.layout.sandboxes, ignore_errors=True)  # they hold copies of keys
+    context.report("components are stopped")
+
+
+async def _terminate(processes: list[status.ProcessStatus]) -> None:
+    running = [process.pid for process in processes if status.is_running(process.pid, process.argv)]
+    await asyncio.gather(*(terminate_pid(pid, EXIT_TIMEOUT_SECONDS) for pid in running))
+
+
+def stop_http_proxy(layout: Layout) -> None:
+    """Stops HAProxy, which kube-proxy leaves running so that its own restarts interrupt no connections."""
+    if pid := http_proxy_pid(layout.http_proxy):
+        asyncio.run(terminate_pid(pid, EXIT_TIMEOUT_SECONDS))
+
+
+async def _clean_up_containers(context: TeardownContext) -> None:
+    if (node := context.node) and node.container_runtime == "docker":
+        deleting = node_state.load(context.layout).stage == "deleting"
+        try:
+            await stop_docker_containers(node.docker_socket, str(context.layout.shim), 0, remove=deleting)
+        except RpcError as error:
+            context.report(f"warning: the pods' containers remain in Docker: {error.message}")
+    await containers.kill_remaining_containers(context.layout)
+    containers.remove_cgroups(context.layout)
+
+
+def _is_superseded(layout: Layout) -> bool:
+    """Returns whether another node runs on this host. This one may be its copy, with the same name and credentials."""
+    is_running = any(status.is_running(process.pid, process.argv) for process in status.processes(layout.status))
+    return not is_running and network.is_used_by_another_node()
+
+
+async def _leave_etcd(context: TeardownContext) -> None:
+    if _is_superseded(context.layout):
+        context.report("another node is running on this host: its network, etcd member and kubeconfig context stay")
+        return
+    if (node := context.node) and (outcome := await control_plane_join.leave(node, context.layout)):
+        context.has_left = True
+        context.report(outcome)
+
+
+def _mark_deleting(context: TeardownContext) -> None:
+    """Keeps `skiff up` from starting on what an interrupted deletion has left."""
+    if context.layout.settings.exists():
+        with suppress(OSError):  # deleting is also a way out of a full disk
+            node_state.update(context.layout, stage="deleting")
+
+
+async def _delete_node_object(context: TeardownContext) -> None:
+    if context.has_left and (node := context.node):
+        await control_plane_join.delete_node_object(node, context.layout)
+
+
+def _remove_unit(context: TeardownContext) -> None:
+    try:
+        systemd.uninstall(context.layout)
+    except (SettingsError, OSError) as error:
+        context.report(f"warning: {systemd.UNIT} remains: {error}")
+
+
+def _remove_context(context: TeardownContext) -> None:
+    if _is_superseded(context.layout):
+        return
+    with suppress(KubeConfigError):  # the file is deleted next, whatever it contains
+        admin_config = user_kubeconfig.read(context.layout.admin_kubeconfig)
+        for path, existing in user_kubeconfig.find_with_context(os.environ, admin_config):
+            user_kubeconfig.write(path, user_kubeconfig.remove_context(existing, user_kubeconfig.CONTEXT))
+
+
+def _remove_files(context: TeardownContext) -> None:
+    layout = context.layout
+    with suppress(SettingsError):
+        for point in storage_checks.missing_mounts(layout):
+            context.report(f"{point} is not mounted, so the data on that disk are not deleted")
+    volumes = storage_checks.volumes_directory(layout)
+    for mount_point in node_file_removal.remove(layout):
+        context.report(f"{mount_point} stays mounted, with all files that are not skiff's")
+    if hosts := storage_checks.other_hosts(volumes):
+        context.report(f"the volumes in {volumes} stay, since other hosts have used them: {', '.join(hosts)}")
+        with suppress(OSError):
+            storage_checks.write_marker(volumes, hosts)
+    with suppress(SettingsError):  # the record is damaged
+        standard_files.keep_foreign_kubelet_entries(layout, context.report)
+        standard_files.remove_directories(layout)
+    created_resources.remove(layout)
+    with suppress(OSError):
+        layout.state.rmdir()
+    context.report("this node is deleted")
+    if layout.state.exists() and any(layout.state.iterdir()):
+        context.report(f"other files in {layout.state} stay")
+
+
+#: `systemctl restart skiff`: pods and HAProxy keep running.
+RESTART = [Phase("begin-shutdown", _begin_shutdown), Phase("components", _stop_components)]
+
+DOWN: list[Phase[TeardownContext]] = [
+    Phase("record", _record_mounts),
+    Phase("begin-shutdown", _begin_shutdown),
+    Phase("pods", _stop_pods),
+    Phase("unit", _stop_unit),
+    Phase("components", _stop_components),
+    Phase("ingress-proxy", lambda context: stop_http_proxy(context.layout)),
+    Phase("containers", _clean_up_containers),
+    Phase("addresses", lambda context: network.release(context.layout)),
+    Phase("mounts", lambda context: mounts.unmount(context.layout)),
+    Phase("standard-paths", lambda context: standard_files.release(context.layout)),
+]
+
+DELETE: list[Phase[TeardownContext]] = [
+    Phase("record", _record_mounts),
+    Phase("leave-etcd", _leave_etcd),
+    Phase("mark-deleting", _mark_deleting),
+    *DOWN,
+    Phase("node-object", _delete_node_object),
+    Phase("remove-unit", _remove_unit),
+    Phase("kubeconfig-context", _remove_context),
+    Phase("network", lambda context: network.remove(context.layout)),
+    Phase("files", _remove_files),
+]

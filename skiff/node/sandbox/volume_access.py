@@ -1,0 +1,73 @@
+"""Confines the programs that read or write volume data as root, such as restic and cp.
+
+A tenant can change a volume while such a program walks it, and a worker chooses what its backups contain.
+So the program gets its own mount, PID, IPC and UTS namespaces and session, in which no path through a volume leads
+anywhere else and no other process can be signalled. It stays root: this protects a program from being misled, and is
+no defence against a malicious one. See docs/decisions/0055-confined-volume-access.md.
+"""
+
+import errno
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+from component_base import privileges, subprocesses
+from skiff.node.sandbox import SANDBOX_VARIABLE
+
+_LAUNCHER = f"{__package__}.volume_launcher"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Confinement:
+    """What a program can reach, in addition to the host's programs and libraries. All paths are real paths."""
+
+    #: Untrusted trees to read. They and their submounts are `ro,nodev,nosuid,noexec,nosymfollow`.
+    sources: Sequence[Path] = ()
+    #: Untrusted trees to write. They are mounted like `sources`, without `ro`.
+    targets: Sequence[Path] = ()
+    #: Trusted files and directories, such as credentials. They may be links, and are left out if they do not exist.
+    readable: Sequence[Path] = ()
+    #: Shares the host's network and its name resolution.
+    network: bool = False
+    #: Shows all the host's files, for helpers with arbitrary configuration such as ssh. Volumes still lead nowhere.
+    host_files: bool = False
+    working_directory: Path = Path("/")
+    hostname: str = "localhost"
+    #: The program's PID in its namespace. The PIDs between 1 and this one are unused.
+    pid: int = 2
+
+
+def start(command: Sequence[str], confinement: Confinement, **options: Any) -> subprocesses.Process:
+    """Starts a confined program, with the options of `subprocesses.start`. It exits when the calling thread does.
+
+    Raises OSError if it is not installed. If it cannot be confined, it does not run, and the process exits with 125.
+    """
+    argv, common = _prepare(command, confinement)
+    return subprocesses.start(argv, **common | options)
+
+
+def run(command: Sequence[str], confinement: Confinement, **options: Any) -> subprocess.CompletedProcess[Any]:
+    """Like `start`, but runs the program to completion and captures its output."""
+    argv, common = _prepare(command, confinement)
+    return subprocesses.run(argv, capture_output=True, **common | options)
+
+
+def _prepare(command: Sequence[str], confinement: Confinement) -> tuple[Sequence[str], dict[str, Any]]:
+    options = {"stdin": subprocess.DEVNULL, "parent_death_signal": signal.SIGTERM}
+    if _cannot_have_tenants():
+        return command, options | {"cwd": confinement.working_directory}
+    if (executable := shutil.which(command[0])) is None:
+        raise OSError(errno.ENOENT, f"{command[0]} is not installed")
+    spec = json.dumps(asdict(confinement), default=str)
+    return subprocesses.python_command(_LAUNCHER, spec, os.path.realpath(executable), *command), options
+
+
+def _cannot_have_tenants() -> bool:
+    """Returns whether this is an ordinary user, or root on a host without mounts, and therefore without pods."""
+    return os.geteuid() != 0 or (os.environ.get(SANDBOX_VARIABLE) == "no" and not privileges.can_mount())

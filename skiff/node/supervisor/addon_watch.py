@@ -1,0 +1,67 @@
+"""Makes this node follow the cluster's list of disabled add-ons."""
+
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from component_base.clock import Clock
+from contracts import addons
+from contracts.pod_network import BACKEND_KEY, SETTINGS
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
+from kubeclient.rest import RestClient
+from skiff.node import workflow
+from skiff.node.config import protections, settings
+from skiff.node.config.component_processes import processes
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.pki.config_maps import COLLECTION
+
+log = logging.getLogger(__name__)
+
+MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 2.0, 15.0
+#: Runs `skiff up`, and returns whether it succeeded.
+Reconfigure = Callable[[], Awaitable[bool]]
+
+
+async def run(node: ClusterSettings, layout: Layout, clock: Clock, reconfigure: Reconfigure) -> None:
+    """Watches the cluster's settings until cancelled. `node` has the settings with which the components run."""
+    delay = MIN_RETRY_SECONDS
+    while True:
+        await clock.sleep(delay)
+        delay = min(delay * 1.3, MAX_RETRY_SECONDS)
+        try:
+            # Read for each connection, since a rotation replaces it.
+            config = KubeConfig.load(layout.kubeconfigs / "kube-proxy.conf")
+            async with RestClient(config, "skiff-supervisor", clock) as client:
+                async for event in client.watch(COLLECTION, {"fieldSelector": f"metadata.name={SETTINGS}"}):
+                    if event.type not in ("ADDED", "MODIFIED"):
+                        continue
+                    if not await follow(msgspec.json.decode(event.object).get("data") or {}, node, layout, reconfigure):
+                        break  # the next watch starts with the current version
+                    delay = MIN_RETRY_SECONDS
+        except failures(KubeConfigError, SettingsError, OSError, msgspec.MsgspecError) as error:
+            log.debug("following ConfigMap %s: %s", SETTINGS, error)
+
+
+async def follow(data: Mapping[str, str], node: ClusterSettings, layout: Layout, reconfigure: Reconfigure) -> bool:
+    """Stores the list in the ConfigMap's `data`, and restarts the affected components. Returns False to be retried."""
+
+    def needs_restart(desired: ClusterSettings) -> bool:
+        return processes(replace(node, disabled_addons=desired.disabled_addons), layout) != processes(node, layout)
+
+    stored = settings.require(layout)
+    protections.record_network_backend(layout, data.get(BACKEND_KEY, ""))
+    disabled = addons.apply_changes(addons.disabled_addons(data, stored.disabled_addons), stored.addon_changes)
+    if stored.behind_nat:  # without skiff's tunnel, the control plane could not reach this node
+        disabled = addons.apply_changes(disabled, {addons.CNI: True})
+    desired = replace(stored, disabled_addons=disabled)
+    if desired == stored and not needs_restart(desired):
+        return True
+    with workflow.try_lock(layout.command_lock) as is_free:
+        if not is_free or settings.require(layout) != stored:
+            return False
+        log.info("disabled add-ons are now: %s", ", ".join(disabled) or "none")
+        settings.save(layout.settings, desired)
+        return not needs_restart(desired) or await reconfigure()

@@ -1,0 +1,271 @@
+"""Starts the supervisor as a separate process, follows its progress, and stops it."""
+
+import asyncio
+import os
+import re
+import shutil
+import signal
+import sys
+from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import suppress
+from pathlib import Path
+from subprocess import DEVNULL
+from typing import NoReturn
+
+from component_base import subprocesses
+from component_base.clock import Clock
+from component_base.logs import escape_control_chars
+from component_base.processes import child_pids, terminate_pid
+from contracts import addons
+from skiff.node.config import image_pull_environment
+from skiff.node.config.component_processes import ComponentProcess
+from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.host import preflight, systemd
+from skiff.node.supervisor import status
+
+POLL_SECONDS = 0.1
+START_TIMEOUT_SECONDS = 60.0
+EXIT_TIMEOUT_SECONDS = 60.0
+ACKNOWLEDGE_SECONDS = 10.0
+FINISH_FLAG = "--finish"
+#: Matches a logged error, or a component's fatal startup message.
+_ERROR = re.compile(r"(\S+Z (ERROR|CRITICAL) +\S+|\w+:) (?!ready on )(?P<text>.*)")
+#: Flags whose files components read when they start, and not again.
+_READ_ONCE = re.compile(r"--(config|audit-policy-file|[a-z-]+-config-file)=(?P<file>.+)")
+LOG_TAIL_BYTES, MAX_ERROR_LENGTH = 65536, 300
+
+
+def supervisor_command(layout: Layout) -> list[str]:
+    return list(subprocesses.supervised_python_command("skiff.cluster.supervisor", f"--state-dir={layout.state}"))
+
+
+def supervisor_pid(layout: Layout) -> int:
+    """Returns the supervisor's PID, or 0 if none is running for this node."""
+    try:
+        pid = int(layout.supervisor_pid.read_text())
+    except (OSError, ValueError):
+        return 0
+    return pid if _is_supervisor(pid, layout) and status.is_trusted(pid) else 0
+
+
+def _is_supervisor(pid: int, layout: Layout) -> bool:
+    expected = supervisor_command(layout)
+    return any(
+        status.is_running(pid, [*expected, *extra_args], any_executable=True) for extra_args in ((), (FINISH_FLAG,))
+    )
+
+
+def start_supervisor(layout: Layout) -> None:
+    """Starts the supervisor, through systemd if the unit is installed."""
+    if systemd.is_booted() and systemd.is_installed(layout):
+        systemd.start(wait=False)
+    else:
+        start_detached(layout, supervisor_command(layout))
+
+
+def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
+    """Execs the supervisor in this process, as systemd needs.
+
+    Kills a running supervisor first; its components are adopted.
+    """
+    if pid := supervisor_pid(layout):
+        os.kill(pid, signal.SIGKILL)
+        while _is_supervisor(pid, layout):
+            asyncio.run(clock.sleep(POLL_SECONDS))
+    command = [*supervisor_command(layout), FINISH_FLAG]
+    sys.stdout.flush()
+    subprocesses.replace_process(command)
+
+
+def start_detached(layout: Layout, command: Sequence[str], name: str = "supervisor") -> int:
+    """Starts a process in its own session, so that it outlives the shell. Returns its PID; `name` selects its log."""
+    log = layout.log_path(name)
+    # Images and shells often disable Python's cache of compiled files; without it each component would compile
+    # everything at each start.
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    with log.open("ab") as output:
+        return subprocesses.start(
+            command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment
+        ).pid
+
+
+async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str] = (), timeout: float = 0.0) -> None:
+    """Replaces the supervisor by `command`, or by this version's, and waits until it has started.
+
+    It adopts components whose command lines are unchanged and restarts the others. Raises SettingsError after `timeout`
+    seconds or START_TIMEOUT_SECONDS, whichever is longer.
+    """
+    next_command = list(command) or supervisor_command(layout)
+    if shutil.which(next_command[0]) is None:
+        raise SettingsError(f"{next_command[0]} no longer exists; reinstall that version of skiff")
+    pid = supervisor_pid(layout)
+    before = status.read(layout.status)
+    deadline = clock.monotonic() + max(timeout, START_TIMEOUT_SECONDS)
+    if pid:
+        status.write_json(layout.next_supervisor, next_command)
+        os.kill(pid, signal.SIGHUP)
+    else:
+        start_detached(layout, next_command)
+    while (current := status.read(layout.status)) is None or (before is not None and current.started == before.started):
+        if clock.monotonic() >= deadline:
+            raise SettingsError("timed out waiting for the new supervisor; `skiff logs supervisor` shows why")
+        await clock.sleep(POLL_SECONDS)
+
+
+def changed_components(layout: Layout, desired: Sequence[ComponentProcess]) -> list[str]:
+    """Returns the components that have new flags, or that were added or removed."""
+    running = {process.name: process.argv[1:] for process in status.processes(layout.status)}
+    planned = {process.name: list(process.argv[1:]) for process in desired}
+    return [name for name in planned | running if planned.get(name) != running.get(name)]
+
+
+def stale_components(layout: Layout) -> list[status.ProcessStatus]:
+    """Returns the components that are in backoff, or whose configuration file changed after they started."""
+
+    def is_stale(process: status.ProcessStatus) -> bool:
+        files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
+        if process.name == "containerd" and process.pid:
+            files.append(layout.containerd_config)
+        if image_pull_environment.is_outdated(layout, process.name, process.pid):
+            return True
+        return process.state == "backoff" or any(
+            file_size(file) and file.stat().st_mtime > process.since for file in files
+        )
+
+    return [*filter(is_stale, status.processes(layout.status))] if supervisor_pid(layout) else []
+
+
+def restart_kubeconfig_users(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
+    """Restarts the components that use any of these kubeconfigs, and returns their names.
+
+    The CRI shim rereads its own on each use.
+    """
+    components = [p for p in status.processes(layout.status) if p.name != "cri_shim"] if supervisor_pid(layout) else []
+    paths = [f"={layout.kubeconfigs / name}" for name in kubeconfigs]
+    readers = [p for p in components if any(flag.endswith(path) for flag in p.argv for path in paths)]
+    for process in readers:
+        if status.is_running(process.pid, process.argv):
+            os.kill(process.pid, signal.SIGTERM)
+    return [process.name for process in readers]
+
+
+def find_port_conflict(settings: ClusterSettings) -> str | None:
+    """Returns an error message for the first required port that is in use, or None."""
+    ports = settings.ports
+    required = {"kubelet": ports.kubelet, "kube_proxy": settings.proxy_health_port}
+    if addons.DNS not in settings.disabled_addons:
+        required["cluster_dns"] = ports.dns
+    if settings.role == "control-plane":
+        if not settings.etcd_servers:
+            required |= {"etcd": ports.etcd_client, "etcd's peers": ports.etcd_peer}
+        required |= {
+            "apiserver": ports.apiserver,
+            "controller_manager": ports.controller_manager,
+            "scheduler": ports.scheduler,
+        }
+    for component, port in required.items():
+        if port and (problem := preflight.port_conflict("0.0.0.0", port)):
+            return f"{problem}, but {component} needs it; stop the process using it (ss -ltnp 'sport = :{port}')"
+    return None
+
+
+async def watch_startup(layout: Layout, clock: Clock, timeout: float) -> AsyncIterator[status.ProcessStatus]:
+    """Yields each process whose state changes, until all are ready.
+
+    Raises TimeoutError after `timeout` seconds without a change.
+    """
+    deadline = clock.monotonic() + timeout
+    shown: dict[str, tuple[str, int]] = {}
+    while clock.monotonic() < deadline:
+        current = status.read(layout.status)
+        if current is not None and current.supervisor_pid == supervisor_pid(layout):
+            for process in current.processes:
+                if shown.get(process.name) != (process.state, process.restarts):
+                    shown[process.name] = (process.state, process.restarts)
+                    deadline = (
+                        clock.monotonic() + timeout
+                    )  # nine components in a row take minutes on a small or busy host
+                    yield process
+            if current.all_ready:
+                return
+        await clock.sleep(POLL_SECONDS)
+    raise TimeoutError
+
+
+async def begin_shutdown(layout: Layout, clock: Clock) -> None:
+    """Signals the supervisor to stop restarting the kubelet and to stop its periodic tasks, and terminates the commands
+    that those tasks have started.
+
+    A supervisor of an earlier version exits on this signal instead. Either way, the components keep running.
+    """
+    for pid in find_supervisors(layout):
+        commands = _commands_of(pid)
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGUSR1)
+        deadline = clock.monotonic() + ACKNOWLEDGE_SECONDS  # with a full disk, it cannot write its status
+        while _is_supervisor(pid, layout) and not is_shutting_down(layout) and clock.monotonic() < deadline:
+            await clock.sleep(POLL_SECONDS)
+        await asyncio.gather(*(terminate_pid(child, ACKNOWLEDGE_SECONDS) for child in {*commands, *_commands_of(pid)}))
+
+
+def is_shutting_down(layout: Layout) -> bool:
+    current = status.read(layout.status)
+    return current is not None and current.shutting_down and _is_supervisor(current.supervisor_pid, layout)
+
+
+async def stop_supervisor(layout: Layout) -> None:
+    """Has the supervisor stop all components, and waits until it has exited."""
+    for pid in find_supervisors(layout):
+        await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
+
+
+def find_supervisors(layout: Layout) -> list[int]:
+    """Searches by command line, since the PID file may be lost or not written yet."""
+    expected = supervisor_command(layout)[1:]
+    return status.find(lambda argv: argv[1:] in (expected, [*expected, FINISH_FLAG]))
+
+
+def _commands_of(supervisor: int) -> list[int]:
+    return [child for child in child_pids(supervisor) if status.command_line(child)[1:3] == ["-m", "skiff"]]
+
+
+def is_supervised(layout: Layout) -> bool:
+    """Returns whether the supervisor has started this process."""
+    return _is_supervisor(os.getppid(), layout)
+
+
+def is_installation_gone(layout: Layout) -> bool:
+    """Returns whether the running supervisor's Python no longer exists, so that it cannot restart components."""
+    pid = supervisor_pid(layout)
+    return _is_supervisor(pid, layout) and not all(map(os.path.exists, status.command_line(pid)[:1]))
+
+
+def file_size(path: Path) -> int:
+    return path.stat().st_size if path.exists() else 0
+
+
+def last_logged_error(path: Path, since: int) -> str:
+    """Returns the last error in a component's log after the first `since` bytes, "" if none.
+
+    The log may continue after it, since programs that a component has started write there, too.
+    """
+    message = headline = ""
+    with path.open("rb") as log:
+        length = file_size(path)
+        log.seek(max(since if since <= length else 0, length - LOG_TAIL_BYTES))
+        lines = log.read(LOG_TAIL_BYTES).decode("utf-8", "replace").splitlines()
+    for line in lines:
+        if matched := _ERROR.match(line):
+            message = headline = matched["text"]
+        elif headline and line.startswith("    "):  # a traceback, whose last line says what it was
+            message = f"{headline}: {line.strip(' |+-')}" if line.strip(" |+-") else message
+        else:
+            headline = ""
+    return escape_control_chars(message)[:MAX_ERROR_LENGTH]
+
+
+def log_tail(layout: Layout, component: str) -> str:
+    """Returns the last lines of a component's log, formatted for an error message."""
+    path = layout.log_path(component)
+    lines = path.read_text(errors="replace").splitlines() if path.exists() else []
+    return "\n    ".join([f"last lines of {path}:", *lines[-5:]])

@@ -1,0 +1,171 @@
+"""The supervisor's background tasks: control-plane discovery, the fallback address, certificate renewal, scheduled
+backups, and completing startup after boot.
+
+Commands run as subprocesses, so that their modules do not stay in the supervisor's memory.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from functools import partial
+from ipaddress import ip_address
+
+from component_base import subprocesses
+from component_base.async_subprocesses import start_subprocess
+from component_base.clock import Clock
+from component_base.privileges import set_oom_score_adj
+from component_base.tasks import restart_on_failure, wait_for_clock_jump, wait_for_first
+from contracts import pod_network
+from skiff.manifests import files as manifest_files
+from skiff.manifests import report as manifests_report
+from skiff.node import workflow
+from skiff.node.config import backup_schedule, node_state, settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host import fallback_address, interfaces, service_routes
+from skiff.node.supervisor import addon_watch, credential_watch, status
+from skiff.node.supervisor.control_plane_discovery import ControlPlaneDiscovery
+
+log = logging.getLogger(__name__)
+
+DAY_SECONDS = 86_400.0
+#: The longest sleep before the wall clock is read again: it may have been set, and the host may have slept.
+POLL_SECONDS = 3_600.0
+RETRY_SECONDS = 30.0
+#: For the manifests directory: how often to look for changed files, and for changed objects.
+MANIFESTS_POLL_SECONDS = 3.0
+MANIFESTS_RESYNC_SECONDS = 60.0
+
+
+def create_background_tasks(
+    node: ClusterSettings, layout: Layout, clock: Clock, finish: bool
+) -> list[Coroutine[None, None, None]]:
+    """Returns the supervisor's background coroutines. With `finish`, includes the remaining phases of `skiff up`."""
+    may_move = all(":" in address for address in node.explicit_node_ips)
+    move = partial(follow_address, node, layout, clock) if may_move else None
+    tasks = [
+        renew_daily(layout, clock),
+        credential_watch.run(node, layout, clock),
+        addon_watch.run(node, layout, clock, partial(_run_skiff, layout, "up", "--no-kubeconfig", "--no-wait")),
+        ControlPlaneDiscovery(node, layout, clock).run(),
+        fallback_address.maintain(node.node_ips, clock, move, node.node_interface),
+        service_routes.maintain(node, clock),
+    ]
+    if node.role == "control-plane":
+        tasks.append(restart_on_failure(partial(apply_manifests, layout, clock), "manifests", clock))
+    if finish:
+        tasks.append(finish_start(layout, clock))
+    if files := node.backup_schedule(layout):
+        tasks.append(back_up(files, layout, clock, delay=0 if node.backups else backup_schedule.DEFAULT_DELAY))
+    if timing := backup_schedule.read_timing(layout.backup_repository):
+        next_time = partial(backup_schedule.next_repository_time, layout.backup_repository)
+        delay = min(backup_schedule.DEFAULT_DELAY, timing.every_seconds)
+        tasks.append(_repeat_backup("--now", next_time, timing.every_seconds, delay, layout, clock))
+    return tasks
+
+
+async def renew_daily(layout: Layout, clock: Clock) -> None:
+    """Renews due certificates daily. Uses the wall clock, since certificates expire by it."""
+    last_check = clock.now()
+    while True:
+        await wait_for_first(clock.sleep(POLL_SECONDS), wait_for_clock_jump(clock))
+        if abs(clock.now() - last_check) >= DAY_SECONDS:
+            last_check = clock.now()
+            await _run_skiff(layout, "certs", "renew", "--due")
+
+
+async def apply_manifests(layout: Layout, clock: Clock) -> None:
+    """Applies the manifests directory after it has changed, once a minute, and with backoff after a failure.
+
+    Starts no process on a node without manifests.
+    """
+    seen: object = None
+    applied: object = None
+    due = delay = 0.0
+    while True:
+        await clock.sleep(MANIFESTS_POLL_SECONDS)
+        node = settings.require(layout)  # a new --manifests-dir restarts nothing
+        if node.import_pending:
+            continue
+        previous = seen
+        seen = await asyncio.to_thread(manifest_files.fingerprint, manifest_files.directory_of(node, layout))
+        is_being_written = seen != previous
+        if is_being_written or (seen == applied and clock.monotonic() < due):
+            continue
+        if not (seen or node.manifests_dir or manifests_report.load(layout).results) or not _accepts_manifests(layout):
+            continue
+        await _run_skiff(layout, "manifests", "apply", "--scheduled")
+        delay = min(2 * (delay if seen == applied else MANIFESTS_POLL_SECONDS), MANIFESTS_RESYNC_SECONDS)
+        has_failed = any(result.state == "Failed" for result in manifests_report.load(layout).results)
+        due = clock.monotonic() + (delay if has_failed else MANIFESTS_RESYNC_SECONDS)
+        applied = seen
+
+
+def _accepts_manifests(layout: Layout) -> bool:
+    """Does not require a Ready node, since a manifest may install its CNI plugin."""
+    is_serving = any(p.name == "apiserver" and p.state == "ready" for p in status.processes(layout.status))
+    state = node_state.load(layout)
+    return is_serving and (state.has_bootstrap_objects or bool(state.cluster_id))
+
+
+async def follow_address(node: ClusterSettings, layout: Layout, clock: Clock) -> None:
+    """Moves a node that has lost its detected IP to the host's new address.
+
+    A worker always moves. A control-plane node's address is in its users' kubeconfigs, so it moves only if workers
+    depend on it alone and the new address is in the same subnet, as after a new DHCP lease.
+    """
+    if node.role != "worker":
+        status = pod_network.read_status(layout.pod_network_status)
+        if node.etcd_on_lan or status is None or not status.peers:
+            return
+        if not any(ip_address(node.node_ip) in address.network for _, address in interfaces.addresses()):
+            return
+    with workflow.try_lock(layout.command_lock) as is_free:
+        if not is_free:  # the owner is already running a command
+            return
+    await finish_start(layout, clock)
+
+
+async def finish_start(layout: Layout, clock: Clock) -> None:
+    """Repeats `skiff up` until it succeeds, since other control-plane nodes may start later than this one."""
+    while not await _run_skiff(layout, "up", "--no-kubeconfig", "--no-wait"):
+        await clock.sleep(RETRY_SECONDS)
+
+
+async def back_up(files: backup_schedule.BackupSchedule, layout: Layout, clock: Clock, delay: float = 0) -> None:
+    """Writes backup files forever, the first after `delay` seconds at the earliest."""
+    await _repeat_backup(
+        "--scheduled", partial(backup_schedule.next_time, files), files.every_seconds, delay, layout, clock
+    )
+
+
+async def _repeat_backup(
+    flag: str, next_time: Callable[[float], float], interval: float, delay: float, layout: Layout, clock: Clock
+) -> None:
+    """Runs `skiff backup FLAG` whenever it is due. A failed backup is retried after a tenth of the interval."""
+    if delay:
+        await clock.sleep(delay)
+    last_attempt = float("-inf")
+    while True:
+        now = clock.now()
+        elapsed = clock.monotonic() - last_attempt
+        remaining = max(next_time(now) - now, interval / 10 - elapsed)
+        if remaining <= 0:
+            last_attempt = clock.monotonic()
+            await _run_skiff(layout, "backup", flag)
+        else:
+            await clock.sleep(min(POLL_SECONDS, remaining))
+
+
+async def _run_skiff(layout: Layout, *args: str) -> bool:
+    """Runs a skiff command and returns whether it succeeded. Its output goes to the supervisor's log."""
+    command = subprocesses.supervised_python_command("skiff", *args, f"--state-dir={layout.state}")
+    try:
+        child = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL)
+        set_oom_score_adj(child.pid, 0)  # a backup must not inherit the supervisor's protection
+        code = await child.wait()
+    except OSError as error:  # too little memory or too many processes
+        log.warning("`skiff %s` could not run: %s", " ".join(args), error)
+        return False
+    if code:
+        log.warning("`skiff %s` failed; will retry", " ".join(args))
+    return code == 0

@@ -1,0 +1,97 @@
+"""Product code starts Python and writes files in one way each. ruff bans the other ways to start a process."""
+
+import ast
+import re
+from collections.abc import Callable
+
+import pytest
+
+from tests.lint.test_conventions import ROOT, parsed, sources
+
+#: These run on behalf of a user's tests, in temporary directories. `skiff.testing` imports only the standard library.
+NOT_ON_NODES = ("skiff/testing/", "skiff/learn/", "simcluster/")
+STARTS_PYTHON = {
+    "component_base/subprocesses.py": "the launcher",
+    "component_base/portability.py": "runs a script in isolated mode",
+}
+RENAMES = {
+    "component_base/durability.py": "the writer",
+    "etcd_raft/wal/": "orders its own fsyncs, on a filesystem that the simulation replaces",
+    "apiserver/audit/log_file.py": "rotates a log",
+    "kubelet/disk_cleanup.py": "rotates logs",
+    "cri_shim/stdio/log_file.py": "keeps the new file open",
+    "cri_shim/images/repair.py": "moves files of any type",
+    "kubelet/volumes/atomic_writer.py": "switches the ..data link, as upstream does",
+    "skiff/node/sandbox/mirror.py": "prepares files and sockets outside the component's reach",
+}
+KERNEL, TEMPORARY, REGENERATED = "/proc or /sys", "a temporary directory", "written again after each boot"
+WRITES_IN_PLACE = {
+    "apiserver/dashboard/diagnostics/worker.py": KERNEL,
+    "component_base/privileges.py": KERNEL,
+    "cri_shim/docker/oom_watch.py": KERNEL,
+    "cri_shim/linux_syscalls.py": KERNEL,
+    "kube_proxy/services/conntrack.py": KERNEL,
+    "kube_proxy/pod_network/links.py": KERNEL,
+    "kubelet/containers/cgroups.py": KERNEL,
+    "kubelet/node/network.py": KERNEL,
+    "skiff/node/host/fallback_address.py": KERNEL,
+    "cri_shim/images/dockerfile_build.py": TEMPORARY,
+    "serving/client_ca.py": TEMPORARY,
+    "skiff/backup/images.py": TEMPORARY,
+    "skiff/manifests/helm_release.py": TEMPORARY,
+    "skiff/commands/envtest.py": TEMPORARY,
+    "skiff/ctl/commands/apply.py": TEMPORARY,
+    "cri_shim/images/registry_hosts.py": REGENERATED,
+    "cri_shim/sandboxes/sandbox_files.py": REGENERATED,
+    "kube_proxy/ingress/process.py": REGENERATED,
+    "kubelet/sync/container_launcher.py": REGENERATED,
+    "kubelet/volumes/atomic_writer.py": REGENERATED,
+    "skiff/node/sandbox/": REGENERATED,
+    "skiff/node/supervisor/daemon.py": REGENERATED,
+}
+
+
+def starts_python(node: ast.AST) -> bool:
+    if isinstance(node, ast.List | ast.Tuple):
+        return any(isinstance(item, ast.Attribute) and ast.unparse(item) == "sys.executable" for item in node.elts[:-1])
+    return isinstance(node, ast.JoinedStr) and bool(re.search(r"\{sys\.executable\} -", ast.unparse(node)))
+
+
+def renames(node: ast.AST) -> bool:
+    match node:
+        case ast.Attribute(ast.Name("os" | "shutil"), "rename" | "replace" | "move"):
+            return True
+        case ast.Expr(ast.Call(ast.Attribute(ast.Name() | ast.BinOp() | ast.Call(), "replace"), [_], [])):
+            return True
+        case ast.Call(ast.Attribute(_, "rename"), [_], []):
+            return True
+    return False
+
+
+def writes_in_place(node: ast.AST) -> bool:
+    match node:
+        case ast.Expr(ast.Call(ast.Attribute(_, "write_text" | "write_bytes"))):
+            return True
+    return False
+
+
+@pytest.mark.parametrize(
+    ("is_banned", "example", "exceptions", "advice"),
+    [
+        (starts_python, "[sys.executable, '-m', 'skiff']", STARTS_PYTHON, "subprocesses.python_command"),
+        (renames, "partial.replace(path)", RENAMES, "durability.atomic_write or rename"),
+        (writes_in_place, "path.write_text('')", WRITES_IN_PLACE, "durability.write_file"),
+    ],
+    ids=["python", "rename", "write"],
+)
+def test_the_shared_function_is_used(
+    is_banned: Callable[[ast.AST], bool], example: str, exceptions: dict[str, str], advice: str
+) -> None:
+    assert any(map(is_banned, ast.walk(ast.parse(example))))
+    violations = [
+        f"{name}: {ast.unparse(node)}"
+        for path in sources()
+        if not (name := str(path.relative_to(ROOT))).startswith((*NOT_ON_NODES, *exceptions))
+        for node in filter(is_banned, ast.walk(parsed(path)))
+    ]
+    assert not violations, f"use component_base.{advice}:\n" + "\n".join(violations)

@@ -1,0 +1,57 @@
+"""tests/suites.toml names every suite, and what repeats or mentions it is up to date."""
+
+import re
+import subprocess
+
+import pytest
+
+from tests.lint.test_conventions import PACKAGES, ROOT, text_of, tracked
+from tools.gate.listings import render_files
+from tools.gate.suites import LIST, Suite, load_benchmarks, load_suites
+
+SUITES = load_suites(ROOT / LIST)
+OTHER_PROJECTS_TARGETS = {"build", "manifests"}
+
+
+def test_generated_lists_are_current() -> None:
+    assert [path.name for path, text in render_files(ROOT).items() if text != text_of(path)] == [], "make reference"
+
+
+@pytest.mark.parametrize("suite", SUITES.values(), ids=list(SUITES))
+def test_a_suite_names_what_exists(suite: Suite) -> None:
+    subprocess.run(["bash", "-n", "-c", suite.command], check=True)
+    assert [path for path in suite.paths if not (ROOT / path).exists()] == []
+    for file, test in re.findall(r"(test_\w+\.py)::(\w+)", suite.command):
+        assert f"def {test}(" in text_of(ROOT / "tests/e2e" / file)
+
+
+def test_every_test_belongs_to_a_suite() -> None:
+    commands = " ".join(suite.command for suite in SUITES.values()) + text_of(ROOT / "tests/installation/wheel.sh")
+    named = [ROOT / path for path in re.findall(r"tests/[\w./]+", commands)]
+    assert [file for file in tracked("tests/*/test_*.py") if not any(map(file.is_relative_to, named))] == []
+    switches = {
+        name for path in tracked("tests/*/conftest.py") for name in re.findall(r"SKIFF_TEST_\w+", text_of(path))
+    }
+    assert [name for name in switches if f"{name}=" not in commands] == []
+
+
+def test_every_package_is_checked_and_tested() -> None:
+    assert set(PACKAGES) <= set(SUITES["check"].command.split()) & set(SUITES["unit"].covers)
+
+
+def test_mentioned_targets_exist() -> None:
+    makefile = text_of(ROOT / "Makefile")
+    known = {
+        "`(?:sudo )?make ": {name for names in re.findall(r"(?m)^([a-z][\w -]*):", makefile) for name in names.split()},
+        "(?:test|verify) SUITE=": {*SUITES, "name"},
+        "bench NAME=": {*load_benchmarks(ROOT / LIST), "name"},
+    }
+    unknown = [
+        f"{path.relative_to(ROOT)}: {name}"
+        for path in tracked("*.md", "*.py", "*.sh", "*.yml")
+        if "make " in text_of(path)
+        for prefix, names in known.items()
+        for name in re.findall(prefix + r"([a-z][\w-]*)", text_of(path))
+        if name not in names | OTHER_PROJECTS_TARGETS
+    ]
+    assert not unknown

@@ -69,15 +69,15 @@ class LazyCommandGroup(click.Group):
     def invoke(self, ctx: click.Context) -> Any:
         """Runs the command.
 
-        Prints SettingsError and KubeConfigError without a traceback, so commands need not catch them.
+        Prints CommandError and KubeConfigError without a traceback, so commands need not catch them.
         """
         try:
             return super().invoke(ctx)
         except Exception as error:
             from kubeclient.kubeconfig import KubeConfigError  # lazy: not every command needs it
-            from skiff.node.config.settings import SettingsError
+            from skiff.errors import CommandError
 
-            if not isinstance(error, SettingsError | KubeConfigError):
+            if not isinstance(error, CommandError | KubeConfigError):
                 raise
             fail(str(error))
 

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from contracts.local_path_volumes import VOLUME_NAME
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 NODE_TAG, VOLUMES_TAG = "skiff-node", "skiff-volumes"
 CLUSTER_FILE, IMAGES = "cluster.tar", "images"
@@ -76,28 +76,28 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
 
 
 def find_backup_by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
-    """Returns the backup that --snapshot names. Raises SettingsError."""
+    """Returns the backup that --snapshot names. Raises CommandError."""
     found = [backup for backup in backups if backup.id.startswith(prefix)]
     if len(found) != 1:
-        raise SettingsError(f"--snapshot: {len(found)} backups match {prefix!r}; `skiff backup --list` shows them")
+        raise CommandError(f"--snapshot: {len(found)} backups match {prefix!r}; `skiff backup --list` shows them")
     return found[0]
 
 
 def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
     """Returns the newest backup, preferring those made by `node`.
 
-    Raises SettingsError if there is none or the choice is ambiguous.
+    Raises CommandError if there is none or the choice is ambiguous.
     """
     candidates = [backup for backup in backups if backup.node == node] or backups
     hint = "choose one with --snapshot; `skiff backup --list --repository ...` shows them"
     if not candidates:
-        raise SettingsError(f"the repository has no backup for node {node}; {hint}")
+        raise CommandError(f"the repository has no backup for node {node}; {hint}")
     if len({(backup.cluster_id, backup.node) for backup in candidates}) > 1:
-        raise SettingsError(f"the repository has backups of several clusters or nodes; {hint}")
+        raise CommandError(f"the repository has backups of several clusters or nodes; {hint}")
     last = candidates[-1]
     if any(backup.defects < last.defects for backup in candidates):
         defects = ", ".join(sorted(last.defects))
-        raise SettingsError(f"the newest backup, {last.id[:8]}, is worse than an older one ({defects}); {hint}")
+        raise CommandError(f"the newest backup, {last.id[:8]}, is worse than an older one ({defects}); {hint}")
     return last
 
 

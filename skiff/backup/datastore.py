@@ -16,8 +16,9 @@ from component_base.durability import rename
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient
 from skiff.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, BackupSummary, write_archive
+from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import etcd_members
 from skiff.pki import encryption, file_transaction
 
@@ -34,7 +35,7 @@ _UID = re.compile(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[str], None]) -> BackupSummary:
-    """Writes a backup file atomically and durably. Raises SettingsError, OSError."""
+    """Writes a backup file atomically and durably. Raises CommandError, OSError."""
     # Listed first, since `rglob` skips directories that it may not read.
     os.listdir(layout.pki)
     files = {SETTINGS: layout.settings}
@@ -69,7 +70,7 @@ async def _fetch_snapshot(config: ClusterSettings, layout: Layout, target: Path)
                         output.write(chunk)
             return summary
     except RpcError as error:
-        raise SettingsError(
+        raise CommandError(
             f"the datastore does not respond ({error.message}); a backup needs the running cluster: "
             "`skiff up` starts it"
         ) from error
@@ -101,7 +102,7 @@ async def _summarize(etcd: EtcdClient, layout: Layout) -> BackupSummary:
 
 
 def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) -> None:
-    """Creates the data directory of a new datastore whose only member is this node. Raises SettingsError."""
+    """Creates the data directory of a new datastore whose only member is this node. Raises CommandError."""
     peer = etcd_members.peer_url(config)
     command = subprocesses.python_command(
         "etcd_raft",
@@ -119,4 +120,4 @@ def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) 
     )
     result = subprocesses.run(command, parent_death_signal=signal.SIGTERM, capture_output=True, text=True, check=False)
     if result.returncode:
-        raise SettingsError(f"the datastore cannot be restored: {result.stderr.strip()}")
+        raise CommandError(f"the datastore cannot be restored: {result.stderr.strip()}")

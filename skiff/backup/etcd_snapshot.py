@@ -8,8 +8,9 @@ from apiserver.encryption.offline import decode_stored
 from etcd_raft.entry import snapshot_items
 from skiff.backup.archive import KEYS, STORE, BackupSummary
 from skiff.backup.restore import UnpackedBackup, current_settings
+from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.node.config.settings import ENCRYPTION, Layout, SettingsError
+from skiff.node.config.settings import ENCRYPTION, Layout
 from skiff.pki import encryption
 
 _NAMESPACE = b"/registry/namespaces/kube-system"
@@ -17,9 +18,9 @@ _VOLUMES = b"/registry/persistentvolumes/"
 
 
 def as_backup(file: Path, layout: Layout, directory: Path) -> UnpackedBackup:
-    """Combines a snapshot of this cluster with the node's current keys and settings. Raises SettingsError, OSError."""
+    """Combines a snapshot of this cluster with the node's current keys and settings. Raises CommandError, OSError."""
     config = current_settings(layout)
-    other_cluster = SettingsError(
+    other_cluster = CommandError(
         f"{file} is an etcd snapshot, but not of this node's datastore; `skiff import` creates a new cluster from it"
     )
     if config is None or config.role != "control-plane" or config.etcd_servers:
@@ -36,7 +37,7 @@ def as_backup(file: Path, layout: Layout, directory: Path) -> UnpackedBackup:
             raise other_cluster
         asyncio.run(decode_stored((item for item in values.items() if item[1].startswith(b"k8s:enc:")), keys))
     except ValueError as error:
-        raise SettingsError(f"the etcd snapshot cannot be restored: {error}") from error
+        raise CommandError(f"the etcd snapshot cannot be restored: {error}") from error
     shutil.copytree(layout.pki, directory / KEYS)
     shutil.copyfile(file, directory / STORE)
     volumes = tuple(key.removeprefix(_VOLUMES).decode() for key in values if key.startswith(_VOLUMES))

@@ -14,7 +14,8 @@ import msgspec
 from component_base.durability import make_directories, rename, sync_directory, sync_filesystem, write_private
 from component_base.safe_paths import remove_tree
 from skiff.backup.archive import BackupSummary
-from skiff.node.config.settings import DELETE_HINT, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import DELETE_HINT, Layout
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 
@@ -46,15 +47,15 @@ def pending(layout: Layout) -> FileMoveJournal | None:
 
 
 def check_finished(layout: Layout) -> None:
-    """Raises SettingsError if an interrupted command has left the node in a state in which it must not start."""
+    """Raises CommandError if an interrupted command has left the node in a state in which it must not start."""
     if journal := pending(layout):
-        raise SettingsError(f"moving data in {layout.state} was interrupted; run `{journal.command}` to complete it")
+        raise CommandError(f"moving data in {layout.state} was interrupted; run `{journal.command}` to complete it")
     if layout.restore_staging.exists() and not layout.settings.exists():
         if (layout.restore_staging / IMPORT_STAGING).exists():
-            raise SettingsError(
+            raise CommandError(
                 f"an import to {layout.state} was interrupted; run `skiff import FILE` again, or {DELETE_HINT} first"
             )
-        raise SettingsError(
+        raise CommandError(
             f"a restore to {layout.state} was interrupted; run `skiff restore` with the same backup again"
         )
 
@@ -74,7 +75,7 @@ def begin(
 
 
 def complete(layout: Layout, journal: FileMoveJournal, finish: Callable[[], None]) -> None:
-    """Applies the remaining moves, calls the idempotent `finish`, and removes the journal. Raises SettingsError."""
+    """Applies the remaining moves, calls the idempotent `finish`, and removes the journal. Raises CommandError."""
     try:
         for source, target in journal.moves[journal.completed :]:
             move(Path(source), Path(target))
@@ -84,7 +85,7 @@ def complete(layout: Layout, journal: FileMoveJournal, finish: Callable[[], None
         layout.move_journal.unlink()
         sync_directory(layout.state)
     except OSError as error:
-        raise SettingsError(f"{error}; fix this and run `{journal.command}` to continue") from error
+        raise CommandError(f"{error}; fix this and run `{journal.command}` to continue") from error
 
 
 def move(source: Path, target: Path) -> None:

@@ -14,7 +14,8 @@ from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
 from skiff.backup import file_move_journal
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 
 _NAME = "io.containerd.image.name"
 
@@ -66,7 +67,7 @@ def export(entries: list[Obj], layout: Layout, target: Path) -> list[str]:
 async def import_restored(layout: Layout, report: Callable[[str], None]) -> None:
     """Loads the images that a restore has left for the running node. Existing tags stay as they are.
 
-    Raises RpcError, SettingsError.
+    Raises RpcError, CommandError.
     """
     directory = layout.restored_images
     index = directory / "index.json"
@@ -79,7 +80,7 @@ async def import_restored(layout: Layout, report: Callable[[str], None]) -> None
                 for name in await images.load(str(directory)):
                     report(f"restored image {name}")
             except (ArchiveError, ValueError) as error:
-                raise SettingsError(
+                raise CommandError(
                     f"cannot load the restored images: {error}; to skip them, remove {directory}"
                 ) from error
         index.unlink(missing_ok=True)

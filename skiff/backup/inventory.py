@@ -12,14 +12,15 @@ from contracts.volumes import VOLUMES
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings, Layout
 
 HOSTNAME = "kubernetes.io/hostname"
 T = TypeVar("T")
 
 
 def call_api(config: ClusterSettings, layout: Layout, request: Callable[[RestClient], Awaitable[T]]) -> T:
-    """Calls the API as administrator, or on a worker as its kubelet. Raises SettingsError."""
+    """Calls the API as administrator, or on a worker as its kubelet. Raises CommandError."""
     kubeconfig = layout.own_kubeconfig(config.role)
 
     async def run() -> T:
@@ -29,9 +30,9 @@ def call_api(config: ClusterSettings, layout: Layout, request: Callable[[RestCli
     try:
         return asyncio.run(run())
     except StatusError as error:
-        raise SettingsError(error.message) from error
+        raise CommandError(error.message) from error
     except httpx.TransportError as error:
-        raise SettingsError(f"the apiserver does not respond ({error}); `skiff up` starts the cluster") from error
+        raise CommandError(f"the apiserver does not respond ({error}); `skiff up` starts the cluster") from error
 
 
 async def list_active_node_pods(node: str, client: RestClient) -> list[Obj]:

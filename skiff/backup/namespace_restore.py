@@ -18,8 +18,9 @@ from skiff.backup import namespace_restore_plan
 from skiff.backup.archive import STORE
 from skiff.backup.namespace_restore_plan import CLAIMS, CLUSTER_SCOPED, INGRESSES, VOLUMES, SavedObject
 from skiff.backup.restore import UnpackedBackup
+from skiff.errors import CommandError
 from skiff.node import restrictions
-from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.node.config.settings import ClusterSettings
 
 #: Failed objects are retried, since a CRD, ServiceAccount or webhook that they need may only just have been created.
 RETRY_DELAYS = 0.0, 0.5, 1.0, 2.0, 4.0
@@ -28,7 +29,7 @@ OWNERS_PENDING = "backup.skiff.dev/owners-pending"
 
 
 def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
-    """Reads from a backup the API objects that are needed to restore `namespace`. Raises SettingsError or OSError."""
+    """Reads from a backup the API objects that are needed to restore `namespace`. Raises CommandError or OSError."""
 
     def resource(key: str) -> str:
         return ".".join(filter(None, reversed(resource_for_etcd_key(key))))
@@ -38,18 +39,18 @@ def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
         return key.startswith("/registry/") and bool(resource(key)) and (is_inside or resource(key) in CLUSTER_SCOPED)
 
     if backup.config.etcd_servers:
-        raise SettingsError("--namespace: the backup has no objects, since its cluster uses an external datastore")
+        raise CommandError("--namespace: the backup has no objects, since its cluster uses an external datastore")
     items = (item for item in snapshot_items(backup.directory / STORE) if is_relevant(item[0].decode(errors="replace")))
     keys = backup.encryption_config
     try:
         decoded = asyncio.run(decode_stored(items, keys if keys.exists() else None))
     except ValueError as error:
-        raise SettingsError(f"the backup cannot be read: {error}") from error
+        raise CommandError(f"the backup cannot be read: {error}") from error
     objects = namespace_restore_plan.select(
         [SavedObject(resource(key), body) for key, body in sorted(decoded.items())], namespace
     )
     if not objects or objects[0].resource != "namespaces":
-        raise SettingsError(f"this backup has no namespace {namespace!r}; `skiff backup --list` shows older ones")
+        raise CommandError(f"this backup has no namespace {namespace!r}; `skiff backup --list` shows older ones")
     return objects
 
 
@@ -60,7 +61,7 @@ def keep_default_pod_security(namespace: SavedObject, source: ClusterSettings, t
 
 
 async def check_conflicts(objects: Sequence[SavedObject], client: RestClient, *, accept_labels: bool = False) -> None:
-    """Raises SettingsError if the cluster's present objects would keep pods from getting their restored volumes.
+    """Raises CommandError if the cluster's present objects would keep pods from getting their restored volumes.
 
     Unless `accept_labels`, also if the namespace restricts its pods less than the saved one.
     """
@@ -71,20 +72,20 @@ async def check_conflicts(objects: Sequence[SavedObject], client: RestClient, *,
         spec = live["spec"]
         is_reclaimed = live["status"].get("phase") == "Released" and spec["persistentVolumeReclaimPolicy"] == "Delete"
         if live["metadata"].get("deletionTimestamp") or is_reclaimed:
-            raise SettingsError(f"{saved} is being deleted; run this again when it is gone")
+            raise CommandError(f"{saved} is being deleted; run this again when it is gone")
         _check_same_volume(saved, live)
         if not accept_labels:
             _check_labels(saved, live)
         is_bound = saved.resource == VOLUMES and live["status"].get("phase") == "Bound"
         if is_bound and (claim := str(ClaimRecord.from_pv(live))) != str(ClaimRecord.from_pv(saved.body)):
-            raise SettingsError(f"{saved} now belongs to PVC {claim}; delete that first")
+            raise CommandError(f"{saved} now belongs to PVC {claim}; delete that first")
 
 
 def _check_labels(saved: SavedObject, live: Obj) -> None:
     if saved.resource != "namespaces" or restrictions.is_placeholder(live):
         return
     if commands := restrictions.lost_restrictions(saved.body, live):
-        raise SettingsError(
+        raise CommandError(
             f"namespace {saved.name} may restrict its pods less than in the backup; run `{'; '.join(commands)}` and "
             "repeat this, or pass --accept-namespace-labels"
         )
@@ -92,7 +93,7 @@ def _check_labels(saved: SavedObject, live: Obj) -> None:
 
 def _check_same_volume(saved: SavedObject, live: Obj) -> None:
     if saved.resource == CLAIMS and saved.body["spec"].get("volumeName") not in (None, live["spec"].get("volumeName")):
-        raise SettingsError(
+        raise CommandError(
             f"PVC {saved.name} was created again since the backup and has another volume; to replace it, stop its "
             "pods and whatever creates it (such as a file in the manifests directory), delete it, and run this again"
         )
@@ -118,17 +119,17 @@ async def create(
                 continue
             try:
                 if saved.is_open_ingress and not protected <= live.keys():
-                    raise SettingsError("it could expose the paths of a protected Ingress that was not restored")
+                    raise CommandError("it could expose the paths of a protected Ingress that was not restored")
                 current = await _ensure(saved, report, client)
                 if not accept_labels:
                     _check_labels(saved, current)
                 if saved.resource == "resourcequotas" and not await restrictions.wait_for_quota(
                     saved.path, client, clock
                 ):
-                    raise SettingsError(restrictions.QUOTA_NOT_ENFORCED)
+                    raise CommandError(restrictions.QUOTA_NOT_ENFORCED)
                 live[saved.path] = current
                 errors.pop(saved.path, None)
-            except (StatusError, SettingsError, RecursionError) as error:
+            except (StatusError, CommandError, RecursionError) as error:
                 errors[saved.path] = f"{saved} was not restored: {error}"
                 is_restricted = is_restricted and not saved.is_restriction
         if not errors:
@@ -160,7 +161,7 @@ async def _ensure(saved: SavedObject, report: Callable[[str], None], client: Res
     if live is None:
         is_foreign = saved.resource == VOLUMES and not is_local_path_volume(body)
         if is_foreign and body["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
-            raise SettingsError("its storage was deleted with it, and only `standard` volumes are backed up")
+            raise CommandError("its storage was deleted with it, and only `standard` volumes are backed up")
         if saved.body["metadata"].get("ownerReferences"):
             body["metadata"]["annotations"] = {**(body["metadata"].get("annotations") or {}), OWNERS_PENDING: ""}
         live = await _create(saved, body, report, client)

@@ -25,8 +25,9 @@ from skiff.backup import (
 )
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, VOLUMES_TAG, NodeBackup
 from skiff.backup.restic import Restic
+from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
 
 #: A volume that changed is read again. That pass is incremental, so it is short and more likely to see no change.
@@ -53,7 +54,7 @@ class BackupRun:
         self.problems: list[str] = []
 
     def run(self, interval: float = 0.0) -> str:
-        """Writes the backup and returns its ID. `interval` is that of its schedule. Raises SettingsError, OSError."""
+        """Writes the backup and returns its ID. `interval` is that of its schedule. Raises CommandError, OSError."""
         staging = self._layout.backup_cache / "staging"
         file_move_journal.remove(staging)
         self._layout.backup_cache.mkdir(mode=0o700, exist_ok=True)
@@ -100,7 +101,7 @@ class BackupRun:
         identifier, error = self._restic.backup(staging, sorted(os.listdir(staging)), backup.node, backup.tags())
         if error:
             self._restic.forget([identifier])
-            raise SettingsError(f"the backup failed: {error}")
+            raise CommandError(f"the backup failed: {error}")
         return identifier
 
     def rotate(self, keep: int) -> None:
@@ -171,7 +172,7 @@ class BackupRun:
         try:
             # Without a cache: the worker chooses its repository's ID, which names the cache directory.
             return catalog.parse(Restic(self._restic.access.for_worker(node), None, self._progress).snapshots())
-        except (SettingsError, ValueError) as error:
+        except (CommandError, ValueError) as error:
             self._progress(f"node {node} has no readable repository of its own: {error}")
             return []
 

@@ -16,7 +16,7 @@ import orjson
 
 from component_base.durability import make_directories, write_private
 from skiff.backup import worker_passwords
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 
@@ -38,15 +38,15 @@ LOCK_ATTEMPTS, LOCK_PAUSE_SECONDS = 60, 10.0
 INCOMPLETE = 3
 
 
-class ResticError(SettingsError):
+class ResticError(CommandError):
     """restic has failed; the text ends with its own message."""
 
 
 def read_password(file: Path | None) -> str:
-    """Returns the password from --password-file or the environment. Raises SettingsError, OSError."""
+    """Returns the password from --password-file or the environment. Raises CommandError, OSError."""
     password = file.read_text().strip() if file else os.environ.get("RESTIC_PASSWORD", "")
     if not password:
-        raise SettingsError("the repository needs a password: put it in a file and pass --password-file")
+        raise CommandError("the repository needs a password: put it in a file and pass --password-file")
     return password
 
 
@@ -61,23 +61,23 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
     def from_flags(cls, location: str, password_file: Path | None) -> "RepositoryAccess":
         """Returns a restic repository's location and credentials, from command-line flags and environment variables.
 
-        A worker node's password selects that worker's own repository below `location`. Raises SettingsError or OSError.
+        A worker node's password selects that worker's own repository below `location`. Raises CommandError or OSError.
         """
         password = read_password(password_file)
         if location.startswith("s3://"):
-            raise SettingsError("--repository: include the S3 endpoint, like s3:https://HOST/BUCKET")
+            raise CommandError("--repository: include the S3 endpoint, like s3:https://HOST/BUCKET")
         environment = {name: value for name, value in os.environ.items() if _BACKEND_VARIABLE.fullmatch(name)}
         if _BACKEND.match(location):
             return cls(worker_passwords.location_for(location, password), password, environment)
         if re.match(r"\w+:", location):
-            raise SettingsError("--repository: pass a directory, or a URL like s3:https://HOST/BUCKET")
+            raise CommandError("--repository: pass a directory, or a URL like s3:https://HOST/BUCKET")
         return cls(worker_passwords.location_for(os.path.abspath(location), password), password)
 
     def for_worker(self, node: str) -> "RepositoryAccess":
         """Returns the location and derived password of the separate restic repository that the worker `node` has below
         this one.
 
-        Raises SettingsError.
+        Raises CommandError.
         """
         password = worker_passwords.derive(self.password, node)
         return RepositoryAccess(worker_passwords.location_for(self.location, password), password, self.environment)

@@ -31,8 +31,9 @@ from skiff.backup.archive import (
     BackupSummary,
 )
 from skiff.backup.file_move_journal import Move
+from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ENCRYPTION, ClusterSettings, Layout
 from skiff.node.host import storage_checks
 from skiff.node.host.node_ip import for_restore
 from skiff.node.host.probe import accepts_connections
@@ -103,20 +104,20 @@ def staging_directory(layout: Layout) -> Iterator[Path]:
 
 
 def unpack(file: Path, directory: Path) -> UnpackedBackup:
-    """Extracts and verifies a backup file. Raises SettingsError, OSError."""
+    """Extracts and verifies a backup file. Raises CommandError, OSError."""
     try:
         contents = archive.unpack(file, directory)
         config = settings.load(directory / SETTINGS)
-    except (BackupArchiveError, SettingsError) as error:
-        raise SettingsError(f"{file} cannot be restored: {error}") from error
+    except (BackupArchiveError, CommandError) as error:
+        raise CommandError(f"{file} cannot be restored: {error}") from error
     if config is None or config.role != "control-plane":
-        raise SettingsError(f"{file} cannot be restored: it has no control-plane settings")
+        raise CommandError(f"{file} cannot be restored: it has no control-plane settings")
     return UnpackedBackup(directory, config, contents.summary)
 
 
 def current_settings(layout: Layout) -> ClusterSettings | None:
     """Returns the node's settings; None if they are missing or damaged."""
-    with suppress(SettingsError):
+    with suppress(CommandError):
         return settings.load(layout.settings)
     return None
 
@@ -126,13 +127,13 @@ def replaces_data(layout: Layout) -> bool:
 
 
 def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: bool) -> RestorePlan:
-    """Builds the new datastore in the staging directory, and changes nothing else. Raises SettingsError, OSError.
+    """Builds the new datastore in the staging directory, and changes nothing else. Raises CommandError, OSError.
 
     `node_ip` is the value of --node-ip, or "".
     """
     current = current_settings(layout)
     if current is not None and current.role == "worker":
-        raise SettingsError("this host is a worker; restore the datastore on a control-plane node or on a new host")
+        raise CommandError("this host is a worker; restore the datastore on a control-plane node or on a new host")
     if current is not None and not current.etcd_servers:
         asyncio.run(_check_peers_are_down(current, layout))
     # A mount would move aside with its parent, and cover the restored data after the next boot.
@@ -252,7 +253,7 @@ async def _check_peers_are_down(config: ClusterSettings, layout: Layout) -> None
             and url.hostname != config.node_ip
             and await accepts_connections(url.hostname, config.ports.etcd_peer)
         ):
-            raise SettingsError(
+            raise CommandError(
                 f"the control-plane node at {url.hostname} is running and would continue with the present data; run "
                 "`skiff down` on all other control-plane nodes first. If only this node is damaged, "
                 "join it again instead"
@@ -267,7 +268,7 @@ def _is_same_cluster(backup: UnpackedBackup, layout: Layout) -> bool:
         with suppress(FileNotFoundError):
             if (layout.pki / name).read_bytes() == (backup.directory / KEYS / name).read_bytes():
                 return True
-    with suppress(FileNotFoundError, ValueError, SettingsError):
+    with suppress(FileNotFoundError, ValueError, CommandError):
         return spki_hash((backup.directory / KEYS / "ca.crt").read_bytes()) in ca_rotation.load_retired_key_ids(layout)
     return False
 

@@ -35,10 +35,11 @@ from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.backup.file_move_journal import FileMoveJournal, Move
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.errors import CommandError
 from skiff.manifests.lock import lock_manifests
 from skiff.node import workflow
 from skiff.node.config import node_state, protections, settings
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.host import node_file_removal, storage_checks
 from skiff.node.phases import teardown
 from skiff.node.supervisor import launch
@@ -129,7 +130,7 @@ def run(layout: Layout, options: RestoreOptions, confirm: RestoreConfirmations, 
         if not has_source:
             return ["the volumes are in place; repeat the original command with --keep-volumes to restore the rest"]
     if not has_source:
-        raise SettingsError("pass a backup file or --repository; `skiff backup --list` shows the scheduled files")
+        raise CommandError("pass a backup file or --repository; `skiff backup --list` shows the scheduled files")
     phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
     if options.namespace or options.volumes_only:
         settings.require(layout)
@@ -175,7 +176,7 @@ def _select_backup(context: RestoreContext) -> NodeBackup:
     if options.snapshot:
         selected = catalog.find_backup_by_id(context.backups, options.snapshot)
         if not (selected.has_datastore or options.volumes_only):
-            raise SettingsError(f"this backup is of worker {selected.node}: join under that name, then restore it")
+            raise CommandError(f"this backup is of worker {selected.node}: join under that name, then restore it")
         return selected
     node = current.node_name if current else os.uname().nodename.lower()
     if options.volumes_only:
@@ -193,7 +194,7 @@ def _prepare_datastore(context: RestoreContext) -> None:
     plan = restore.prepare(context.backup, layout, options.node_ip, options.restore_keys)
     if options.volumes_dir is not None:
         if layout.settings.exists() and options.volumes_dir != storage_checks.volumes_directory(layout):
-            raise SettingsError("--volumes-dir is for a new host; `skiff volumes move` relocates existing volumes")
+            raise CommandError("--volumes-dir is for a new host; `skiff volumes move` relocates existing volumes")
         volume_data.check_dedicated_volumes_dir(options.volumes_dir)
         plan = replace(plan, config=msgspec.structs.replace(plan.config, volumes_dir=str(options.volumes_dir)))
     elif plan.config.volumes_dir and not layout.settings.exists():
@@ -215,7 +216,7 @@ def _read_objects(context: RestoreContext) -> None:
     if not context.options.volumes_only:
         config = settings.require(context.layout)
         if config.role == "worker":
-            raise SettingsError("this host is a worker; restore objects on a control-plane node")
+            raise CommandError("this host is a worker; restore objects on a control-plane node")
         context.objects = namespace_restore.read(context.backup, context.options.namespace)
         namespace_restore.keep_default_pod_security(context.objects[0], context.backup.config, config)
 
@@ -254,7 +255,7 @@ def _choose_volumes(context: RestoreContext) -> None:
         claim = store.claim(name)  # a deleted or lost volume has one, too
         if (name in existing or claim.name) and not str(claim).startswith(f"{options.namespace}/"):
             alternative = "--keep-volumes, or " if name in existing else ""
-            raise SettingsError(
+            raise CommandError(
                 f"the backup of worker {context.other_worker} would overwrite this node's PVC {claim}; pass "
                 f"{alternative}--namespace with that PVC's namespace if its volume came from that worker"
             )
@@ -264,7 +265,7 @@ def _check_unused(context: RestoreContext) -> None:
     config = settings.require(context.layout)
     for pod in inventory.call_api(config, context.layout, partial(inventory.list_active_node_pods, config.node_name)):
         if used := set(inventory.pod_pvc_keys(pod)) & set(context.overwritten):
-            raise SettingsError(f"pod {pod['metadata']['name']} uses PVC {min(used)}; scale it down and run this again")
+            raise CommandError(f"pod {pod['metadata']['name']} uses PVC {min(used)}; scale it down and run this again")
 
 
 def _download(context: RestoreContext) -> None:

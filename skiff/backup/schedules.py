@@ -10,8 +10,9 @@ from component_base.durability import write_private
 from component_base.file_locks import file_lock
 from kinds.parts import ages
 from skiff.backup.restic import RepositoryAccess
+from skiff.errors import CommandError
 from skiff.node.config import backup_schedule
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.node.supervisor import launch, status
@@ -35,13 +36,13 @@ class RepositorySchedule(backup_schedule.BackupTiming, frozen=True, kw_only=True
 
 
 def load(layout: Layout) -> RepositorySchedule | None:
-    """Returns the node's schedule, if it has one. Raises SettingsError."""
+    """Returns the node's schedule, if it has one. Raises CommandError."""
     try:
         return msgspec.json.decode(layout.backup_repository.read_bytes(), type=RepositorySchedule)
     except FileNotFoundError:
         return None
     except msgspec.DecodeError as error:
-        raise SettingsError(
+        raise CommandError(
             f"{layout.backup_repository} is damaged; run `skiff backup --repository ... --every ...` again"
         ) from error
 

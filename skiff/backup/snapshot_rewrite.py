@@ -19,8 +19,9 @@ from contracts.pod_network import PEER_PREFIX
 from contracts.revocations import Revocation, RevocationList
 from etcd_raft.entry import edit_snapshot, snapshot_items
 from skiff.backup import isolation
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import config_map
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import etcd_members, node_versions
 from skiff.pki import shared_keys
 
@@ -58,7 +59,7 @@ async def read_join_tokens(config: ClusterSettings, layout: Layout) -> dict[str,
 
 
 async def rewrite(snapshot: Path, target: RestoreTarget, now: float) -> list[str]:
-    """Rewrites the snapshot file, and returns messages for the user. Raises SettingsError, OSError."""
+    """Rewrites the snapshot file, and returns messages for the user. Raises CommandError, OSError."""
     try:
         saved = {key.decode(): value for key, value in snapshot_items(snapshot) if key.startswith(b"/registry/")}
         async with OfflineCodec(target.encryption_config) as codec:
@@ -73,7 +74,7 @@ async def rewrite(snapshot: Path, target: RestoreTarget, now: float) -> list[str
             snapshot, {key.encode(): values.get(key) for key in saved | values if values.get(key) != saved.get(key)}
         )
     except ValueError as error:
-        raise SettingsError(f"the datastore cannot be restored: {error}") from error
+        raise CommandError(f"the datastore cannot be restored: {error}") from error
     return editor.messages
 
 

@@ -13,8 +13,9 @@ from skiff.backup import file_move_journal
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.file_move_journal import Move
 from skiff.backup.restic import Restic
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources, storage_checks
 
 #: Inside the volumes directory, so that a complete volume appears by a rename.
@@ -29,11 +30,11 @@ def make_private(directory: Path) -> None:
 
 
 def check_dedicated_volumes_dir(directory: Path) -> None:
-    """Raises SettingsError if a directory holds more than skiff's volumes: it is made private, and later emptied."""
+    """Raises CommandError if a directory holds more than skiff's volumes: it is made private, and later emptied."""
     is_ours = any((directory / name).exists() for name in (storage_checks.VOLUMES_MARKER, ".claims"))
     for path in directory.glob("*"):
         if path.name not in (*_IGNORED, ".claims", ".trash") and not (is_ours and path.name.startswith("pvc-")):
-            raise SettingsError(f"--volumes-dir: {directory} has other files ({path.name}); use a new subdirectory")
+            raise CommandError(f"--volumes-dir: {directory} has other files ({path.name}); use a new subdirectory")
 
 
 @contextmanager
@@ -75,30 +76,30 @@ def download(restic: Restic, backup: NodeBackup, names: Sequence[str], staging: 
 
 
 def check_new_directory(old: Path, new: Path, layout: Layout) -> None:
-    """Raises SettingsError unless `new` can become the volumes directory in place of `old`."""
+    """Raises CommandError unless `new` can become the volumes directory in place of `old`."""
     real = new.resolve()
     if real.is_relative_to(old.resolve()):
-        raise SettingsError(f"{new} is inside the current volumes directory")
+        raise CommandError(f"{new} is inside the current volumes directory")
     if new != layout.default_volumes and real.is_relative_to(layout.state.resolve()):
-        raise SettingsError(f"{new} is inside the state directory; choose a directory outside of it")
+        raise CommandError(f"{new} is inside the state directory; choose a directory outside of it")
     if new.exists() and not new.is_dir():
-        raise SettingsError(f"{new} is not a directory")
+        raise CommandError(f"{new} is not a directory")
     for path in new.glob("*"):
         if path.name not in _IGNORED and not _is_forwarding_link(path):
-            raise SettingsError(f"{new} is not empty ({path.name}); choose an empty or new directory")
+            raise CommandError(f"{new} is not empty ({path.name}); choose an empty or new directory")
     storage_checks.check_not_shared(new)
     reject_mount_points(_contents(old))
 
 
 def check_resumable(new: Path, layout: Layout) -> None:
-    """Raises SettingsError if the target of an interrupted move is gone, since resuming deletes the sources."""
+    """Raises CommandError if the target of an interrupted move is gone, since resuming deletes the sources."""
     # The staging directory is removed only after the settings name the new directory and its disk is recorded.
     is_recorded = (
         str(new.resolve()) in created_resources.names(layout, created_resources.VOLUMES)
         or not settings.require(layout).pods
     )
     if not ((new / STAGING).is_dir() or (is_recorded and storage_checks.volumes_directory(layout) == new)):
-        raise SettingsError(f"the data already moved to {new} are missing; mount its disk and run this again")
+        raise CommandError(f"the data already moved to {new} are missing; mount its disk and run this again")
 
 
 def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Move]:
@@ -136,10 +137,10 @@ def _is_forwarding_link(path: Path) -> bool:
 
 
 def reject_mount_points(paths: Sequence[Path]) -> None:
-    """Raises SettingsError if a filesystem is mounted at or below one of the paths."""
+    """Raises CommandError if a filesystem is mounted at or below one of the paths."""
     table = mount_table.read()
     for path in paths:
         real = os.path.realpath(path)
         for mount_point in mount_table.mount_points_under(os.path.dirname(real), table):
             if Path(mount_point).is_relative_to(real):
-                raise SettingsError(f"{mount_point} is a mount point, which cannot be moved; unmount it first")
+                raise CommandError(f"{mount_point} is a mount point, which cannot be moved; unmount it first")

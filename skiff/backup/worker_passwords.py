@@ -9,7 +9,7 @@ import re
 from collections.abc import Sequence
 
 from skiff.backup.catalog import NodeBackup
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 _PREFIX = "skiff-worker:"
 _NODE = r"[a-z0-9][-a-z0-9.]*"
@@ -18,12 +18,12 @@ _NODE = r"[a-z0-9][-a-z0-9.]*"
 def derive(main_password: str, node: str) -> str:
     """Derives the password of a worker node's restic repository from the main repository's password.
 
-    Changing the derivation would make existing backups unreadable. Raises SettingsError for invalid input.
+    Changing the derivation would make existing backups unreadable. Raises CommandError for invalid input.
     """
     if worker_name_from_password(main_password):
-        raise SettingsError("this is a worker's password; pass the main password of the repository")
+        raise CommandError("this is a worker's password; pass the main password of the repository")
     if not re.fullmatch(_NODE, node):
-        raise SettingsError(f"{node!r} is not a node name; `kubectl get nodes` shows them")
+        raise CommandError(f"{node!r} is not a node name; `kubectl get nodes` shows them")
     # A fast hash would let the worker guess a weak main password.
     label = _PREFIX + node
     key = hashlib.scrypt(main_password.encode(), salt=label.encode(), n=1 << 15, r=8, p=3, maxmem=64 << 20, dklen=32)
@@ -31,16 +31,16 @@ def derive(main_password: str, node: str) -> str:
 
 
 def worker_name_from_password(password: str) -> str:
-    """Returns the worker that a password belongs to, or "" for a main password. Raises SettingsError."""
+    """Returns the worker that a password belongs to, or "" for a main password. Raises CommandError."""
     if found := re.fullmatch(rf"{_PREFIX}({_NODE}):[0-9a-f]{{64}}", password):
         return found[1]
     if _PREFIX in password:
-        raise SettingsError("the worker's password is damaged; `skiff backup --worker-password NODE` prints it again")
+        raise CommandError("the worker's password is damaged; `skiff backup --worker-password NODE` prints it again")
     return ""
 
 
 def location_for(main_location: str, password: str) -> str:
-    """Returns the location of the repository that a password opens. Raises SettingsError."""
+    """Returns the location of the repository that a password opens. Raises CommandError."""
     if not (node := worker_name_from_password(password)):
         return main_location
     if re.fullmatch(r"(b2|rclone|sftp):[^:/]+:?", main_location):  # no path yet, and a slash would make it absolute
@@ -51,23 +51,23 @@ def location_for(main_location: str, password: str) -> str:
 def check_owner(password: str, role: str, node: str) -> None:
     """Checks that a restic password belongs to this node: a worker must use its own derived password, not the main one.
 
-    Raises SettingsError otherwise.
+    Raises CommandError otherwise.
     """
     owner = worker_name_from_password(password)
     if role == "worker" and owner != node:
-        raise SettingsError(
+        raise CommandError(
             "a worker needs its own password, since the main one opens the cluster's keys. Delete this one from this "
             f"host, and use what `skiff backup --worker-password {node} --password-file FILE` prints on a "
             "control-plane node"
         )
     if role != "worker" and owner:
-        raise SettingsError(f"worker {owner} knows this password; a control-plane node needs the main password")
+        raise CommandError(f"worker {owner} knows this password; a control-plane node needs the main password")
 
 
 def check_contents(password: str, backups: Sequence[NodeBackup]) -> None:
-    """Raises SettingsError if a worker's repository has a datastore, which is then either exposed or forged."""
+    """Raises CommandError if a worker's repository has a datastore, which is then either exposed or forged."""
     if (owner := worker_name_from_password(password)) and any(backup.has_datastore for backup in backups):
-        raise SettingsError(
+        raise CommandError(
             f"the repository of worker {owner} contains control-plane backups; remove them with `restic forget "
             "--prune`, and rotate the cluster's keys if they are genuine"
         )

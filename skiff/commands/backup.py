@@ -21,9 +21,10 @@ from skiff.backup.schedules import RepositorySchedule, backup_lock
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import backup_schedule, settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
@@ -216,7 +217,7 @@ def _run_repository_schedule(layout: Layout, report: Reporter) -> list[str]:
             planned = msgspec.structs.replace(planned, last=SystemClock().now(), problems=tuple(run.problems))
             schedules.save(layout, planned)
             run.rotate(planned.keep)
-        except (SettingsError, KubeConfigError, OSError) as error:
+        except (CommandError, KubeConfigError, OSError) as error:
             schedules.save(layout, msgspec.structs.replace(planned, problems=(str(error),)))
             raise
     return run.problems
@@ -225,7 +226,7 @@ def _run_repository_schedule(layout: Layout, report: Reporter) -> list[str]:
 def _list_files(layout: Layout) -> None:
     directories = {layout.auto_backups}
     rows = []
-    with suppress(SettingsError):  # backups are needed most when the settings are damaged
+    with suppress(CommandError):  # backups are needed most when the settings are damaged
         if planned := settings.require(layout).backup_schedule(layout):
             directories.add(Path(planned.folder))
     for path in sorted(path for directory in directories for path in directory.glob("skiff-*.tar")):

@@ -13,9 +13,10 @@ from kubeclient.request_errors import failures
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import settings, user_kubeconfig
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.phases import startup
 from skiff.node.supervisor import launch
 from skiff.pki import ca_rotation, certificates, encryption, external_etcd, key_rotation_on_node, worker_certificates
@@ -189,6 +190,6 @@ def _start_with_expired_cas(node: ClusterSettings, layout: Layout, report: workf
         asyncio.run(launch.stop_supervisor(layout))  # the components have loaded the expired CAs; pods keep running
         try:
             startup.start_node(node, layout, report, wait=False)
-        except SettingsError as error:
+        except CommandError as error:
             fail(f"{error}\nRun `skiff certs rotate-ca` on all control-plane nodes at the same time")
     marker.unlink(missing_ok=True)

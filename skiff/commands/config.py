@@ -9,8 +9,9 @@ import yaml
 from skiff.commands.config_file import command, parser, saved_settings, schema
 from skiff.commands.conventions import STATE_DIR
 from skiff.commands.up import parse_overrides
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import node_ip
 from skiff.node.host.unapplied_config import check_config_file
 from skiff.node.membership.token_discovery import server_url
@@ -72,6 +73,6 @@ def validate(ctx: click.Context, path: Path) -> None:
         role = "worker" if joins and not flags.get("control_plane") else "control-plane"
         fields = {"node_name": "node", "role": role, **parse_overrides(flags)}
         settings.validate(ClusterSettings(**fields))
-    except SettingsError as error:
+    except CommandError as error:
         raise command.locate_error(error, command.AppliedFile(file, keys)) from error
     click.echo(f"{path} is valid.")

@@ -15,8 +15,9 @@ from skiff.commands.conventions import STATE_DIR
 from skiff.commands.findings import print_findings
 from skiff.commands.token import parse_duration_flag
 from skiff.ctl.printing.columns import print_table
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.health import registry
 from skiff.node.health.report import EXIT_CODES, HealthReport, not_checked
 from skiff.node.host import preflight
@@ -87,7 +88,7 @@ def _has_access(layout: Layout) -> bool:
         settings.load(layout.settings)
     except PermissionError:  # Root's umask decides whether others may read the settings.
         return False
-    except SettingsError:
+    except CommandError:
         return True
     return os.geteuid() == 0 or os.access(layout.state, os.W_OK)
 

@@ -7,8 +7,8 @@ from ipaddress import ip_network
 
 import click
 
+from skiff.errors import CommandError
 from skiff.node.addons.ingress_settings import read_ca_bundle
-from skiff.node.config.settings import SettingsError
 
 
 def _email(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
@@ -30,7 +30,7 @@ def _ca_file(_context: click.Context, _option: click.Parameter, value: str | Non
         return value
     try:
         read_ca_bundle(value)
-    except SettingsError as error:
+    except CommandError as error:
         raise click.BadParameter(str(error).partition(": ")[2]) from None
     return os.path.abspath(value)
 

@@ -20,9 +20,10 @@ from skiff.commands.findings import print_findings
 from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.node_options import MANIFESTS_DIR, NODE_LABEL, NODE_TAINT, TOKEN_FILE, parse_seconds, read_token
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, WRITE_CONTEXT
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import component_processes, profiles, settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import checks, diagnosis
 from skiff.node.host import node_ip, preflight
 from skiff.node.membership import pod_network
@@ -113,13 +114,13 @@ def join(
 
 
 def _parse_options(flags: Mapping[str, Any], layout: Layout, file_keys: Collection[str]) -> JoinOptions:
-    """Validates the flags before the cluster knows of this host. Raises SettingsError."""
+    """Validates the flags before the cluster knows of this host. Raises CommandError."""
     control_plane = flags["control_plane"]
     token = read_token(flags["token"], flags["token_file"])
     key = flags["certificate_key"]
     settings.check_mirrors({registry: url for registry, url in flags["registry_mirrors"].items() if url})
     if flags["pods"] is False and not control_plane:
-        raise SettingsError("--no-pods: requires --control-plane, since a worker must run pods")
+        raise CommandError("--no-pods: requires --control-plane, since a worker must run pods")
     if token.startswith(preset_tokens.PREFIX):
         if control_plane:
             key = preset_tokens.parse_server_token(token).certificate_key
@@ -130,9 +131,9 @@ def _parse_options(flags: Mapping[str, Any], layout: Layout, file_keys: Collecti
     if control_plane:
         check_key(key)
     elif key:
-        raise SettingsError("--certificate-key: requires --control-plane")
+        raise CommandError("--certificate-key: requires --control-plane")
     if control_plane and flags["behind_nat"]:
-        raise SettingsError("--behind-nat is for workers; a control-plane node behind NAT needs --node-external-ip")
+        raise CommandError("--behind-nat is for workers; a control-plane node behind NAT needs --node-external-ip")
     overrides = up.parse_overrides({**flags, "node_name": None, "pods": None})
     provisional = ClusterSettings(node_name="", role="control-plane" if control_plane else "worker", **overrides)
     profiles.check(provisional)

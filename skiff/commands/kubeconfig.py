@@ -16,8 +16,9 @@ from kubeclient.rest import RestClient
 from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
 from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.errors import CommandError
 from skiff.node.config import user_kubeconfig
-from skiff.node.config.settings import INHERITED_CAS, SettingsError
+from skiff.node.config.settings import INHERITED_CAS
 from skiff.node.supervisor import launch
 from skiff.pki import certificates, revocation, user_credentials
 
@@ -116,7 +117,7 @@ def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None,
         ]
         if not (matching or (user and force) or user == ADMIN):
             hint = ", and --force revokes certificates that were issued in another way" if user else ""
-            raise SettingsError(f"no kubeconfig matches {user or identifier}; `skiff kubeconfig list` shows them{hint}")
+            raise CommandError(f"no kubeconfig matches {user or identifier}; `skiff kubeconfig list` shows them{hint}")
         try:
             if user:
                 await revocation.revoke_users(client, layout, [user], clock)

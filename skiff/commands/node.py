@@ -13,9 +13,10 @@ from kubeclient.rest import RestClient
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
 from skiff.commands.down import YES
 from skiff.commands.token import call_api, require_control_plane
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
-from skiff.node.config.settings import DELETE_HINT, SettingsError
+from skiff.node.config.settings import DELETE_HINT
 from skiff.node.membership import etcd_members, node_versions, pod_network, quorum_recovery
 from skiff.pki import config_maps, revocation
 from skiff.pki.forced_deletion import force_delete
@@ -91,12 +92,12 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
             client, CLUSTER_SETTINGS
         )
         if not (node_object or was_control_plane or force):
-            raise SettingsError(
+            raise CommandError(
                 f"{name} is not a node of this cluster; see `kubectl get nodes`. --force locks out a node that "
                 "was deleted earlier"
             )
         if node_object and is_condition_true(node_object, "Ready") and not (was_member or force):
-            raise SettingsError(f"{name} is Ready; {STILL_RUNNING}")
+            raise CommandError(f"{name} is Ready; {STILL_RUNNING}")
         # First, so that the node cannot register again, and a repeated command still finds it.
         unconfirmed = None
         try:
@@ -112,6 +113,6 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
             click.echo(f"node {name} is deleted; its pods go to other nodes")
         click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
         if unconfirmed:
-            raise SettingsError(f"{unconfirmed} with --force")
+            raise CommandError(f"{unconfirmed} with --force")
 
     call_api(layout, remove)

@@ -7,7 +7,8 @@ import click
 
 from apimachinery.names import label_value, qualified_name
 from contracts.node_labels import is_forbidden_for_kubelet
-from skiff.node.config.settings import SettingsError, parse_taint
+from skiff.errors import CommandError
+from skiff.node.config.settings import parse_taint
 from skiff.node.host import file_permissions
 from skiff.pki.bootstrap_tokens import parse_ttl
 
@@ -53,18 +54,18 @@ def parse_seconds(_context: click.Context, _option: click.Parameter, value: str 
 
 
 def read_token(token: str, file: Path | None) -> str:
-    """Returns the token of --token or --token-file, or "" without either. Raises SettingsError."""
+    """Returns the token of --token or --token-file, or "" without either. Raises CommandError."""
     if file is None:
         return token.strip()
     if token:
-        raise SettingsError("--token-file: cannot be combined with --token")
+        raise CommandError("--token-file: cannot be combined with --token")
     try:
         with file.open("rb") as stream:
             token = stream.read(MAX_TOKEN_BYTES).decode(errors="replace").strip()
     except OSError as error:
-        raise SettingsError(f"--token-file: cannot read {file}: {error.strerror}") from error
+        raise CommandError(f"--token-file: cannot read {file}: {error.strerror}") from error
     if not token:
-        raise SettingsError(f"--token-file: {file} is empty")
+        raise CommandError(f"--token-file: {file} is empty")
     if problem := file_permissions.exposed_secret(file):
         click.echo(f"warning: {problem}", err=True)
     return token

@@ -27,11 +27,12 @@ from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.ingress_options import ACME_CA_FILE, ACME_EMAIL, ACME_SERVER, TRUSTED_PROXIES
 from skiff.commands.network_options import BEHIND_NAT, NETWORK_BACKEND, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.node_options import MANIFESTS_DIR, NODE_LABEL, NODE_TAINT, TOKEN_FILE, parse_seconds, read_token
+from skiff.errors import CommandError
 from skiff.manifests.documents import unreadable_files
 from skiff.manifests.files import directory_of
 from skiff.node import workflow
 from skiff.node.config import component_processes, node_state, settings, user_kubeconfig
-from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.node.config.user_kubeconfig import CONTEXT
 from skiff.node.connectivity import diagnosis
 from skiff.node.host import cidr_conflicts, node_ip, preflight
@@ -244,7 +245,7 @@ def add_user_context(layout: Layout, report: workflow.Reporter) -> None:
 
 
 def parse_overrides(flags: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the settings, by field, that the given options of `up` or `join` set. Raises SettingsError."""
+    """Returns the settings, by field, that the given options of `up` or `join` set. Raises CommandError."""
     source = click.get_current_context().get_parameter_source
     overrides = {
         name: value
@@ -282,11 +283,11 @@ def _token_request(flags: Mapping[str, Any]) -> preset_token.TokenRequest | None
 def _check_token_flags(flags: Mapping[str, Any], existing: ClusterSettings | None) -> None:
     has_token = flags["token"] or flags["token_file"]
     if has_token and existing is not None and existing.role == "worker":
-        raise SettingsError("--token: this host is a worker; pass the token to `skiff join`")
+        raise CommandError("--token: this host is a worker; pass the token to `skiff join`")
     # Later, the token may have been removed from the configuration file.
     if not has_token and existing is None and (flags["accept_control_plane"] or flags["token_ttl"] is not None):
         flag = "--accept-control-plane" if flags["accept_control_plane"] else "--token-ttl"
-        raise SettingsError(f"{flag}: requires --token or --token-file")
+        raise CommandError(f"{flag}: requires --token or --token-file")
 
 
 def report_changes(config: AppliedFile, node: ClusterSettings, layout: Layout, report: workflow.Reporter) -> None:
@@ -327,7 +328,7 @@ def print_plan(node: ClusterSettings, layout: Layout, token: preset_token.TokenR
 
 
 def start(context: startup.StartContext, etcd_certificates: Path | None, foreground: bool) -> None:
-    """Starts the node. With `foreground`, this process becomes its supervisor. Raises SettingsError, RpcError."""
+    """Starts the node. With `foreground`, this process becomes its supervisor. Raises CommandError, RpcError."""
     workflow.run(startup.PREFLIGHT, context)
     if context.node.volumes_dir and not node_state.has_run(context.layout):
         volume_data.make_private(Path(context.node.volumes_dir))
@@ -349,17 +350,17 @@ def start(context: startup.StartContext, etcd_certificates: Path | None, foregro
 def docker_socket(address: str) -> str | None:
     """Returns the socket path in a DOCKER_HOST value, or None for the default.
 
-    Raises SettingsError for a remote address.
+    Raises CommandError for a remote address.
     """
     if address and not address.startswith("unix:///"):
-        raise SettingsError(f"DOCKER_HOST: {address!r} is not a unix:/// address, and pods need a local Docker daemon")
+        raise CommandError(f"DOCKER_HOST: {address!r} is not a unix:/// address, and pods need a local Docker daemon")
     return address.removeprefix("unix://") or None
 
 
 def resolve_settings(
     layout: Layout, overrides: dict[str, Any], flags: Mapping[str, Any], config: AppliedFile | None
 ) -> ClusterSettings:
-    """Merges the result of `parse_overrides` into the stored settings. Changes nothing. Raises SettingsError."""
+    """Merges the result of `parse_overrides` into the stored settings. Changes nothing. Raises CommandError."""
     check_finished(layout)
     existing = settings.load(layout.settings)
     preflight.require_tools(bool(overrides.get("pods", existing is None or existing.pods)))
@@ -404,7 +405,7 @@ def parse_extra_config(entries: Sequence[str]) -> dict[str, str]:
         name, equals, value = entry.partition("=")
         component, dot, flag = name.partition(".")
         if not (component and dot and flag.strip("-") and equals):
-            raise SettingsError(f"--extra-config: {entry!r} must look like apiserver.audit-log-path=/var/log/audit.log")
+            raise CommandError(f"--extra-config: {entry!r} must look like apiserver.audit-log-path=/var/log/audit.log")
         parsed[f"{component}.{flag.lstrip('-')}"] = value
     return parsed
 
@@ -413,21 +414,21 @@ def check_extra_flags(
     extra: Mapping[str, str], processes: Sequence[component_processes.ComponentProcess], is_running: bool = False
 ) -> None:
     """Validates the --extra-config flags by having each component check them, before anything is changed. Raises
-    SettingsError if one is invalid.
+    CommandError if one is invalid.
 
     If the cluster `is_running`, the apiserver also validates its configuration files, since a mistake would cause an
     outage.
     """
     known = {process.name: process for process in processes if process.takes_extra_flags}
     if unknown := sorted({name.partition(".")[0] for name in extra} - known.keys()):
-        raise SettingsError(f"--extra-config: unknown component {unknown[0]!r}; choose from: {', '.join(known)}")
+        raise CommandError(f"--extra-config: unknown component {unknown[0]!r}; choose from: {', '.join(known)}")
     for name, process in known.items():
         if any(entry.startswith(f"{name}.") for entry in extra):
             # With --help, a component validates the preceding flags and exits. Run it in /, as the supervisor will.
             check_flag = "--check" if is_running and name == "apiserver" else "--help"
             result = subprocesses.run([*process.argv, check_flag], capture_output=True, text=True, check=False)
             if result.returncode != 0:
-                raise SettingsError(f"--extra-config: {result.stderr.strip()}")
+                raise CommandError(f"--extra-config: {result.stderr.strip()}")
             click.echo(result.stderr, nl=False, err=True)
 
 
@@ -435,14 +436,14 @@ def parse_history(text: str) -> float:
     """Parses the --history flag, which sets how long the datastore keeps old object versions, and returns it in
     seconds.
 
-    Also prints its memory cost. Raises SettingsError if it is invalid.
+    Also prints its memory cost. Raises CommandError if it is invalid.
     """
     try:
         seconds = parse_ttl(text)
     except ValueError:
         seconds = 0.0
     if not MIN_HISTORY_SECONDS <= seconds <= MAX_HISTORY_SECONDS:
-        raise SettingsError(f"--history: {text!r} is not between 1m and 24h; 5m is the default")
+        raise CommandError(f"--history: {text!r} is not between 1m and 24h; 5m is the default")
     click.echo(f"The datastore keeps history for {text} to twice that long, using 4 MB of memory per 1000 writes.")
     return seconds
 

@@ -57,7 +57,7 @@ def upgrade(state_dir: Path) -> None:
 async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, progress: ProgressPrinter) -> None:
     """Upgrades the components, the systemd unit and the recorded version.
 
-    Raises SettingsError, UpgradeRolledBackError.
+    Raises CommandError, UpgradeRolledBackError.
     """
     if node.role == "worker":
         await node_versions.check_control_plane(node, layout)

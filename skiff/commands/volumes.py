@@ -22,9 +22,10 @@ from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.yaml_json import to_yaml
+from skiff.errors import CommandError
 from skiff.node import restrictions, workflow
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
 from skiff.node.phases import startup, teardown
 from skiff.node.supervisor import launch
@@ -98,12 +99,12 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
     async def create(client: RestClient) -> None:
         live_claim = await client.find(inventory.claim_path(str(claim)))
         if live_claim and live_claim["spec"].get("volumeName") != volume:
-            raise SettingsError(f"PVC {claim} exists with another volume; delete it first, or pass --as")
+            raise CommandError(f"PVC {claim} exists with another volume; delete it first, or pass --as")
         live = await client.find(f"{VOLUMES}/{volume}")
         if live and (
             str(ClaimRecord.from_pv(live)) != str(claim) or live["status"].get("phase") in ("Released", "Failed")
         ):
-            raise SettingsError(f"PersistentVolume {volume} still exists; see `kubectl describe pv {volume}`")
+            raise CommandError(f"PersistentVolume {volume} still exists; see `kubectl describe pv {volume}`")
         recover()
         with tolerate(409):
             await client.create("/api/v1/namespaces", restrictions.placeholder_namespace(namespace))

@@ -10,9 +10,9 @@ from apimachinery import RELEASE, Obj
 from kubeclient.discovery import Resource
 from kubeclient.rest import APPLY_PATCH
 from kubeclient.rest_mapper import RESTMapper
-from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
 from skiff.ctl.targets import parse_targets, write_params
+from skiff.errors import CommandError
 
 _KINDS = "applyset.kubernetes.io/contains-group-kinds"
 _NAMESPACES = "applyset.kubernetes.io/additional-namespaces"

@@ -12,9 +12,10 @@ import httpx
 from apimachinery import Obj
 from apimachinery.content_cache import json_equal
 from apimachinery.errors import StatusError
-from skiff.ctl.failures import CommandError, format_error
+from skiff.ctl.failures import format_error
 from skiff.ctl.manifest_loader import parse_documents
 from skiff.ctl.printing.yaml_json import to_yaml
+from skiff.errors import CommandError
 
 _HEADER = "# Lines beginning with # are ignored, and an empty file aborts the edit. An error reopens this file.\n#\n"
 

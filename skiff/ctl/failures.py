@@ -6,10 +6,7 @@ from apimachinery.errors import StatusError
 from component_base.lazy_httpx import httpx
 from kubeclient.kubeconfig import KubeConfigError
 from kubeclient.rest_mapper import UnknownResourceError
-
-
-class CommandError(Exception):
-    """A client-side error, printed as `error: …`."""
+from skiff.errors import CommandError
 
 
 class AlreadyReportedError(Exception):

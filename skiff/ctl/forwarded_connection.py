@@ -16,9 +16,9 @@ from serving.byte_streams import Connection
 from serving.streaming.pipes import MESSAGE_CHUNK_BYTES, write_and_drain
 from serving.streaming.port_forward import HALF_CLOSE, TUNNEL_PROTOCOL
 from serving.streaming.spdy_client import SpdyClientSession
-from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
 from skiff.ctl.streams import open_websocket
+from skiff.errors import CommandError
 
 #: Channels cannot tell the pod that the client has finished sending. The pod may then be silent for this long.
 IDLE_SECONDS = 30.0

@@ -15,7 +15,8 @@ import click
 from component_base import subprocesses
 from component_base.lazy_httpx import httpx
 from component_base.tls_contexts import system_context
-from skiff.ctl.failures import CommandError, ErrorCollector
+from skiff.ctl.failures import ErrorCollector
+from skiff.errors import CommandError
 
 _SUFFIXES = (".json", ".yaml", ".yml")
 _BEFORE_OBJECT = re.compile(r"\s*(?=\{)")

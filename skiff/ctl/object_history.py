@@ -14,9 +14,9 @@ from datetime import UTC, datetime
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
-from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import ObjectTarget, list_items_with_type_meta
+from skiff.errors import CommandError
 
 #: Seconds since 1970, and the newest revision then; oldest first.
 RevisionTimes = list[tuple[float, int]]

@@ -6,9 +6,9 @@ import click
 
 from apimachinery.conditions import is_condition_true
 from apimachinery.selectors import from_label_selector
-from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, list_objects, parse_targets, target_for_resource
+from skiff.errors import CommandError
 
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 _CONTAINER_FIELDS = ("containers", "initContainers", "ephemeralContainers")

@@ -39,8 +39,8 @@ from kubeclient.websocket import (
     encode_channel_message,
     exit_code,
 )
-from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
+from skiff.errors import CommandError
 
 #: Ends only standard input. v4 does not know it: there, closing the connection ends the input.
 END_OF_INPUT = bytes((CLOSE, STDIN))

@@ -16,9 +16,9 @@ from component_base.lazy_httpx import httpx
 from kubeclient.discovery import Resource
 from kubeclient.rest import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, error_from_response
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
-from skiff.ctl.failures import CommandError
 from skiff.ctl.manifest_loader import load
 from skiff.ctl.session import Session
+from skiff.errors import CommandError
 
 PAGE_SIZE = 500
 _RETRY_SECONDS = 0.5

@@ -6,16 +6,17 @@ from contextlib import suppress
 from pathlib import Path
 
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.migration import volumes
 from skiff.migration.source_cluster import SourceCluster
-from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.node.config.settings import ClusterSettings
 from skiff.node.host import cidr_conflicts
 
 PROBE_TIMEOUT_SECONDS = 2.0
 
 
 def check_source_stopped(source: SourceCluster) -> None:
-    """Raises SettingsError if a server with a certificate of the source's CA responds at an apiserver's address.
+    """Raises CommandError if a server with a certificate of the source's CA responds at an apiserver's address.
 
     Silence proves nothing, since pods outlive their control plane. That is why the user has to confirm.
     """
@@ -25,22 +26,22 @@ def check_source_stopped(source: SourceCluster) -> None:
             context.check_hostname = False
             context.load_verify_locations(cadata=source.ca)
             with socket.create_connection((host, port), PROBE_TIMEOUT_SECONDS) as tcp, context.wrap_socket(tcp):
-                raise SettingsError(
+                raise CommandError(
                     f"the source's apiserver at {host} is still running; stop the control plane and all pods on "
                     "every node of the source, then run `skiff import --source-stopped`"
                 )
 
 
 def check_pod_cidr(node: ClusterSettings) -> None:
-    """Raises SettingsError if the source's bridge or routes remain on this host, and would take the pods' traffic."""
+    """Raises CommandError if the source's bridge or routes remain on this host, and would take the pods' traffic."""
     if "cni" not in node.disabled_addons:
         for cidr, network in cidr_conflicts.overlaps(node.pod_cidr, cidr_conflicts.host_networks()):
             hint = cidr_conflicts.overlap_hint("--pod-cidr")
-            raise SettingsError(f"the pod CIDR {cidr} overlaps {network.description}; {hint}")
+            raise CommandError(f"the pod CIDR {cidr} overlaps {network.description}; {hint}")
 
 
 async def check_data(node_name: str, volumes_directory: Path, client: RestClient) -> None:
-    """Raises SettingsError if a directory in which this node's pods expect data is missing or empty."""
+    """Raises CommandError if a directory in which this node's pods expect data is missing or empty."""
     persistent_volumes = (await client.get("/api/v1/persistentvolumes"))["items"]
     pods = (await client.get("/api/v1/pods"))["items"]
     missing = [
@@ -49,7 +50,7 @@ async def check_data(node_name: str, volumes_directory: Path, client: RestClient
         if (node_name in directory.nodes or not directory.nodes) and not _has_data(Path(directory.path))
     ]
     if missing:
-        raise SettingsError(
+        raise CommandError(
             f"no pod was started, since these volumes are missing or empty on this host:{''.join(missing)}\n"
             "Copy the data and run `skiff import --source-stopped` again, or add --accept-missing-data"
         )

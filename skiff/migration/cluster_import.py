@@ -20,12 +20,13 @@ from component_base.durability import write_private
 from etcd_raft.entry import write_snapshot
 from skiff.backup import datastore, file_move_journal, inventory, restore, volume_data
 from skiff.backup.file_move_journal import IMPORT_STAGING, FileMoveJournal
+from skiff.errors import CommandError
 from skiff.migration import activation, objects, planner, source_cluster, source_files, verification, volumes
 from skiff.migration.objects import ImportPlan
 from skiff.migration.report import ImportReport
 from skiff.node import workflow
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import DELETE_HINT, ENCRYPTION, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import DELETE_HINT, ENCRYPTION, ClusterSettings, Layout
 from skiff.node.host import (
     cidr_conflicts,
     created_resources,
@@ -69,14 +70,14 @@ class ImportContext:
 
 
 def dry_run(context: ImportContext) -> None:
-    """Reads the source and shows the report. Raises SettingsError."""
+    """Reads the source and shows the report. Raises CommandError."""
     with tempfile.TemporaryDirectory(prefix="skiff-import-") as directory:
         context.staging = Path(directory)
         workflow.run(PLAN, context)
 
 
 def run(context: ImportContext) -> None:
-    """Creates the cluster without starting it. The caller holds the command lock. Raises SettingsError, OSError."""
+    """Creates the cluster without starting it. The caller holds the command lock. Raises CommandError, OSError."""
     layout = context.layout
     directories.check_path(layout)
     storage_checks.check_mounts(layout)
@@ -85,7 +86,7 @@ def run(context: ImportContext) -> None:
         current = restore.current_settings(layout)
         is_pending = current is not None and current.import_pending
         alternative = "start it with only `skiff import --source-stopped`" if is_pending else "use another host"
-        raise SettingsError(
+        raise CommandError(
             f"{layout.state} already has a cluster, and an import never overwrites one; "
             f"{alternative}. To replace it, first check the file with --dry-run and back up this cluster; "
             f"then run {DELETE_HINT} and import again"
@@ -111,10 +112,10 @@ def complete_interrupted(layout: Layout, report: Reporter) -> str:
 
 
 def activate(layout: Layout, accept_missing_data: bool, report: Reporter) -> None:
-    """Allows controllers and pods from the next start on. Raises SettingsError if a check fails."""
+    """Allows controllers and pods from the next start on. Raises CommandError if a check fails."""
     node = settings.load(layout.settings)
     if node is None or not (node.import_pending or layout.import_report.exists()):
-        raise SettingsError(f"there is no imported cluster in {layout.state}; run `skiff import FILE` first")
+        raise CommandError(f"there is no imported cluster in {layout.state}; run `skiff import FILE` first")
     if not node.import_pending:
         return
     if layout.import_report.exists():  # backups do not include it
@@ -217,7 +218,7 @@ async def _verify(context: ImportContext) -> None:
         plan, context.node, context.staged, context.snapshot, SystemClock(), report
     ):
         heading = f"nothing was imported, since {len(problems)} objects failed the comparison; fix them in the source:"
-        raise SettingsError("\n  ".join([heading, *problems[:MAX_PROBLEMS_SHOWN]]))
+        raise CommandError("\n  ".join([heading, *problems[:MAX_PROBLEMS_SHOWN]]))
     report(f"all {len(plan.objects)} objects are served as in the source, apart from the listed changes")
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from apimachinery import Obj
 from apiserver.encryption.offline import DecryptionError, OfflineCodec, resource_for_etcd_key
 from kinds.resources import RESOURCES
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 _BUILT_IN = {info.group_resource for info in RESOURCES if info.is_stored}
 _INTERNAL_PREFIXES = (
@@ -104,16 +104,16 @@ class ImportPlan:
 
 
 async def decode(values: Mapping[bytes, bytes], encryption_config: Path | None) -> ImportPlan:
-    """Returns a plan with all of the source's objects, unchanged. Raises SettingsError, OSError."""
+    """Returns a plan with all of the source's objects, unchanged. Raises CommandError, OSError."""
     if b"/registry/namespaces/kube-system" not in values:
-        raise SettingsError(
+        raise CommandError(
             "the file has no Kubernetes cluster under /registry; if k3s uses embedded etcd, pass the output of "
             "`k3s etcd-snapshot save` instead of state.db"
         )
     try:
         codec = OfflineCodec(encryption_config)
     except ValueError as error:
-        raise SettingsError(str(error)) from error
+        raise CommandError(str(error)) from error
     plan = ImportPlan()
     async with codec:
         # CRDs come first, since they determine which other keys are custom resources.

@@ -5,11 +5,12 @@ import uuid
 from ipaddress import ip_address
 from pathlib import Path
 
+from skiff.errors import CommandError
 from skiff.migration import plan_warnings, skip_rules, volumes
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
 from skiff.migration.source_cluster import CONTROL_PLANE_ROLES
 from skiff.migration.volumes import HOSTNAME
-from skiff.node.config.settings import ClusterSettings, SettingsError, parse_cidrs
+from skiff.node.config.settings import ClusterSettings, parse_cidrs
 
 ROOT_CA = "kube-root-ca.crt"
 #: Their controllers are compiled into k3s. Rancher's other `wrangler.cattle.io` finalizers belong to pods.
@@ -20,7 +21,7 @@ _LOAD_BALANCER_FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 
 
 def adapt(plan: ImportPlan, node: ClusterSettings, volumes_directory: Path) -> None:
-    """Skips and changes objects for a cluster whose first node has these settings. Raises SettingsError."""
+    """Skips and changes objects for a cluster whose first node has these settings. Raises CommandError."""
     nodes = list(plan.of_kind("Node"))
     replaced = nodes[0].name if len(nodes) == 1 else node.node_name
     renamed = {replaced: node.node_name} if replaced != node.node_name else {}
@@ -75,7 +76,7 @@ def _check_service_cidr(plan: ImportPlan, node: ClusterSettings) -> None:
     for service in plan.of_kind("Service"):
         for address in service.spec.get("clusterIPs") or ():
             if address != "None" and not any(ip_address(address) in network for network in networks):
-                raise SettingsError(
+                raise CommandError(
                     f"{service} has the cluster IP {address}, outside {node.service_cidr}; "
                     "pass a --service-cidr that contains all cluster IPs"
                 )
@@ -142,7 +143,7 @@ def _adapt_service(plan: ImportPlan, service: SourceObject, node: ClusterSetting
             used |= {node.dns_ip, node.kubernetes_ip}
             free = next((ip for ip in map(str, parse_cidrs(node.service_cidr)[0].hosts()) if ip not in used), None)
             if free is None:
-                raise SettingsError(f"{node.service_cidr} has no free address for DNS; pass a larger --service-cidr")
+                raise CommandError(f"{node.service_cidr} has no free address for DNS; pass a larger --service-cidr")
             spec["clusterIPs"][index] = free
             spec["clusterIP"] = spec["clusterIPs"][0]
             plan.changed[f"The cluster IP becomes {free}, since skiff reserves {address}"].append(str(service))

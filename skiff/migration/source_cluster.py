@@ -15,8 +15,8 @@ import yaml
 
 from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
+from skiff.errors import CommandError
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
-from skiff.node.config.settings import SettingsError
 
 CONTROL_PLANE_ROLES = "node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"
 DEFAULT_NODE_PORTS = "30000-32767"
@@ -191,12 +191,12 @@ def _allocation_range(values: Mapping[bytes, bytes], name: str) -> str:
 
 
 def choose_node_name(plan: ImportPlan, hostname: str) -> str:
-    """Returns the name of the source's Node that this host replaces. Raises SettingsError if that is ambiguous."""
+    """Returns the name of the source's Node that this host replaces. Raises CommandError if that is ambiguous."""
     nodes = list(plan.of_kind("Node"))
     if not nodes or f"Node {hostname}" in plan.objects:
         return hostname
     candidates = [node.name for node in nodes if len(nodes) == 1 or node.labels.keys() & CONTROL_PLANE_ROLES]
     if len(candidates) != 1:
         names = ", ".join(node.name for node in nodes)
-        raise SettingsError(f"pass --node-name to choose which of the source's nodes this host replaces: {names}")
+        raise CommandError(f"pass --node-name to choose which of the source's nodes this host replaces: {names}")
     return candidates[0]

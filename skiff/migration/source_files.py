@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from etcd_raft.entry import is_snapshot, snapshot_items
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 SQLITE_MAGIC, ZIP_MAGIC = b"SQLite format 3\0", b"PK\x03\x04"
 #: The header has salts that change whenever SQLite restarts the log (https://sqlite.org/fileformat2.html#walformat).
@@ -30,7 +30,7 @@ class SourceData:
 
 
 def read(path: Path, scratch: Path) -> SourceData:
-    """Reads a datastore file without writing to it or its directory. Raises SettingsError, OSError.
+    """Reads a datastore file without writing to it or its directory. Raises CommandError, OSError.
 
     `scratch` is a private directory for temporary copies.
     """
@@ -44,8 +44,8 @@ def read(path: Path, scratch: Path) -> SourceData:
     except (ValueError, sqlite3.Error, zipfile.BadZipFile, zlib.error, EOFError, RuntimeError) as error:
         # A file from a data directory lacks the writes that are only in etcd's WAL, so that flag is not offered.
         reason = str(error).partition(", or use --skip-hash-check")[0].replace(str(path), "it")
-        raise SettingsError(f"cannot read {path}: {reason}") from error
-    raise SettingsError(
+        raise CommandError(f"cannot read {path}: {reason}") from error
+    raise CommandError(
         f"{path} is neither an etcd snapshot nor an SQLite database; pass the output of `etcdctl snapshot save` or "
         "`k3s etcd-snapshot save`, or /var/lib/rancher/k3s/server/db/state.db. For a skiff backup, use `skiff restore`"
     )

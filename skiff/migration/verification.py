@@ -24,9 +24,10 @@ from component_base.tasks import for_each_concurrently
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.backup import datastore
+from skiff.errors import CommandError
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
 from skiff.node.config import component_processes
-from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout
 from skiff.node.workflow import Reporter
 
 START_TIMEOUT_SECONDS = 300.0
@@ -43,7 +44,7 @@ _RBAC_KINDS = "Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"
 async def verify(
     plan: ImportPlan, node: ClusterSettings, staged: Layout, snapshot: Path, clock: Clock, report: Reporter
 ) -> list[str]:
-    """Returns a message for each object that is served differently or not at all. Raises SettingsError, OSError.
+    """Returns a message for each object that is served differently or not at all. Raises CommandError, OSError.
 
     `staged` has the new cluster's keys, and gets the disposable datastore.
     """
@@ -105,7 +106,7 @@ async def _wait_until_ready(client: RestClient, processes: dict[Path, subprocess
             return
         await clock.sleep(POLL_SECONDS)
     lines = [f"{log.stem}: {line}" for log in processes for line in log.read_text(errors="replace").splitlines()[-5:]]
-    raise SettingsError("\n  ".join(["nothing was imported, since the API did not start on these data:", *lines]))
+    raise CommandError("\n  ".join(["nothing was imported, since the API did not start on these data:", *lines]))
 
 
 async def _serve_stored_versions(client: RestClient, plan: ImportPlan) -> None:

@@ -13,7 +13,8 @@ from typing import Generic, TypeVar
 
 from component_base.clock import SystemClock
 from component_base.file_locks import file_lock
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 
 Context = TypeVar("Context", contravariant=True)
 #: Prints a line of progress.
@@ -33,18 +34,18 @@ class Phase(Generic[Context]):
 
 
 def run(phases: Iterable[Phase[Context]], context: Context) -> None:
-    """Runs the phases in order, outside any event loop. Turns an OSError into a SettingsError that names the phase."""
+    """Runs the phases in order, outside any event loop. Turns an OSError into a CommandError that names the phase."""
     for phase in phases:
         try:
             if inspect.iscoroutine(result := phase.run(context)):
                 asyncio.run(result)
         except OSError as error:
-            raise SettingsError(f"phase {phase.name} failed: {error}; fix that and run the command again") from error
+            raise CommandError(f"phase {phase.name} failed: {error}; fix that and run the command again") from error
 
 
 @contextmanager
 def lock(layout: Layout, report: Reporter) -> Iterator[None]:
-    """Waits until no other command is changing this node, and excludes others. Raises SettingsError on a timeout."""
+    """Waits until no other command is changing this node, and excludes others. Raises CommandError on a timeout."""
     clock = SystemClock()
     deadline = None
     while True:
@@ -56,7 +57,7 @@ def lock(layout: Layout, report: Reporter) -> Iterator[None]:
             report("waiting for another skiff command that is changing this node")
             deadline = clock.monotonic() + LOCK_TIMEOUT_SECONDS
         elif clock.monotonic() >= deadline:
-            raise SettingsError(f"another skiff command still holds {layout.command_lock}; `lslocks` shows its PID")
+            raise CommandError(f"another skiff command still holds {layout.command_lock}; `lslocks` shows its PID")
         asyncio.run(clock.sleep(POLL_SECONDS))
 
 

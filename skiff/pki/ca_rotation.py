@@ -14,7 +14,8 @@ from component_base import jwt
 from component_base.clock import Clock
 from component_base.pki import CA_DAYS, CertificateAuthority, days_until_expiry, generate_signing_key_pair, spki_hash
 from component_base.processes import read_text_or_empty
-from skiff.node.config.settings import INHERITED_CAS, INHERITED_TOKEN_KEYS, ClusterSettings, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import INHERITED_CAS, INHERITED_TOKEN_KEYS, ClusterSettings, Layout
 from skiff.pki import certificates, encryption, file_transaction
 from skiff.pki.certificates import CAS, CROSS_CERTIFICATES, pem_blocks
 from skiff.pki.rotation_record import RotationPhase
@@ -85,14 +86,14 @@ def control_plane_files(layout: Layout, keys: Mapping[str, bytes], phase: Rotati
 def load_retired_key_ids(layout: Layout) -> set[str]:
     """Returns the identifiers of the keys that earlier CA rotations have retired.
 
-    Raises SettingsError if the file that lists them is corrupt.
+    Raises CommandError if the file that lists them is corrupt.
     """
     try:
         return msgspec.json.decode((layout.pki / RETIRED).read_bytes(), type=set[str])
     except FileNotFoundError:
         return set()
     except msgspec.MsgspecError as error:
-        raise SettingsError(f"{layout.pki / RETIRED} is corrupt; restore it from a backup, or delete it") from error
+        raise CommandError(f"{layout.pki / RETIRED} is corrupt; restore it from a backup, or delete it") from error
 
 
 def extend_expired_cas(layout: Layout, clock: Clock) -> list[str]:

@@ -31,6 +31,7 @@ from component_base.pki import (
 )
 from contracts.revocations import ADMIN, SUPER_ADMIN, is_certificate_generation_group
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import (
     KUBELET_CLIENT,
     NODE_AGENT_PREFIX,
@@ -38,7 +39,7 @@ from skiff.node.addons.bootstrap_manifests import (
     NODE_DNS_GROUP,
     NODE_DNS_PREFIX,
 )
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.pki import encryption, file_transaction, revocation
 
 #: The first day of 2026, before which there was no cluster. Boards without a battery start in 1970 until NTP responds.
@@ -132,19 +133,19 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
     """Creates the cluster's missing or outdated keys, certificates and kubeconfigs, and returns the names of those
     written.
 
-    `renew` reissues all certificates. Raises SettingsError on failure, including an expired CA or an unset system
+    `renew` reissues all certificates. Raises CommandError on failure, including an expired CA or an unset system
     clock.
     """
     if clock.now() < MIN_PLAUSIBLE_TIME:
         today = timestamps.format(clock.now())[:10]
-        raise SettingsError(f"the clock says {today}: set it first, for example with `timedatectl set-ntp true`")
+        raise CommandError(f"the clock says {today}: set it first, for example with `timedatectl set-ntp true`")
     with file_transaction.locked(layout):
         # Before the CA, whose absence shows that the cluster is new.
         written = [encryption.FILE] if encryption.ensure(layout.pki) else []
         cas = {name: ensure_ca(layout.pki, name, CAS[name], clock, written) for name in CAS}
         for name, ca in cas.items():
             if days_until_expiry(ca.certificate_pem, clock.now()) <= 0:
-                raise SettingsError(
+                raise CommandError(
                     f"CA certificate {layout.pki / name}.crt has expired on {ca.certificate.not_valid_after_utc:%F}; "
                     "if this host's clock is right, run `skiff certs rotate-ca` on each control-plane node"
                 )
@@ -202,7 +203,7 @@ def _ensure_kubeconfig(
 def ensure_ca(
     directory: Path, name: str, ca_common_name: str, clock: Clock, written: list[str]
 ) -> CertificateAuthority:
-    """Loads a CA, or creates it and adds `name` to `written`. Raises SettingsError."""
+    """Loads a CA, or creates it and adds `name` to `written`. Raises CommandError."""
     certificate = directory / f"{name}.crt"
     key = directory / f"{name}.key"
     if not certificate.exists():  # never for a missing key: nobody would trust what a new CA signs
@@ -212,11 +213,11 @@ def ensure_ca(
 
 
 def load_ca(directory: Path, name: str, clock: Clock) -> CertificateAuthority:
-    """Loads the first CA of a bundle. Raises SettingsError that names a corrupt or missing file."""
+    """Loads the first CA of a bundle. Raises CommandError that names a corrupt or missing file."""
     try:
         return CertificateAuthority.load(directory / f"{name}.crt", directory / f"{name}.key", clock)
     except (ValueError, FileNotFoundError) as error:
-        raise SettingsError(f"{error}; restore the file, for example from a backup") from error
+        raise CommandError(f"{error}; restore the file, for example from a backup") from error
 
 
 def pem_blocks(bundle: bytes) -> list[bytes]:
@@ -328,7 +329,7 @@ class CertificateExpiry:
 
 
 def expiries(layout: Layout, clock: Clock) -> list[CertificateExpiry]:
-    """Returns all certificates of the cluster on this host, the earliest expiry first. Raises SettingsError."""
+    """Returns all certificates of the cluster on this host, the earliest expiry first. Raises CommandError."""
     result: list[CertificateExpiry] = []
     for path in (*sorted(layout.pki.rglob("*.crt")), *sorted(layout.kubeconfigs.glob("*.conf"))):
         name = str(path).removeprefix(f"{layout.pki}/").removesuffix(".crt")
@@ -341,7 +342,7 @@ def expiries(layout: Layout, clock: Clock) -> list[CertificateExpiry]:
                 name, pem = path.name, base64.b64decode(user["client-certificate-data"])
             certificate = x509.load_pem_x509_certificate(pem)
         except (ValueError, LookupError, TypeError, yaml.YAMLError) as error:
-            raise SettingsError(f"{path} is damaged") from error
+            raise CommandError(f"{path} is damaged") from error
         not_before = certificate.not_valid_before_utc.timestamp()
         result.append(
             CertificateExpiry(

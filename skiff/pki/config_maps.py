@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 from apimachinery.errors import tolerate
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import config_map
-from skiff.node.config.settings import SettingsError
 
 COLLECTION = "/api/v1/namespaces/kube-system/configmaps"
 #: The current step of a key rotation, and the progress that control-plane nodes report.
@@ -24,7 +24,7 @@ async def update(client: RestClient, name: str, change: Callable[[dict[str, str]
     """Replaces the `data` of the ConfigMap `name` in kube-system by `change(data)`, retrying on conflicts, and returns
     the new data.
 
-    Writes nothing if it is unchanged. Raises StatusError, a transport error or SettingsError.
+    Writes nothing if it is unchanged. Raises StatusError, a transport error or CommandError.
     """
     for _ in range(_ATTEMPTS):
         current = await client.find(f"{COLLECTION}/{name}")
@@ -38,4 +38,4 @@ async def update(client: RestClient, name: str, change: Callable[[dict[str, str]
             else:
                 await client.replace(f"{COLLECTION}/{name}", {**current, "data": after})
             return after
-    raise SettingsError(f"ConfigMap kube-system/{name} keeps changing; run this command again")
+    raise CommandError(f"ConfigMap kube-system/{name} keeps changing; run this command again")

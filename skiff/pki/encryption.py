@@ -16,7 +16,8 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from component_base.durability import write_private
-from skiff.node.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError, load
+from skiff.errors import CommandError
+from skiff.node.config.settings import ENCRYPTION, ClusterSettings, Layout, load
 
 #: Below `pki`.
 FILE = ENCRYPTION
@@ -34,7 +35,7 @@ def ensure(pki: Path) -> bool:
     """Creates the EncryptionConfiguration file for Secrets in the directory `pki` if it is missing, and returns whether
     it did.
 
-    Raises SettingsError if the cluster's encryption keys have been lost.
+    Raises CommandError if the cluster's encryption keys have been lost.
     """
     if (pki / FILE).exists():
         return False
@@ -42,7 +43,7 @@ def ensure(pki: Path) -> bool:
         write_private(pki / INDEPENDENT, b"")
         key = secrets.token_bytes(32)
     elif (pki / INDEPENDENT).exists() or not (pki / "ca.key").exists():
-        raise SettingsError(
+        raise CommandError(
             f"{pki / FILE} is missing, and Secrets cannot be read without it; copy it from another control-plane node "
             "or from a backup"
         )
@@ -62,11 +63,11 @@ def ensure(pki: Path) -> bool:
 
 
 def check_rotatable(settings: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError unless this node encrypts Secrets with skiff's own EncryptionConfiguration, the only one
+    """Raises CommandError unless this node encrypts Secrets with skiff's own EncryptionConfiguration, the only one
     whose key skiff can rotate.
     """
     if FLAG in settings.extra_config:
-        raise SettingsError(
+        raise CommandError(
             f"the apiserver reads its keys from {settings.extra_config[FLAG]}; rotate them there, or run `skiff up` "
             f"with an --extra-config that leaves {FLAG} out"
         )
@@ -86,27 +87,25 @@ def with_key(layout: Layout, name: str, secret: bytes, primary: bool) -> dict[Pa
 
 
 def _read(layout: Layout) -> tuple[dict[str, Any], list[dict[str, str]]]:
-    """Returns the configuration, and the list of keys in it whose first encrypts Secrets. Raises SettingsError."""
+    """Returns the configuration, and the list of keys in it whose first encrypts Secrets. Raises CommandError."""
     path = layout.pki / FILE
     try:
         configuration = yaml.safe_load(path.read_bytes())
         entries = [entry for entry in configuration["resources"] if {"secrets", "*.", "*.*"} & set(entry["resources"])]
         ((provider, options),) = entries[0]["providers"][0].items()
         if provider not in ("aesgcm", "aescbc", "secretbox"):
-            raise SettingsError(f"{path}: Secrets use the provider {provider}, which has no key in this file to rotate")
+            raise CommandError(f"{path}: Secrets use the provider {provider}, which has no key in this file to rotate")
         return configuration, options["keys"]
     except (OSError, yaml.YAMLError, LookupError, TypeError, ValueError, AttributeError) as error:
         # Without the error's text, which may quote a key.
-        raise SettingsError(
-            f"{path} is not an EncryptionConfiguration for Secrets; restore it from a backup"
-        ) from error
+        raise CommandError(f"{path} is not an EncryptionConfiguration for Secrets; restore it from a backup") from error
 
 
 def adopt_custom_config(layout: Layout, desired: ClusterSettings) -> None:
     """Copies a user-supplied EncryptionConfiguration over skiff's own when its flag is removed from --extra-config,
     since existing Secrets are encrypted with its keys.
 
-    The replaced file is kept as a copy, as it may hold the keys of other Secrets. Raises SettingsError.
+    The replaced file is kept as a copy, as it may hold the keys of other Secrets. Raises CommandError.
     """
     previous = load(layout.settings)
     custom_path = previous.extra_config.get(FLAG) if previous is not None else None
@@ -117,7 +116,7 @@ def adopt_custom_config(layout: Layout, desired: ClusterSettings) -> None:
         keys = Path(custom_path).read_bytes()
     except OSError as error:
         text = f"cannot read {custom_path} to copy its keys to {file}: {error.strerror}"
-        raise SettingsError(f"--extra-config: {text}; restore the file, or pass another with these keys") from None
+        raise CommandError(f"--extra-config: {text}; restore the file, or pass another with these keys") from None
     if file.exists() and (old := file.read_bytes()) != keys:
         backup_paths = (file.with_suffix(f".earlier-{number}") for number in count(1))
         write_private(next(path for path in backup_paths if not path.exists()), old)

@@ -14,19 +14,20 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.durability import write_file
 from component_base.pki import CA_DAYS, CertificateUsage, days_until_expiry
-from skiff.node.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import EXTERNAL_ETCD_FILES, Layout
 from skiff.pki.certificates import PlannedCertificate, ensure_ca, ensure_pair, is_issued_by
 
 
 def generate(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
     """Issues certificates for apiservers and for members at these addresses. Returns the files written.
 
-    The CA and certificates that do not expire soon are kept. Raises SettingsError if the CA has expired or is corrupt.
+    The CA and certificates that do not expire soon are kept. Raises CommandError if the CA has expired or is corrupt.
     """
     written: list[str] = []
     ca = ensure_ca(directory, "ca", "etcd-ca", clock, written)
     if days_until_expiry(ca.certificate_pem, clock.now()) <= 0:
-        raise SettingsError(
+        raise CommandError(
             f"CA certificate {directory / 'ca.crt'} has expired; pass a new directory to generate a new CA"
         )
     both = CertificateUsage.SERVER | CertificateUsage.CLIENT
@@ -40,12 +41,12 @@ def generate(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Pa
 
 
 def import_certificates(layout: Layout, directory: Path) -> None:
-    """Copies what the apiserver needs to the cluster's own files. Raises SettingsError."""
+    """Copies what the apiserver needs to the cluster's own files. Raises CommandError."""
     try:
         contents = {name: (directory / Path(name).name).read_bytes() for name in EXTERNAL_ETCD_FILES}
     except OSError as error:
-        raise SettingsError(f"--etcd-certificates: {error.filename} cannot be read: {error.strerror}") from error
+        raise CommandError(f"--etcd-certificates: {error.filename} cannot be read: {error.strerror}") from error
     if not is_issued_by(contents[EXTERNAL_ETCD_FILES[1]], contents[EXTERNAL_ETCD_FILES[0]]):
-        raise SettingsError(f"--etcd-certificates: {directory / 'client.crt'} is not issued by {directory / 'ca.crt'}")
+        raise CommandError(f"--etcd-certificates: {directory / 'client.crt'} is not issued by {directory / 'ca.crt'}")
     for name, content in contents.items():
         write_file(layout.pki / name, content, 0o600 if name.endswith(".key") else 0o644)

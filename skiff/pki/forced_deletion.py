@@ -6,7 +6,7 @@ An accepted DELETE only marks such an object, and a terminating Node or role bin
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
 from kubeclient.rest import MERGE_PATCH, RestClient
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 TIMEOUT_SECONDS, POLL_SECONDS = 10.0, 0.2
 
@@ -15,7 +15,7 @@ async def force_delete(client: RestClient, path: str, clock: Clock, grace_second
     """Deletes an object if it exists, and waits until it is gone. A successor of the same name is left alone.
 
     Removes the finalizers that remain after `grace_seconds`, and returns them. Raises StatusError, a transport error,
-    or SettingsError if the object stays.
+    or CommandError if the object stays.
     """
     if (original := await client.find(path)) is None:
         return []
@@ -26,7 +26,7 @@ async def force_delete(client: RestClient, path: str, clock: Clock, grace_second
         await client.delete(path, {"preconditions": {"uid": uid}})
     while (current := await client.find(path)) is not None and current["metadata"]["uid"] == uid:
         if clock.monotonic() > force_at + TIMEOUT_SECONDS:
-            raise SettingsError(f"{path} still exists; check its finalizers and your admission webhooks, then retry")
+            raise CommandError(f"{path} still exists; check its finalizers and your admission webhooks, then retry")
         if clock.monotonic() >= force_at:
             removed = current["metadata"].get("finalizers") or []
             # Not guarded by the resourceVersion, which the subject could keep changing. Another UID gives 422.

@@ -9,8 +9,9 @@ import msgspec
 
 from component_base.clock import Clock
 from component_base.processes import read_text_or_empty
+from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.node.config.settings import INHERITED_CAS, INHERITED_TOKEN_KEYS, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import INHERITED_CAS, INHERITED_TOKEN_KEYS, ClusterSettings, Layout
 from skiff.pki import ca_rotation, encryption, file_transaction, rotation_record
 
 #: Below `pki`: the ID of the incarnation to which the keys belong.
@@ -27,7 +28,7 @@ def read_id(layout: Layout) -> str:
 def create(config: ClusterSettings, staged: Layout, clock: Clock) -> str:
     """Replaces the CAs and the ServiceAccount key of an unpacked backup, and returns the new incarnation's ID.
 
-    Only the public parts of the old ones are kept, for users' credentials. Raises SettingsError, OSError.
+    Only the public parts of the old ones are kept, for users' credentials. Raises CommandError, OSError.
     """
     identifier = secrets.token_hex(8)
     with file_transaction.locked(staged):
@@ -35,7 +36,7 @@ def create(config: ClusterSettings, staged: Layout, clock: Clock) -> str:
         try:
             files = ca_rotation.generate(config, staged, clock)
         except ValueError as error:
-            raise SettingsError(f"the backup's keys are damaged ({error}); use another backup") from error
+            raise CommandError(f"the backup's keys are damaged ({error}); use another backup") from error
         for inherited, replaced in ((INHERITED_CAS, "ca.crt"), (INHERITED_TOKEN_KEYS, "sa.pub")):
             files[inherited] = "\n".join(
                 read_text_or_empty(staged.pki / name) for name in (replaced, inherited)

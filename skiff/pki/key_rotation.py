@@ -21,9 +21,10 @@ from component_base.rpc import RpcError
 from contracts.bootstrap_tokens import PREFIX, SECRET_TYPE
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.node.config import user_kubeconfig
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import etcd_members, node_versions
 from skiff.pki import ca_rotation, config_maps, rotation_record, shared_keys, trust_publishing
 from skiff.pki.bootstrap_tokens import SECRETS
@@ -76,7 +77,7 @@ class KeyRotationCoordinator:
         """Starts or resumes a cluster-wide rotation of the CAs or the encryption key, and returns its final state once
         it is complete.
 
-        Raises SettingsError on failure.
+        Raises CommandError on failure.
         """
         self._deadline = self.clock.monotonic() + self.timeout
         while True:
@@ -96,7 +97,7 @@ class KeyRotationCoordinator:
         self._control_plane = await self._control_plane_nodes(client)
         workers, _ = await self._progress(client)
         if unknown := set(self.skip) - set(workers):
-            raise SettingsError(
+            raise CommandError(
                 f"--skip-node: {min(unknown)} is not a worker; for a lost control-plane node, use `skiff node remove`"
             )
         # Workers' certificates expire with their CA, so they cannot authenticate.
@@ -107,7 +108,7 @@ class KeyRotationCoordinator:
             nonlocal rotation
             rotation = _current(data, self.layout) or new
             if rotation.kind != self.kind:
-                raise SettingsError(f"another rotation is unfinished; run `skiff certs rotate-{rotation.kind}` first")
+                raise CommandError(f"another rotation is unfinished; run `skiff certs rotate-{rotation.kind}` first")
             rotation = replace(rotation, skipped=tuple(sorted({*rotation.skipped, *self.skip})))
             return self._data(rotation)
 
@@ -123,7 +124,7 @@ class KeyRotationCoordinator:
             state = rotation_record.local_state(self.layout)
             if state.id == previous.id and replace(previous, phase=state.finished).is_last_phase:
                 return True  # the same command on another node has completed it
-            raise SettingsError("the rotation was cancelled on another node; run this command again")
+            raise CommandError("the rotation was cancelled on another node; run this command again")
         self._rotation = rotation
         workers, progress = await self._progress(client)
         for name, node_progress in progress.items():
@@ -188,9 +189,7 @@ class KeyRotationCoordinator:
         async with etcd_members.client(self.layout, etcd_members.known_urls(self.settings, self.layout)) as etcd:
             members = await etcd.members()
         if not all(member.name for member in members):
-            raise SettingsError(
-                "a control-plane node has not finished joining; wait for it, or run `skiff node remove`"
-            )
+            raise CommandError("a control-plane node has not finished joining; wait for it, or run `skiff node remove`")
         return sorted(member.name for member in members)
 
     async def _progress(self, client: RestClient) -> tuple[list[str], dict[str, Progress]]:
@@ -231,16 +230,16 @@ class KeyRotationCoordinator:
             except StatusError as error:
                 rejected.append(f"{path}: {error.message}")
         if rejected:
-            raise SettingsError(
+            raise CommandError(
                 f"{len(rejected)} of {len(paths)} Secrets are readable but still encrypted with an old key, such as "
                 f"{rejected[0]}; fix that, and run this command again"
             )
         self.report(f"re-encrypted {len(paths)} Secrets")
 
-    async def _timeout_error(self, problem: str) -> SettingsError:
+    async def _timeout_error(self, problem: str) -> CommandError:
         retry_hint = f"run `skiff certs rotate-{self.kind}` again"
         if problem or self._rotation is None:
-            return SettingsError(
+            return CommandError(
                 f"the control plane does not respond ({problem}); see `skiff status`, then {retry_hint}"
             )
         outcome = "The rotation is paused"
@@ -252,7 +251,7 @@ class KeyRotationCoordinator:
                     await self._delete(client)
                     outcome = "Nothing was changed"
         skipping = "; --skip-node leaves a worker out" if self.kind == "ca" else ""
-        return SettingsError(
+        return CommandError(
             f"no progress on {', '.join(self._rotation.active)} within {self.timeout:.0f} s. {outcome}. Start or "
             f"upgrade skiff there (see `skiff logs supervisor`), "
             f"or run `skiff node remove`, then {retry_hint}{skipping}"

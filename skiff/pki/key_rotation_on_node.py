@@ -19,7 +19,8 @@ from kubeclient.certificate_request import CertificateRequestError
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.rest import MERGE_PATCH, RestClient
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.supervisor import launch, status
 from skiff.pki import (
     ca_rotation,
@@ -52,7 +53,7 @@ def connect(settings: ClusterSettings, layout: Layout) -> RestClient:
 async def sync(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
     """Applies new revocations, and the current phase of a rotation if it is this node's turn.
 
-    Raises SettingsError, StatusError or a transport error.
+    Raises CommandError, StatusError or a transport error.
     """
     async with connect(settings, layout) as client:
         if settings.role == "control-plane" and (await revocation.synchronize(client, layout)).entries:
@@ -63,10 +64,10 @@ async def sync(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
         return
     try:
         warning = await _apply(rotation, settings, layout, clock)
-    except failures(SettingsError, CertificateRequestError) as error:
+    except failures(CommandError, CertificateRequestError) as error:
         with SuppressRequestErrors():
             await _report(rotation, settings, layout, str(error))
-        raise SettingsError(f"key rotation, phase {rotation.phase.name.lower()}: {error}") from error
+        raise CommandError(f"key rotation, phase {rotation.phase.name.lower()}: {error}") from error
     await _report(rotation, settings, layout, warning)
 
 
@@ -76,7 +77,7 @@ async def _apply(rotation: Rotation, settings: ClusterSettings, layout: Layout, 
         state = rotation_record.local_state(layout)
     if state.id != rotation.id:
         if rotation.phase is not RotationPhase.PREPARE:
-            raise SettingsError("this node did not take part in the beginning of the rotation")
+            raise CommandError("this node did not take part in the beginning of the rotation")
         state = NodeRotationState(id=rotation.id, kind=rotation.kind, private_key=rotation_record.new_private_key())
     if state.finished >= rotation.phase:
         return ""
@@ -136,7 +137,7 @@ def _terminate(names: Collection[str], layout: Layout) -> dict[str, int]:
 
 
 async def _restart(names: Collection[str], layout: Layout, clock: Clock) -> None:
-    """Restarts components and waits until they are ready. Raises SettingsError."""
+    """Restarts components and waits until they are ready. Raises CommandError."""
     old = _terminate(names, layout)
     deadline = clock.monotonic() + READY_SECONDS
     while True:
@@ -147,7 +148,7 @@ async def _restart(names: Collection[str], layout: Layout, clock: Clock) -> None
         if not waiting:
             return
         if clock.monotonic() >= deadline:
-            raise SettingsError(f"{min(waiting)} is not ready after its restart; see `skiff logs {min(waiting)}`")
+            raise CommandError(f"{min(waiting)} is not ready after its restart; see `skiff logs {min(waiting)}`")
         await clock.sleep(POLL_SECONDS)
 
 

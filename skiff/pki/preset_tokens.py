@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 from skiff.pki.bootstrap_tokens import ALPHABET
 
 PREFIX = "skiff-"
@@ -97,7 +97,7 @@ class ServerToken:
 
 
 def parse(text: str, needs_server_token: bool = False) -> ServerToken | WorkerToken:
-    """Parses a preset token. Raises SettingsError, which never quotes it."""
+    """Parses a preset token. Raises CommandError, which never quotes it."""
     if needs_server_token or not text.startswith(_WORKER_PREFIX):
         return parse_server_token(text)
     content = _content(text, _WORKER_PREFIX, _KEY_BYTES + _WORKER_SECRET_BYTES)
@@ -105,14 +105,14 @@ def parse(text: str, needs_server_token: bool = False) -> ServerToken | WorkerTo
 
 
 def parse_server_token(text: str) -> ServerToken:
-    """Parses the preset token of a control-plane node. Raises SettingsError."""
+    """Parses the preset token of a control-plane node. Raises CommandError."""
     if text.startswith(_WORKER_PREFIX):
-        raise SettingsError(
+        raise CommandError(
             "--token: this is the worker token; a worker also needs `server`, and a control-plane node needs the "
             "server token"
         )
     if not text.startswith(_SERVER_PREFIX):
-        raise SettingsError(
+        raise CommandError(
             "--token: a preset token must come from `skiff token generate`, since it includes the key that "
             "authenticates the server"
         )
@@ -124,7 +124,7 @@ def _content(text: str, prefix: str, length: int) -> bytes:
         content = _decode(text.removeprefix(prefix))[:length]
         if _format(prefix, content) == text:
             return content
-    raise SettingsError("--token: its checksum is wrong; copy the whole token from `skiff token generate`")
+    raise CommandError("--token: its checksum is wrong; copy the whole token from `skiff token generate`")
 
 
 def _format(prefix: str, content: bytes) -> str:

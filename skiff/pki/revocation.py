@@ -22,8 +22,9 @@ from contracts.revocations import KUBECONFIG_GROUP_PREFIX, NAME, Revocation, Rev
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import NODE_AGENT_PREFIX, NODE_DNS_PREFIX
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.host.probe import accepts_connections
 from skiff.pki import config_maps, file_transaction
 
@@ -33,14 +34,14 @@ FILE = "revocations.json"
 RESPONSE_SECONDS, APPLY_SECONDS = 5.0, 15.0
 
 
-class UnconfirmedRevocationError(SettingsError):
+class UnconfirmedRevocationError(CommandError):
     """A revocation is recorded, but a running apiserver may not enforce it."""
 
 
 def read_local(layout: Layout) -> RevocationList:
     """Returns this node's on-disk copy of the cluster's credential revocation list.
 
-    Raises SettingsError if it is corrupt.
+    Raises CommandError if it is corrupt.
     """
     return _read(layout.pki / FILE)
 
@@ -49,7 +50,7 @@ def merge_into(directory: Path, layout: Layout) -> None:
     """Adds this node's revoked credentials to the revocation list in `directory`, which is about to replace the node's
     PKI directory.
 
-    Raises SettingsError or OSError.
+    Raises CommandError or OSError.
     """
     if local_entries := read_local(layout).entries:
         merged = RevocationList((*_read(directory / FILE).entries, *local_entries))
@@ -57,7 +58,7 @@ def merge_into(directory: Path, layout: Layout) -> None:
 
 
 def with_local_entries(content: bytes, layout: Layout) -> bytes:
-    """Returns the content of another node's FILE with this node's entries added. Raises SettingsError."""
+    """Returns the content of another node's FILE with this node's entries added. Raises CommandError."""
     entries = msgspec.json.decode(content, type=list[Revocation])
     return msgspec.json.encode(RevocationList((*entries, *read_local(layout).entries)).entries)
 
@@ -68,7 +69,7 @@ def _read(path: Path) -> RevocationList:
     except FileNotFoundError:
         return RevocationList()
     except msgspec.MsgspecError as error:
-        raise SettingsError(f"{path} is corrupt; delete it, and `skiff up` fetches it from the cluster") from error
+        raise CommandError(f"{path} is corrupt; delete it, and `skiff up` fetches it from the cluster") from error
 
 
 class _KubeconfigRecord(msgspec.Struct):

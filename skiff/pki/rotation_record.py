@@ -21,7 +21,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from component_base import jwt
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 
 T = TypeVar("T")
 Kind = Literal["ca", "encryption-key"]
@@ -163,12 +164,12 @@ def seal(keys: Mapping[str, bytes], recipient: bytes) -> bytes:
 def unseal(sealed: bytes, private_key: bytes) -> dict[str, bytes]:
     """Decrypts key files that `seal` has encrypted to this X25519 key, and returns their contents by name.
 
-    Raises SettingsError if decryption fails.
+    Raises CommandError if decryption fails.
     """
     try:
         plain = _cipher(private_key, sealed[:_KEY_BYTES]).decrypt(_NONCE, sealed[_KEY_BYTES:], None)
     except (InvalidTag, ValueError):
-        raise SettingsError(
+        raise CommandError(
             "the new keys were not encrypted for this node; take it out with `skiff node remove`, finish the "
             "rotation, and join it again"
         ) from None

@@ -18,8 +18,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from apimachinery import Obj
 from contracts.bootstrap_tokens import PREFIX as TOKEN_PREFIX
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import LABELS
-from skiff.node.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
+from skiff.node.config.settings import EXTERNAL_ETCD_FILES, Layout
 from skiff.pki import (
     bootstrap_tokens,
     ca_rotation,
@@ -76,13 +77,13 @@ class SharedKeys(msgspec.Struct, frozen=True, kw_only=True):
 def read_files(layout: Layout) -> dict[str, str]:
     """Returns the contents, by name, of the key and certificate files that all control-plane nodes share.
 
-    Raises SettingsError if a required one is missing.
+    Raises CommandError if a required one is missing.
     """
     optional = [name for name in OPTIONAL_FILES if (layout.pki / name).exists()]
     try:
         return {name: (layout.pki / name).read_text() for name in (*FILES, *optional)}
     except OSError as error:
-        raise SettingsError(f"{error.filename} cannot be read: {error.strerror}; `skiff up` creates it") from error
+        raise CommandError(f"{error.filename} cannot be read: {error.strerror}; `skiff up` creates it") from error
 
 
 def write_files(layout: Layout, keys: SharedKeys) -> None:
@@ -113,21 +114,21 @@ def seal(keys: SharedKeys, key: str, token_id: str) -> bytes:
 
 def check_key(key: str) -> None:
     if not _KEY.fullmatch(key):
-        raise SettingsError("--certificate-key: not 64 hex digits; `skiff token create --control-plane` prints one")
+        raise CommandError("--certificate-key: not 64 hex digits; `skiff token create --control-plane` prints one")
 
 
 def unseal(secret: Mapping[str, Any], key: str, token_id: str) -> SharedKeys:
-    """Decrypts the keys in a Secret. Raises SettingsError."""
+    """Decrypts the keys in a Secret. Raises CommandError."""
     try:
         sealed = base64.b64decode(secret["data"][KEY], validate=True)
         plain = AESGCM(bytes.fromhex(key)).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], token_id.encode())
         keys = msgspec.json.decode(plain, type=SharedKeys)
     except InvalidTag:
-        raise SettingsError("--certificate-key: cannot decrypt the keys stored with this token") from None
+        raise CommandError("--certificate-key: cannot decrypt the keys stored with this token") from None
     except (KeyError, ValueError, msgspec.MsgspecError) as error:
-        raise SettingsError(f"Secret {PREFIX}{token_id} contains no control-plane keys: {error}") from error
+        raise CommandError(f"Secret {PREFIX}{token_id} contains no control-plane keys: {error}") from error
     if missing := [name for name in FILES if name not in keys.files]:
-        raise SettingsError(f"the stored keys lack {missing[0]}; `skiff token create --control-plane` uploads them")
+        raise CommandError(f"the stored keys lack {missing[0]}; `skiff token create --control-plane` uploads them")
     return keys
 
 

@@ -16,8 +16,9 @@ from component_base.pki import KeyPair, spki_hash
 from contracts.revocations import ADMIN, KUBECONFIG_GROUP_PREFIX, SUPER_ADMIN, RevocationList
 from kubeclient import certificate_files
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import KUBELET_CLIENT, MANAGED_BY
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.pki import certificates, config_maps, file_transaction, revocation
 from skiff.pki.config_maps import KUBECONFIGS
 from skiff.pki.forced_deletion import force_delete
@@ -54,17 +55,17 @@ class IssuedKubeconfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def check_user(name: str) -> None:
-    """Raises SettingsError unless a person's certificate can have this name."""
+    """Raises CommandError unless a person's certificate can have this name."""
     if not 0 < len(name.encode(errors="replace")) <= _MAX_NAME_BYTES or not name.isprintable() or name != name.strip():
-        raise SettingsError(f"--user: {name!r} is not a name of 1 to {_MAX_NAME_BYTES} printable characters")
+        raise CommandError(f"--user: {name!r} is not a name of 1 to {_MAX_NAME_BYTES} printable characters")
     if name.startswith("system:") or name in (ADMIN, SUPER_ADMIN, KUBELET_CLIENT):
-        raise SettingsError(f"--user: {name} is reserved for the cluster itself; choose another name")
+        raise CommandError(f"--user: {name} is reserved for the cluster itself; choose another name")
 
 
 async def issue(
     client: RestClient, layout: Layout, user: str, role: str, namespace: str, ttl: float, clock: Clock
 ) -> tuple[IssuedKubeconfig, KeyPair]:
-    """Issues a certificate valid for `ttl` seconds, and binds `role` to it. Raises SettingsError, StatusError."""
+    """Issues a certificate valid for `ttl` seconds, and binds `role` to it. Raises CommandError, StatusError."""
     check_user(user)
     role_kind = await _role_kind(client, role, namespace)
     revoked = await revocation.synchronize(client, layout)
@@ -108,9 +109,7 @@ async def records(client: RestClient) -> list[IssuedKubeconfig]:
         try:
             issued.append(msgspec.json.decode(value, type=IssuedKubeconfig))
         except msgspec.MsgspecError as error:
-            raise SettingsError(
-                f"ConfigMap kube-system/{KUBECONFIGS}: {key} is invalid ({error}); remove it"
-            ) from error
+            raise CommandError(f"ConfigMap kube-system/{KUBECONFIGS}: {key} is invalid ({error}); remove it") from error
     return sorted(issued, key=lambda entry: (entry.user, entry.expires))
 
 
@@ -124,7 +123,7 @@ async def unbind(client: RestClient, issued: IssuedKubeconfig, clock: Clock) -> 
 async def _role_kind(client: RestClient, role: str, namespace: str) -> str:
     """Returns ClusterRole or, if only the namespace has a role of this name, Role."""
     if namespace and (dns1123_label(namespace) or await client.find(f"/api/v1/namespaces/{namespace}") is None):
-        raise SettingsError(f"--namespace: there is no namespace {namespace!r}; create it first")
+        raise CommandError(f"--namespace: there is no namespace {namespace!r}; create it first")
     collections = {"ClusterRole": "clusterroles"}
     if namespace:
         collections["Role"] = f"namespaces/{namespace}/roles"
@@ -132,7 +131,7 @@ async def _role_kind(client: RestClient, role: str, namespace: str) -> str:
         roles = (await client.get(f"/apis/{_RBAC}/v1/{collection}"))["items"]
         if any(candidate["metadata"]["name"] == role for candidate in roles):
             return kind
-    raise SettingsError(f"--role: there is no {' or '.join(collections)} {role!r}; try view, edit or admin")
+    raise CommandError(f"--role: there is no {' or '.join(collections)} {role!r}; try view, edit or admin")
 
 
 def _bindings(namespace: str) -> str:

@@ -25,8 +25,9 @@ from kubeclient.certificate_request import (
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS, DNS_IDENTITY, KUBELET_SERVING_CA
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host.probe import accepts_connections
 from skiff.pki import ca_rotation, certificates
 from skiff.pki.rotation_record import STATE_FILE, Rotation, RotationPhase
@@ -63,13 +64,13 @@ async def is_denied(layout: Layout, server: str) -> bool:
 
 
 async def fetch_kubelet_ca(client: RestClient, server: str) -> bytes:
-    """Returns the CA bundle for kubelets' serving certificates. Raises SettingsError."""
+    """Returns the CA bundle for kubelets' serving certificates. Raises CommandError."""
     try:
         config_map = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{KUBELET_SERVING_CA}")
         return str(config_map["data"]["ca.crt"]).encode()
     except (StatusError, httpx.TransportError, KeyError) as error:
         description = f"ConfigMap kube-system/{KUBELET_SERVING_CA} of {server}"
-        raise SettingsError(
+        raise CommandError(
             f"{description} cannot be read ({error}); `skiff up` on the control plane writes it"
         ) from error
 
@@ -77,14 +78,14 @@ async def fetch_kubelet_ca(client: RestClient, server: str) -> bytes:
 async def request_agent_kubeconfigs(
     client: RestClient, node_name: str, server: str, ca: bytes, clock: Clock
 ) -> dict[str, bytes]:
-    """Returns new kubeconfigs for this node's proxy and DNS server, by file name. Raises SettingsError."""
+    """Returns new kubeconfigs for this node's proxy and DNS server, by file name. Raises CommandError."""
     kubeconfigs = {}
     try:
         for file, subject in (await _agent_subjects(client, node_name)).items():
             pair = await request_certificate(client, clock, subject, APPROVAL_TIMEOUT_SECONDS)
             kubeconfigs[file] = certificates.kubeconfig(server, ca, pair)
     except (StatusError, CertificateRequestError, httpx.TransportError) as error:
-        raise SettingsError(f"no certificate for kube-proxy and the DNS server of {node_name}: {error}") from error
+        raise CommandError(f"no certificate for kube-proxy and the DNS server of {node_name}: {error}") from error
     return kubeconfigs
 
 
@@ -115,7 +116,7 @@ def write(layout: Layout, ca: bytes, kubelet_ca: bytes, agents: dict[str, bytes]
 async def renew(settings: ClusterSettings, layout: Layout, clock: Clock, force: bool = False) -> list[str]:
     """Renews the certificates of a node that joined long ago, with the node's own identity.
 
-    Returns the kubeconfigs whose readers must restart. Raises SettingsError, or KubeConfigError if the node has lost
+    Returns the kubeconfigs whose readers must restart. Raises CommandError, or KubeConfigError if the node has lost
     its identity.
     """
     ca = (layout.pki / "ca.crt").read_bytes()
@@ -139,7 +140,7 @@ async def rotation_files(
 ) -> dict[Path, bytes]:
     """Returns the files that a worker writes in the current phase of a CA rotation.
 
-    In the phase REISSUE it requests new certificates. Raises SettingsError, CertificateRequestError, or what `client`
+    In the phase REISSUE it requests new certificates. Raises CommandError, CertificateRequestError, or what `client`
     raises.
     """
     name = settings.node_name
@@ -155,7 +156,7 @@ async def rotation_files(
     async def reissue(subject: CertificateSubject, ca_file: str) -> KeyPair:
         pair = await request_certificate(client, clock, subject, APPROVAL_TIMEOUT_SECONDS)
         if not certificates.is_issued_by(pair.certificate, rotation.public[ca_file]):
-            raise SettingsError(f"the signer {subject.signer} does not use the new CA")
+            raise CommandError(f"the signer {subject.signer} does not use the new CA")
         return pair
 
     agents: dict[str, KeyPair] = {}

@@ -17,9 +17,10 @@ from apiserver.encryption.offline import OfflineCodec
 from etcd_raft.entry import write_snapshot
 from skiff.__main__ import root
 from skiff.backup import etcd_snapshot, file_move_journal
+from skiff.errors import CommandError
 from skiff.migration import cluster_import
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from tests.support.waiting import eventually
 from tools.compare.stored import RECORDING
 
@@ -81,17 +82,17 @@ def test_an_import_survives_an_interrupted_move_and_is_never_overwritten(
     with pytest.raises(KeyboardInterrupt):
         cluster_import.run(context)
     monkeypatch.undo()
-    with pytest.raises(SettingsError, match="run `skiff import` to complete"):
+    with pytest.raises(CommandError, match="run `skiff import` to complete"):
         file_move_journal.check_finished(layout)
     assert cluster_import.complete_interrupted(layout, print) == str(context.file)
     assert settings.require(layout).import_pending
     assert node_state.has_datastore(layout)
     assert not context.summary.unreadable
     assert {"Widget.example.com compare/first", "Part.a.io v1", "Part.a.io v2"} <= set(context.summary.imported)
-    with pytest.raises(SettingsError, match=r"never overwrites.*--dry-run.*skiff delete"):
+    with pytest.raises(CommandError, match=r"never overwrites.*--dry-run.*skiff delete"):
         cluster_import.run(context)
     node_state.update(layout, cluster_id="namespaces/kube-system")
-    with pytest.raises(SettingsError, match="`skiff import` creates"):
+    with pytest.raises(CommandError, match="`skiff import` creates"):
         etcd_snapshot.as_backup(context.file, layout, context.file.parent)
 
 
@@ -103,7 +104,7 @@ def test_a_lost_field_fails_the_import(context: cluster_import.ImportContext, mo
         return encode(codec, key, {name: value for name, value in obj.items() if name != "size"})
 
     monkeypatch.setattr(OfflineCodec, "encode", lose_size)
-    with pytest.raises(SettingsError, match=r"Part\.a\.io v1 differs in \.size"):
+    with pytest.raises(CommandError, match=r"Part\.a\.io v1 differs in \.size"):
         cluster_import.run(context)
     assert not context.layout.state.exists()
 
@@ -119,7 +120,7 @@ def test_a_killed_import_leaves_no_cluster_and_can_be_repeated(context: cluster_
             eventually(lambda: any(layout.restore_staging.glob("*/state/log/apiserver.log")), 120)
             stop(process)
     assert list(layout.state.iterdir()) == [layout.restore_staging]
-    with pytest.raises(SettingsError, match=r"an import to .* was interrupted"):
+    with pytest.raises(CommandError, match=r"an import to .* was interrupted"):
         file_move_journal.check_finished(layout)
     subprocess.run(command, check=True)
     file_move_journal.check_finished(layout)

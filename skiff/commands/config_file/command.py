@@ -11,8 +11,9 @@ from click.core import ParameterSource
 
 from skiff.commands.config_file import parser, saved_settings, schema
 from skiff.commands.config_file.parser import ConfigFile
+from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout
 from skiff.node.host import file_permissions, preflight
 from skiff.node.supervisor import launch
 
@@ -60,16 +61,16 @@ class ConfigurableCommand(click.Command):
             ctx.params["state_dir"] = convert(ctx, file, "state-dir", None)
         try:
             return _invoke_with_file(ctx, applied)
-        except SettingsError as error:
+        except CommandError as error:
             raise locate_error(error, applied) from error
 
 
-def locate_error(error: SettingsError, applied: AppliedFile) -> SettingsError:
+def locate_error(error: CommandError, applied: AppliedFile) -> CommandError:
     """Rewrites an error that begins with a flag to name the line of that key, if the value came from the file."""
     flag = re.match(r"--(?:no-)?([a-z-]+)", str(error))
     if flag and flag[1] in applied.keys:
-        return SettingsError(applied.file.locate(flag[1]) + str(error)[flag.end() :])
-    return SettingsError(str(error))
+        return CommandError(applied.file.locate(flag[1]) + str(error)[flag.end() :])
+    return CommandError(str(error))
 
 
 def _is_given(ctx: click.Context, option: click.Option) -> bool:
@@ -80,7 +81,7 @@ def _load_settings(layout: Layout) -> ClusterSettings | None:
     try:
         return settings.load(layout.settings)
     except PermissionError:
-        raise SettingsError(f"the node in {layout.state} belongs to root; run {preflight.sudo_command()}") from None
+        raise CommandError(f"the node in {layout.state} belongs to root; run {preflight.sudo_command()}") from None
 
 
 def _find_file(ctx: click.Context) -> Path | None:
@@ -99,12 +100,12 @@ def _find_file(ctx: click.Context) -> Path | None:
             )
             return None
     if problem := file_permissions.untrusted_writer(layout.config_file):
-        raise SettingsError(problem)
+        raise CommandError(problem)
     return layout.config_file
 
 
 def convert(ctx: click.Context, file: ConfigFile, key: str, saved: Any) -> Any:
-    """Returns a key's value as its option would pass it to the command. Raises SettingsError.
+    """Returns a key's value as its option would pass it to the command. Raises CommandError.
 
     `saved` is the key's value in the node's settings, which replaces REDACTED.
     """
@@ -119,18 +120,18 @@ def convert(ctx: click.Context, file: ConfigFile, key: str, saved: Any) -> Any:
                 value = str(file.path.parent / value)
         return option.process_value(ctx, value)
     except (click.BadParameter, ValueError) as error:
-        raise SettingsError(f"{file.locate(key)}: {error}") from None
+        raise CommandError(f"{file.locate(key)}: {error}") from None
 
 
 def check_role_keys(file: ConfigFile, joins: bool) -> None:
-    """Raises SettingsError if the file has a key that a joining node, or else the first node, would ignore."""
+    """Raises CommandError if the file has a key that a joining node, or else the first node, would ignore."""
     for key, value in file.values.items():
         if joins and key in saved_settings.FIRST_NODE_KEYS:
-            raise SettingsError(f"{file.locate(key)}: applies only to the first node, whose file has no `server`")
+            raise CommandError(f"{file.locate(key)}: applies only to the first node, whose file has no `server`")
         if not joins and key not in schema.options_of("up") and (key, value) != ("control-plane", True):
-            raise SettingsError(f"{file.locate(key)}: is for joining a cluster, so the file also needs `server`")
+            raise CommandError(f"{file.locate(key)}: is for joining a cluster, so the file also needs `server`")
     if file.values.get("server") == "":
-        raise SettingsError(f"{file.locate('server')}: is empty; remove the key to create a new cluster")
+        raise CommandError(f"{file.locate('server')}: is empty; remove the key to create a new cluster")
 
 
 def _invoke_with_file(ctx: click.Context, applied: AppliedFile) -> Any:
@@ -164,7 +165,7 @@ def _invoke_with_file(ctx: click.Context, applied: AppliedFile) -> Any:
 def _check_joined_role(file: ConfigFile, node: ClusterSettings) -> None:
     role = "control-plane" if file.values.get("control-plane") else "worker"
     if role != node.role:
-        raise SettingsError(
+        raise CommandError(
             f"{file.locate('server')}: the file describes a {role} node, but this is a {node.role} node; "
             f"correct `control-plane`, or run {DELETE_HINT} first"
         )

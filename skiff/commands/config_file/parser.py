@@ -10,7 +10,7 @@ from pathlib import Path
 import yaml
 
 from skiff.commands.config_file import schema
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 MAX_BYTES = 1 << 20
 #: A list has the arguments of a repeated flag, so the entries of a mapping become `NAME=VALUE`.
@@ -60,14 +60,14 @@ class _NodeError(Exception):
 
 
 def load(path: Path) -> ConfigFile:
-    """Reads a configuration file. Raises SettingsError, with one line for each invalid key."""
+    """Reads a configuration file. Raises CommandError, with one line for each invalid key."""
     try:
         with path.open("rb") as stream:
             content = stream.read(MAX_BYTES + 1)
     except OSError as error:
-        raise SettingsError(f"cannot read {path}: {error.strerror}") from error
+        raise CommandError(f"cannot read {path}: {error.strerror}") from error
     if len(content) > MAX_BYTES:
-        raise SettingsError(f"{path} is larger than 1 MiB, so it is not a configuration file")
+        raise CommandError(f"{path} is larger than 1 MiB, so it is not a configuration file")
     file = ConfigFile(path, hashlib.sha256(content).hexdigest())
     errors = []
     for key_node, value_node in _top_level_entries(path, content):
@@ -79,7 +79,7 @@ def load(path: Path) -> ConfigFile:
         except _NodeError as error:
             errors.append(f"{path}:{error.line}: {error}")
     if errors:
-        raise SettingsError("\n       ".join(errors))
+        raise CommandError("\n       ".join(errors))
     return file
 
 
@@ -90,13 +90,13 @@ def _top_level_entries(path: Path, content: bytes) -> list[tuple[yaml.Node, yaml
         # Not str(error): that quotes the line, which may hold the token.
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         problem = ", ".join(filter(None, (error.context, error.problem)))
-        raise SettingsError(f"{path}:{line}: invalid YAML: {problem}") from None
+        raise CommandError(f"{path}:{line}: invalid YAML: {problem}") from None
     except (yaml.YAMLError, RecursionError, ValueError, OverflowError):
-        raise SettingsError(f"{path} is not a YAML file") from None
+        raise CommandError(f"{path} is not a YAML file") from None
     if root is None or _json_type(root) == "null":
         return []
     if not isinstance(root, yaml.MappingNode):
-        raise SettingsError(f"{path}:{root.start_mark.line + 1}: expected lines of the form `key: value`")
+        raise CommandError(f"{path}:{root.start_mark.line + 1}: expected lines of the form `key: value`")
     return root.value
 
 

@@ -22,7 +22,7 @@ from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
 from skiff.ctl import three_way_merge
 from skiff.ctl.applyset import ApplySet
 from skiff.ctl.commands.delete import delete_for_recreate
-from skiff.ctl.failures import AlreadyReportedError, CommandError
+from skiff.ctl.failures import AlreadyReportedError
 from skiff.ctl.options import command, group
 from skiff.ctl.printing.formats import get_printer, print_result, wrap_in_v1_list
 from skiff.ctl.printing.yaml_json import to_yaml, without_managed_fields
@@ -39,6 +39,7 @@ from skiff.ctl.targets import (
     write_params,
 )
 from skiff.ctl.three_way_merge import LAST_APPLIED
+from skiff.errors import CommandError
 
 CLIENT_SIDE_MANAGER = "skiffctl-client-side-apply"
 #: Servers let only this manager take over fields that were applied without --server-side.

@@ -10,7 +10,7 @@ from apimachinery.errors import tolerate
 from kinds.rbac.reconciliation import binds_another_role, compute_reconciled
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.failures import AlreadyReportedError, CommandError
+from skiff.ctl.failures import AlreadyReportedError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.formats import get_printer, print_result
@@ -24,6 +24,7 @@ from skiff.ctl.targets import (
     without_resource_version,
     write_params,
 )
+from skiff.errors import CommandError
 
 auth_command = CommandGroup("auth", help="Inspect your identity and permissions.")
 certificate_command = CommandGroup("certificate", help="Approve or deny certificate signing requests.")

@@ -13,7 +13,6 @@ from skiff.ctl.commands.apply import compute_patch
 from skiff.ctl.commands.create import send_raw
 from skiff.ctl.commands.delete import delete_for_recreate
 from skiff.ctl.editing import edit_object
-from skiff.ctl.failures import CommandError
 from skiff.ctl.manifest_loader import parse_documents
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import print_result
@@ -30,6 +29,7 @@ from skiff.ctl.targets import (
     write_params,
 )
 from skiff.ctl.three_way_merge import with_last_applied
+from skiff.errors import CommandError
 
 _PATCH_TYPES = {"strategic": STRATEGIC_MERGE_PATCH, "merge": MERGE_PATCH, "json": JSON_PATCH}
 

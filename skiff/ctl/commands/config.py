@@ -11,12 +11,12 @@ import click
 
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.completion import complete_context
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.formats import get_printer
 from skiff.ctl.printing.yaml_json import to_yaml
 from skiff.ctl.session import GlobalFlags, Session, kubeconfig_paths, load_merged_kubeconfig
+from skiff.errors import CommandError
 from skiff.node.config import user_kubeconfig
 
 config_command = CommandGroup("config", help="View and modify kubeconfig files.")

@@ -9,11 +9,11 @@ from pathlib import Path, PurePosixPath
 
 import click
 
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.pod_lookup import resolve_container
 from skiff.ctl.session import Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
+from skiff.errors import CommandError
 
 _SPOOL_MAX_BYTES = 8 * 1024 * 1024
 

@@ -10,9 +10,9 @@ from apimachinery import Obj
 from component_base.flags import parse_mapping
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.create import create_command, create_subcommand, job_spec
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import split_commas
 from skiff.ctl.session import Session
+from skiff.errors import CommandError
 
 
 def _int_or_string(text: str) -> int | str:

@@ -7,11 +7,11 @@ from typing import Any
 import click
 
 from apimachinery.errors import StatusError, tolerate
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import DRY_RUN_SUFFIXES
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import ObjectTarget, delete_options, select_targets, wait_for_deletion, write_params
+from skiff.errors import CommandError
 
 #: How long --force waits for the deletion, unless --timeout is set.
 _FORCE_TIMEOUT_SECONDS = 300

@@ -5,12 +5,12 @@ from typing import Any
 import click
 
 from skiff.ctl.describe.sections import event_age, last_seen
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import StreamingTableFormatter
 from skiff.ctl.printing.formats import get_printer, wrap_in_v1_list
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_items_with_type_meta, resolve, target_for_resource, watch_after_list
+from skiff.errors import CommandError
 
 
 @command("events", "everywhere output no-headers")

@@ -38,9 +38,10 @@ from skiff.ctl.commands.learn import (
     learn_argv,
     render_markdown,
 )
-from skiff.ctl.failures import CommandError, format_transport_error
+from skiff.ctl.failures import format_transport_error
 from skiff.ctl.options import command, group
 from skiff.ctl.session import Session
+from skiff.errors import CommandError
 from skiff.learn.cluster import KubeconfigCluster
 from skiff.learn.environment import LessonEnvironment
 from skiff.learn.exam import format_duration, format_report, pick_tasks

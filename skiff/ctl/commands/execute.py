@@ -13,12 +13,12 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from skiff.ctl.completion import name_completer
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.pod_lookup import containers, resolve_container, resolve_pod
 from skiff.ctl.session import Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
 from skiff.ctl.targets import ObjectTarget, watch_object
+from skiff.errors import CommandError
 
 
 @command("exec", "container streams")

@@ -9,9 +9,9 @@ import click
 
 from apimachinery import Obj
 from kubeclient.discovery import Resource
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
+from skiff.errors import CommandError
 
 _WIDTH = 80
 

@@ -6,10 +6,10 @@ import click
 
 from component_base.flags import parse_mapping
 from skiff.ctl.commands.create import create_and_print
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import CREATE_OPTIONS, command
 from skiff.ctl.session import Session
 from skiff.ctl.targets import fetch_selected
+from skiff.errors import CommandError
 
 
 @command("expose", f"words files {CREATE_OPTIONS}")

@@ -11,7 +11,6 @@ import click
 
 from apimachinery import errors
 from apimachinery.errors import tolerate
-from skiff.ctl.failures import CommandError
 from skiff.ctl.object_history import exact_revision_params, revision_at, time_at
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import StreamingTableFormatter
@@ -26,6 +25,7 @@ from skiff.ctl.targets import (
     resolve_targets,
     watch_after_list,
 )
+from skiff.errors import CommandError
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")

@@ -9,11 +9,11 @@ import click
 from apimachinery import Obj, timestamps
 from kinds.parts import ages
 from skiff.ctl import object_history
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, parse_arguments
+from skiff.errors import CommandError
 
 #: Every write changes these.
 _IGNORED_PATHS = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"})

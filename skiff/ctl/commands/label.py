@@ -6,11 +6,11 @@ import click
 
 from apimachinery import Obj
 from skiff.ctl.command_line import Command
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import print_result
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, fetch_selected, patch_object
+from skiff.errors import CommandError
 
 #: Changes with every rollout, so it does not need --overwrite.
 CHANGE_CAUSE = "kubernetes.io/change-cause"

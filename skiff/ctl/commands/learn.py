@@ -18,9 +18,10 @@ from component_base import subprocesses
 from component_base.durability import write_file
 from skiff.ctl.command_line import CommandEntry
 from skiff.ctl.commands.config import edit_kubeconfig
-from skiff.ctl.failures import AlreadyReportedError, CommandError
+from skiff.ctl.failures import AlreadyReportedError
 from skiff.ctl.options import command, group
 from skiff.ctl.session import Session, load_merged_kubeconfig
+from skiff.errors import CommandError
 from skiff.learn.cluster import KubeconfigCluster
 from skiff.learn.environment import LessonEnvironment
 from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, course

@@ -9,11 +9,12 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.rounding import half_away_from_zero
 from skiff.ctl.completion import name_completer
-from skiff.ctl.failures import CommandError, format_error
+from skiff.ctl.failures import format_error
 from skiff.ctl.options import command
 from skiff.ctl.pod_lookup import containers, list_pods_for_target, resolve_container
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import list_objects, parse_targets, target_for_resource
+from skiff.errors import CommandError
 
 _DEFAULT_SELECTOR_TAIL = 10
 

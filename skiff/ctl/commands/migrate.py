@@ -15,13 +15,13 @@ from apimachinery.schema.nodes import DecodeError, DecodeReport
 from kinds.resources import find_kind
 from kinds.validation import validate_create
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.failures import CommandError
 from skiff.ctl.ingress_to_gateway import GROUP, SourceIngress, migrate
 from skiff.ctl.manifest_loader import load
 from skiff.ctl.options import command
 from skiff.ctl.printing.yaml_json import to_yaml
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_if_allowed, list_objects, resolve
+from skiff.errors import CommandError
 
 _TIMEOUT_SECONDS, _MAX_BODY = 10.0, 1 << 20
 _HEADERS = "location", "content-type", "cache-control", "access-control-allow-origin"

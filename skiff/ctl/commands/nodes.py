@@ -10,7 +10,6 @@ from apimachinery.errors import StatusError
 from kubeclient.drain import drain_guards, is_mirror_pod
 from skiff.ctl.command_line import Command
 from skiff.ctl.completion import name_completer
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import DRY_RUN_SUFFIXES, print_result
 from skiff.ctl.session import Session, parse_seconds
@@ -22,6 +21,7 @@ from skiff.ctl.targets import (
     target_for_resource,
     wait_for_deletion,
 )
+from skiff.errors import CommandError
 
 _GUARD_MESSAGES = {
     "ignore_daemonsets": "DaemonSet-managed Pods (use --ignore-daemonsets to ignore)",

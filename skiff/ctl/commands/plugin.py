@@ -6,9 +6,9 @@ from pathlib import Path
 import click
 
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
+from skiff.errors import CommandError
 
 plugin_command = CommandGroup("plugin", help="List the plugins in $PATH.")
 

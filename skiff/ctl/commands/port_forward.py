@@ -21,12 +21,12 @@ from serving.byte_streams import Connection, dial
 from serving.http_proxy import proxy_request
 from serving.streaming.pipes import reset_tcp_connection
 from skiff.ctl.completion import name_completer
-from skiff.ctl.failures import CommandError
 from skiff.ctl.forwarded_connection import forward_connection
 from skiff.ctl.options import command
 from skiff.ctl.pod_lookup import resolve_pod
 from skiff.ctl.session import Session
 from skiff.ctl.targets import resolve, target_for_resource, watch_object
+from skiff.errors import CommandError
 
 
 @command("port-forward")

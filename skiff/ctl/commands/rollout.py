@@ -14,7 +14,6 @@ from apimachinery.patch import merge_patch
 from kubeclient.rest import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.label import CHANGE_CAUSE
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.owner_references import controlled_by
 from skiff.ctl.pod_lookup import pod_label_selector
@@ -31,6 +30,7 @@ from skiff.ctl.targets import (
     watch_object,
 )
 from skiff.ctl.three_way_merge import LAST_APPLIED
+from skiff.errors import CommandError
 
 _REVISION = "deployment.kubernetes.io/revision"
 #: Prefixes of the annotations that a rollback preserves.

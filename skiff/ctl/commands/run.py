@@ -16,11 +16,11 @@ from kubeclient.rest import STRATEGIC_MERGE_PATCH
 from skiff.ctl.commands.create import create_and_print
 from skiff.ctl.commands.expose import build_service
 from skiff.ctl.completion import name_completer
-from skiff.ctl.failures import CommandError
 from skiff.ctl.manifest_loader import parse_documents
 from skiff.ctl.options import CREATE_OPTIONS, command
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import ObjectTarget, parse_targets, target_for_resource, wait_for_deletion, watch_object
+from skiff.errors import CommandError
 
 
 @command("run", f"streams {CREATE_OPTIONS}")

@@ -6,11 +6,11 @@ from typing import Any
 import click
 
 from skiff.ctl.commands.create import create_and_print
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import CREATE_OPTIONS, command
 from skiff.ctl.printing.formats import print_result
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import ObjectTarget, fetch_selected, patch_object, select_targets, watch_object
+from skiff.errors import CommandError
 
 
 @command("scale", "words files selector all output dry-run")

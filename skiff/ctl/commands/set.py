@@ -14,11 +14,11 @@ from component_base.flags import parse_mapping
 from kubeclient.rest import STRATEGIC_MERGE_PATCH
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.create import rbac_subjects_from_flags, subject_options
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import print_result
 from skiff.ctl.session import Session
 from skiff.ctl.targets import fetch_selected, patch_object
+from skiff.errors import CommandError
 
 set_command = CommandGroup("set", help="Set images, environment variables, resources and other fields.")
 _POD_SPEC_PATHS = {"Pod": ("spec",), "CronJob": ("spec", "jobTemplate", "spec", "template", "spec")}

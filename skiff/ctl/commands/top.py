@@ -7,11 +7,11 @@ import click
 from apimachinery.errors import StatusError
 from apimachinery.quantity import Quantity
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_objects, target_for_resource
+from skiff.errors import CommandError
 
 top_command = CommandGroup("top", help="Show the CPU and memory usage of pods or nodes.")
 _ORDER = click.option(

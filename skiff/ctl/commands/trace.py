@@ -10,9 +10,9 @@ from diagnostics.trace.collector import PROTOCOLS, trace
 from diagnostics.trace.model import Trace, TraceError, TraceUsageError
 from skiff.ctl.diagnostics import new_reader
 from skiff.ctl.external_probe import probe_from_here
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
+from skiff.errors import CommandError
 
 EXIT_CODES = {"reachable": 0, "blocked": 1, "undetermined": 3}
 _MARKS = {"ok": "✓", "blocked": "✗", "unknown": "?"}

@@ -9,12 +9,12 @@ import click
 
 from apimachinery import Obj
 from apimachinery.jsonpath import find
-from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import print_result
 from skiff.ctl.printing.jsonpath_template import format_value, normalize_path
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import ObjectTarget, select_targets, wait_for_deletion, watch_object
+from skiff.errors import CommandError
 from skiff.testing.cluster import is_met
 
 Predicate = Callable[[dict[str, Any]], bool]

@@ -11,10 +11,11 @@ from apimachinery.errors import StatusError
 from diagnostics.client import resource_path
 from diagnostics.why import Diagnosis, diagnose_all, format_diagnosis
 from skiff.ctl.diagnostics import new_reader
-from skiff.ctl.failures import AlreadyReportedError, CommandError
+from skiff.ctl.failures import AlreadyReportedError
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
 from skiff.ctl.targets import list_objects, parse_arguments
+from skiff.errors import CommandError
 
 #: From the worst verdict to the best.
 _EXIT_CODES = {"problem": 1, "unknown": 3, "ok": 0}

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from skiff.ctl.failures import CommandError
+from skiff.errors import CommandError
 
 FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
     f"{name}=…|{name}-file=…" for name in ("jsonpath", "go-template", "custom-columns")

@@ -11,8 +11,8 @@ from collections import ChainMap
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from skiff.ctl.failures import CommandError
 from skiff.ctl.printing.jsonpath_template import format_go_value
+from skiff.errors import CommandError
 
 _QUOTED = r""""(?:\\.|[^"\\])*"|`[^`]*`"""
 _ACTION = re.compile(rf"\{{\{{(-\s)?((?:{_QUOTED}|/\*.*?\*/|[^\"`])*?)(\s-)?\}}\}}", re.DOTALL)

@@ -17,8 +17,9 @@ from contracts.pod_network import BACKEND_KEY, VXLAN
 from contracts.volumes import CLASSES, StorageClass, default_storage_class
 from controller_manager import entry
 from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_manifests, dns_service, gateway_api
-from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.node.config.settings import ClusterSettings
 
 POLL_INTERVAL_SECONDS = 0.2
 NETWORK_NOT_READY = "container runtime network not ready"
@@ -89,11 +90,11 @@ async def _remove_disabled(client: RestClient, settings: ClusterSettings) -> Non
 async def _default_backend(client: RestClient) -> str:
     """Returns the network backend of a new cluster.
 
-    Raises SettingsError if nodes already use a backend, since the default could silently turn encryption off.
+    Raises CommandError if nodes already use a backend, since the default could silently turn encryption off.
     """
     nodes = (await client.get("/api/v1/nodes"))["items"]
     if any(PEER_ANNOTATION in (node["metadata"].get("annotations") or {}) for node in nodes):
-        raise SettingsError(
+        raise CommandError(
             f"ConfigMap kube-system/{bootstrap_manifests.CLUSTER_SETTINGS} was deleted, "
             f"so the network backend is unknown; "
             "run `skiff up --network-backend=NAME` with vxlan, wireguard or host-gw"

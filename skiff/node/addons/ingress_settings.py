@@ -12,10 +12,11 @@ from msgspec.structs import replace
 from apimachinery.errors import tolerate
 from contracts.ingress_settings import ACME_CA_KEY, ACME_NAMESPACE, CONFIG_MAP, CONFIG_MAPS, acme_settings
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_manifests
 from skiff.node.addons.bootstrap_objects import patch_if_changed
 from skiff.node.config import settings
-from skiff.node.config.settings import INGRESS_FIELDS, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import INGRESS_FIELDS, ClusterSettings, Layout
 from skiff.node.workflow import Reporter
 
 MAX_CA_BYTES = 64 << 10
@@ -24,22 +25,22 @@ NAMESPACE_UID_KEY = "acmeNamespaceUID"
 
 
 def read_ca_bundle(path: str) -> str:
-    """Returns only the certificates in a PEM file, since every node can read them. Raises SettingsError."""
+    """Returns only the certificates in a PEM file, since every node can read them. Raises CommandError."""
     try:
         with open(path, "rb") as file:
             content = file.read(MAX_CA_BYTES + 1)
         if len(content) > MAX_CA_BYTES:
-            raise SettingsError(f"--acme-ca-file: {path} is larger than 64 KiB; pass only the CA of --acme-server")
+            raise CommandError(f"--acme-ca-file: {path} is larger than 64 KiB; pass only the CA of --acme-server")
         certificates = x509.load_pem_x509_certificates(content)
     except OSError as error:
-        raise SettingsError(f"--acme-ca-file: cannot read {path}: {error.strerror}") from error
+        raise CommandError(f"--acme-ca-file: cannot read {path}: {error.strerror}") from error
     except ValueError as error:
-        raise SettingsError(f"--acme-ca-file: {path} has no certificate in PEM format") from error
+        raise CommandError(f"--acme-ca-file: {path} has no certificate in PEM format") from error
     return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in certificates)
 
 
 async def publish(client: RestClient, node: ClusterSettings, layout: Layout, report: Reporter) -> None:
-    """Writes the changed settings, and the objects for automatic HTTPS. Raises SettingsError and API errors."""
+    """Writes the changed settings, and the objects for automatic HTTPS. Raises CommandError and API errors."""
     values: dict[str, str] = {key: getattr(node, field) for field, key in INGRESS_FIELDS.items()}
     changes = {key: value for key, value in values.items() if node.published_ingress.get(key, "") != value}
     if not changes and not any(values.values()):
@@ -60,7 +61,7 @@ async def publish(client: RestClient, node: ClusterSettings, layout: Layout, rep
 
 
 async def _create_acme_objects(client: RestClient) -> None:
-    """Creates the namespace for private keys, and its RBAC objects. Raises SettingsError if it is somebody else's."""
+    """Creates the namespace for private keys, and its RBAC objects. Raises CommandError if it is somebody else's."""
     (namespaces, desired), *rbac_objects = bootstrap_manifests.load_section("acme")
     path = f"{CONFIG_MAPS}/{CONFIG_MAP}"
     existing = await client.find(f"{namespaces}/{ACME_NAMESPACE}")
@@ -69,7 +70,7 @@ async def _create_acme_objects(client: RestClient) -> None:
     current = (await client.get(path))["data"]
     predates_record = NAMESPACE_UID_KEY not in current and acme_settings(current) is not None
     if existing and current.get(NAMESPACE_UID_KEY) != uid and not predates_record:
-        raise SettingsError(
+        raise CommandError(
             f"automatic HTTPS keeps private keys in namespace {ACME_NAMESPACE}, but skiff has no record of creating "
             "it; delete it and run `skiff up` again. If only administrators ever had access to it, accept it with: "
             f"kubectl -n kube-system patch configmap {CONFIG_MAP} -p '{json.dumps(record)}'"

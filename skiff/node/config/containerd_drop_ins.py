@@ -14,7 +14,8 @@ from typing import Any
 from component_base import subprocesses
 from component_base.processes import read_text_or_empty
 from cri_shim.entry import CRI_PLUGIN
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 
 Table = dict[str, Any]
 #: With other values, skiff would no longer find containerd, its data or its configuration.
@@ -32,7 +33,7 @@ def find_cri_settings(layout: Layout) -> Path | None:
 
 
 def apply(base: str, layout: Layout) -> str:
-    """Returns the configuration `base` with all drop-in files, in the order of their names. Raises SettingsError."""
+    """Returns the configuration `base` with all drop-in files, in the order of their names. Raises CommandError."""
     if not files(layout):
         return base
     config = tomllib.loads(base)
@@ -43,7 +44,7 @@ def apply(base: str, layout: Layout) -> str:
                 raise ValueError("write it in the format of `version = 2`, which all containerd releases read")
             _merge(config, drop_in)
         except (OSError, ValueError) as error:
-            raise SettingsError(f"{path}: {error}") from error
+            raise CommandError(f"{path}: {error}") from error
     match config:
         case {"plugins": {"io.containerd.grpc.v1.cri": {"containerd": {"runtimes": dict(runtimes)}}}}:
             # Any entry replaces containerd's default, which is runc.
@@ -53,7 +54,7 @@ def apply(base: str, layout: Layout) -> str:
 
 
 def check(text: str, layout: Layout) -> None:
-    """Has containerd parse a changed configuration. Raises SettingsError."""
+    """Has containerd parse a changed configuration. Raises CommandError."""
     if not files(layout) or text == read_text_or_empty(layout.containerd_config):
         return
     with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
@@ -65,9 +66,9 @@ def check(text: str, layout: Layout) -> None:
                 command, capture_output=True, text=True, check=False, timeout=CHECK_TIMEOUT_SECONDS
             )
         except subprocess.TimeoutExpired as error:
-            raise SettingsError(f"cannot check the files in {layout.containerd_drop_ins}: {error}") from error
+            raise CommandError(f"cannot check the files in {layout.containerd_drop_ins}: {error}") from error
     if result.returncode:
-        raise SettingsError(f"containerd rejects the files in {layout.containerd_drop_ins}: {result.stderr.strip()}")
+        raise CommandError(f"containerd rejects the files in {layout.containerd_drop_ins}: {result.stderr.strip()}")
 
 
 def _merge(config: Table, drop_in: Table, prefix: str = "") -> None:

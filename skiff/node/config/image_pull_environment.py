@@ -10,7 +10,8 @@ from pathlib import Path
 import msgspec
 
 from component_base.durability import write_private
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 
 PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
 CA_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
@@ -36,14 +37,14 @@ def select(environ: Mapping[str, str]) -> dict[str, str]:
 def load(layout: Layout) -> dict[str, str]:
     """Returns the proxy and CA environment variables that were saved for image pulls.
 
-    The value "" marks a removed variable. Raises SettingsError.
+    The value "" marks a removed variable. Raises CommandError.
     """
     try:
         return select(msgspec.json.decode(layout.pull_environment.read_bytes(), type=dict[str, str]))
     except FileNotFoundError:
         return {}
     except (OSError, ValueError) as error:
-        raise SettingsError(f"cannot read {layout.pull_environment}: {error}; correct or delete it") from error
+        raise CommandError(f"cannot read {layout.pull_environment}: {error}; correct or delete it") from error
 
 
 def save(layout: Layout, environ: Mapping[str, str]) -> list[str]:

@@ -14,8 +14,9 @@ import msgspec
 
 from component_base.durability import write_file
 from kubeclient.kubeconfig import APISERVERS_FILE
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 
 Stage = Literal["new", "joining", "joined", "initialized", "deleting"]
 
@@ -88,7 +89,7 @@ def has_run(layout: Layout) -> bool:
 def _infer_stage(layout: Layout) -> Stage:
     try:
         stored = settings.load(layout.settings)
-    except SettingsError:
+    except CommandError:
         return "initialized"
     if stored is None:
         return "initialized" if has_datastore(layout) or layout.log_path("kube_proxy").exists() else "new"

@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings, Layout
 
 _FILES = Path(__file__).parents[2] / "cluster" / "config"
 ADMISSION = _FILES / "hardened-admission.yaml"
@@ -30,14 +31,14 @@ def flags(component: str, settings: ClusterSettings, layout: Layout) -> list[str
 
 
 def check(settings: ClusterSettings) -> None:
-    """Raises SettingsError if `--profile=hardened` is combined with a setting that would silently weaken it."""
+    """Raises CommandError if `--profile=hardened` is combined with a setting that would silently weaken it."""
     if settings.profile != "hardened" or settings.role == "worker":
         return
     if settings.classic_tokens:
-        raise SettingsError("--classic-tokens: the hardened profile has no long-lived token; omit this flag")
+        raise CommandError("--classic-tokens: the hardened profile has no long-lived token; omit this flag")
     file = settings.extra_config.get("apiserver.admission-control-config-file")
     if file and "PodSecurity" not in _plugin_names(Path(file)):
-        raise SettingsError(
+        raise CommandError(
             f"--extra-config: {file} replaces the hardened profile's admission configuration, but does not configure "
             f"PodSecurity; copy that entry from {ADMISSION}"
         )
@@ -49,4 +50,4 @@ def _plugin_names(file: Path) -> list[str]:
     try:
         return [plugin["name"] for plugin in yaml.safe_load(file.read_bytes()).get("plugins") or ()]
     except (OSError, yaml.YAMLError, AttributeError, LookupError, TypeError) as error:
-        raise SettingsError(f"--extra-config: cannot read {file} as an AdmissionConfiguration: {error}") from None
+        raise CommandError(f"--extra-config: cannot read {file} as an AdmissionConfiguration: {error}") from None

@@ -10,7 +10,8 @@ import re
 import msgspec
 
 from component_base.durability import write_private
-from skiff.node.config.settings import ENCRYPTION, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ENCRYPTION, Layout
 
 
 class Protection(msgspec.Struct, frozen=True):
@@ -50,7 +51,7 @@ def record_network_backend(layout: Layout, backend: str) -> None:
 
 
 def check(layout: Layout) -> None:
-    """Raises SettingsError if this version lacks a protection in use, or if that cannot be determined."""
+    """Raises CommandError if this version lacks a protection in use, or if that cannot be determined."""
     known = {protection.name for protection in PROTECTIONS}
     try:
         recorded = msgspec.json.decode(layout.protections.read_bytes(), type=list[Protection])
@@ -58,11 +59,11 @@ def check(layout: Layout) -> None:
     except (FileNotFoundError, NotADirectoryError):
         return
     except (OSError, msgspec.MsgspecError, re.error) as error:
-        raise SettingsError(
+        raise CommandError(
             f"cannot check for a downgrade: {error}. If no newer skiff has run here, delete {layout.protections}"
         ) from error
     if lost:
-        raise SettingsError(
+        raise CommandError(
             f"this version of skiff lacks protections that this node uses: {', '.join(lost)}. Run the newer version "
             f"again. To downgrade and lose them, delete {layout.protections}"
         )

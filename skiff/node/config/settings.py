@@ -23,6 +23,7 @@ from contracts import addons, ingress_settings
 from contracts.load_balancers import LoadBalancerIPPool
 from contracts.pod_network import MIN_IPV6_MTU, WIREGUARD_DEVICE
 from kinds.networking.service_ranges import Network
+from skiff.errors import CommandError
 from skiff.node.config import standard_paths
 from skiff.node.config.backup_schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule
 
@@ -238,10 +239,6 @@ IMPORT_PENDING_HINT = (
 )
 
 
-class SettingsError(Exception):
-    """A user-facing error. The message is one sentence that names the flag or file."""
-
-
 #: The ports of kube_proxy while the add-on kube-proxy is disabled, since its replacement needs the standard ones.
 ALTERNATE_PROXY_METRICS_PORT, ALTERNATE_PROXY_HEALTH_PORT = 10349, 10356
 
@@ -433,75 +430,75 @@ INGRESS_FIELDS = {
 def validate(settings: ClusterSettings) -> ClusterSettings:
     """Validates the cluster settings and returns them.
 
-    Raises SettingsError for values that would otherwise cause a less clear error later.
+    Raises CommandError for values that would otherwise cause a less clear error later.
     """
     parsed = []
     for flag, cidrs in (("--service-cidr", settings.service_cidr), ("--pod-cidr", settings.pod_cidr)):
         try:
             parsed.append(parse_cidrs(cidrs))
         except ValueError as error:
-            raise SettingsError(f"{flag}: {error}") from error
+            raise CommandError(f"{flag}: {error}") from error
         if len({network.version for network in parsed[-1]}) < len(parsed[-1]):
-            raise SettingsError(f"{flag}: {cidrs} has more than one CIDR per IP family")
+            raise CommandError(f"{flag}: {cidrs} has more than one CIDR per IP family")
     services, pods = parsed
     if [network.version for network in services] != [network.version for network in pods][: len(services)]:
         example = "--service-cidr=10.96.0.0/16,fd00:10:96::/112 --pod-cidr=10.244.0.0/16,fd00:10:244::/56"
-        raise SettingsError(f"--pod-cidr: must have the same IP families as --service-cidr, such as {example}")
+        raise CommandError(f"--pod-cidr: must have the same IP families as --service-cidr, such as {example}")
     for network, pod_network in zip(services, pods, strict=False):
         if network.overlaps(pod_network):
-            raise SettingsError(f"--service-cidr: {network} overlaps --pod-cidr {pod_network}")
+            raise CommandError(f"--service-cidr: {network} overlaps --pod-cidr {pod_network}")
         if network.num_addresses < 16:
-            raise SettingsError(
+            raise CommandError(
                 f"--service-cidr: {network} has too few addresses; use a /{network.max_prefixlen - 4} or larger"
             )
         if network.version == 6 and network.prefixlen < 64:
-            raise SettingsError(f"--service-cidr: {network} is larger than the apiserver can use; use a /64 or smaller")
+            raise CommandError(f"--service-cidr: {network} is larger than the apiserver can use; use a /64 or smaller")
     for network in pods:
         mask, max_mask = (settings.node_cidr_mask, 30) if network.version == 4 else (settings.node_cidr_mask_ipv6, 120)
         if not network.prefixlen <= mask <= max_mask:
-            raise SettingsError(f"--pod-cidr: {network} cannot be split into /{mask} node CIDRs")
+            raise CommandError(f"--pod-cidr: {network} cannot be split into /{mask} node CIDRs")
     try:
         LoadBalancerIPPool(settings.load_balancer_pool)
     except ValueError as error:
-        raise SettingsError(f"--load-balancer-pool: {error}") from error
+        raise CommandError(f"--load-balancer-pool: {error}") from error
     if "kubelet.volumes-dir" in settings.extra_config:  # backups would not find the volumes
-        raise SettingsError("--extra-config: use `skiff volumes move` instead of kubelet.volumes-dir")
+        raise CommandError("--extra-config: use `skiff volumes move` instead of kubelet.volumes-dir")
     if settings.manifests_dir and settings.role == "worker":
-        raise SettingsError("--manifests-dir: only control-plane nodes apply manifests")
+        raise CommandError("--manifests-dir: only control-plane nodes apply manifests")
     for field, key in INGRESS_FIELDS.items() if settings.role == "worker" else ():
         if getattr(settings, field) or key in settings.published_ingress:
-            raise SettingsError(
+            raise CommandError(
                 f"--{field.replace('_', '-')} applies to the whole cluster; pass it on a control-plane node"
             )
     _check_pod_network(settings)
     _check_addons(settings)
     check_mirrors(settings.registry_mirrors)
     if settings.registry_mirrors and settings.container_runtime == "docker":
-        raise SettingsError('--registry-mirror: Docker has "registry-mirrors" in /etc/docker/daemon.json instead')
+        raise CommandError('--registry-mirror: Docker has "registry-mirrors" in /etc/docker/daemon.json instead')
     if errors := dns1123_subdomain(settings.node_name):
-        raise SettingsError(f"--node-name: {settings.node_name!r}: {errors[0]}")
+        raise CommandError(f"--node-name: {settings.node_name!r}: {errors[0]}")
     return settings
 
 
 def _check_pod_network(settings: ClusterSettings) -> None:
     if settings.network_backend and settings.role == "worker":
-        raise SettingsError("--network-backend applies to the whole cluster; pass it on a control-plane node")
+        raise CommandError("--network-backend applies to the whole cluster; pass it on a control-plane node")
     if settings.behind_nat and settings.role != "worker":
-        raise SettingsError("--behind-nat is for workers; a control-plane node behind NAT needs --node-external-ip")
+        raise CommandError("--behind-nat is for workers; a control-plane node behind NAT needs --node-external-ip")
     if 6 in settings.ip_versions and 0 < settings.pod_mtu < MIN_IPV6_MTU:
-        raise SettingsError(f"--pod-mtu: IPv6 needs at least {MIN_IPV6_MTU}")
+        raise CommandError(f"--pod-mtu: IPv6 needs at least {MIN_IPV6_MTU}")
     for cidr in parse_cidrs(f"{settings.pod_cidr},{settings.service_cidr}") if settings.node_external_ip else ():
         if ipaddress.ip_address(settings.node_external_ip) in cidr:
-            raise SettingsError(f"--node-external-ip: {settings.node_external_ip} is in the cluster's own CIDR {cidr}")
+            raise CommandError(f"--node-external-ip: {settings.node_external_ip} is in the cluster's own CIDR {cidr}")
 
 
 def _check_addons(settings: ClusterSettings) -> None:
     if unknown := sorted(settings.addon_changes.keys() - addons.ADDONS.keys()):
-        raise SettingsError(f"there is no add-on {unknown[0]!r}; choose from: {', '.join(addons.ADDONS)}")
+        raise CommandError(f"there is no add-on {unknown[0]!r}; choose from: {', '.join(addons.ADDONS)}")
     if settings.addon_changes and settings.role == "worker":
-        raise SettingsError("add-ons apply to the whole cluster; enable or disable them on a control-plane node")
+        raise CommandError("add-ons apply to the whole cluster; enable or disable them on a control-plane node")
     if addons.CNI in settings.disabled_addons and settings.behind_nat:
-        raise SettingsError("a node behind NAT needs skiff's pod network, but the add-on cni is disabled")
+        raise CommandError("a node behind NAT needs skiff's pod network, but the add-on cni is disabled")
 
 
 def request_addons(settings: ClusterSettings, changes: Mapping[str, bool]) -> ClusterSettings:
@@ -517,13 +514,13 @@ def check_mirrors(mirrors: Mapping[str, str]) -> None:
     for registry, url in mirrors.items():
         if not registry or "/" in registry or not url.startswith(("http://", "https://")):
             value = f"{registry}={url}".rstrip("=")
-            raise SettingsError(f"--registry-mirror: {value!r} must look like docker.io=https://mirror.example:5000")
+            raise CommandError(f"--registry-mirror: {value!r} must look like docker.io=https://mirror.example:5000")
 
 
 def merge(
     existing: ClusterSettings | None, requested: ClusterSettings, changed_fields: frozenset[str]
 ) -> ClusterSettings:
-    """Returns the stored settings with `changed_fields` taken from `requested`. Raises SettingsError."""
+    """Returns the stored settings with `changed_fields` taken from `requested`. Raises CommandError."""
     if existing is None:
         requested = msgspec.structs.replace(requested, standard_paths_by_default=True)
         return validate(request_addons(requested, dict.fromkeys(requested.disabled_addons, False)))
@@ -536,9 +533,9 @@ def merge(
         new = getattr(requested, name)
         if name in IMMUTABLE_FIELDS and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
             flag = "--" + name.replace("_", "-")
-            raise SettingsError(f"{flag}: this cluster has {old}; run {DELETE_HINT} to recreate it with {new}")
+            raise CommandError(f"{flag}: this cluster has {old}; run {DELETE_HINT} to recreate it with {new}")
         if name == "volumes_dir" and old != new:
-            raise SettingsError(f"--volumes-dir is for a new node; run `skiff volumes move {new}` instead")
+            raise CommandError(f"--volumes-dir is for a new node; run `skiff volumes move {new}` instead")
         if name == "registry_mirrors":
             # Mirrors of other registries stay. An empty URL removes the mirror that a registry has.
             new = {registry: url for registry, url in {**old, **new}.items() if url or registry not in old}
@@ -556,15 +553,15 @@ def load(path: Path) -> ClusterSettings | None:
     except FileNotFoundError:
         return None
     except msgspec.MsgspecError as error:
-        raise SettingsError(
+        raise CommandError(
             f"{path} is not readable as cluster settings: {error}; restore the file, for example from a backup"
         ) from error
 
 
 def require(layout: Layout) -> ClusterSettings:
-    """Returns the stored settings. Raises SettingsError if there is no cluster."""
+    """Returns the stored settings. Raises CommandError if there is no cluster."""
     if (stored := load(layout.settings)) is None:
-        raise SettingsError(f"there is no cluster in {layout.state}; `skiff up` creates one")
+        raise CommandError(f"there is no cluster in {layout.state}; `skiff up` creates one")
     return stored
 
 

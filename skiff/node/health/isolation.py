@@ -14,7 +14,7 @@ from multiprocessing.connection import Connection, Pipe, wait
 from typing import Any, NoReturn
 
 from component_base.clock import SystemClock
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 Job = Callable[[], Iterable[Any] | AsyncIterable[Any]]
 PROGRESS_SECONDS = 5.0
@@ -22,7 +22,7 @@ PROGRESS_SECONDS = 5.0
 
 @dataclass
 class Outcome:
-    """What a job has yielded, and why it did not finish: SettingsError, TimeoutError, or else RuntimeError."""
+    """What a job has yielded, and why it did not finish: CommandError, TimeoutError, or else RuntimeError."""
 
     items: list[Any] = field(default_factory=list)
     error: Exception | None = None
@@ -107,8 +107,8 @@ def _run_child(job: Job, sender: Connection, timeout: float) -> NoReturn:
             for item in items:
                 sender.send(item)
         sender.send(None)
-    except SettingsError as error:
-        sender.send(SettingsError(str(error)))
+    except CommandError as error:
+        sender.send(CommandError(str(error)))
     except Exception as error:  # noqa: BLE001 - reported as this job's outcome
         sender.send(RuntimeError(f"{type(error).__name__}: {error}"))
     finally:

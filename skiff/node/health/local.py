@@ -9,7 +9,8 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.hosts import is_local_ip
 from component_base.pki import LEAF_DAYS
-from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout
 from skiff.node.host import fallback_address, node_ip, preflight, storage_checks
 from skiff.node.host.preflight import Finding
 from skiff.node.membership import node_versions
@@ -31,7 +32,7 @@ def inspect_node(layout: Layout) -> Iterator[Finding]:
     """
     try:
         storage_checks.check(layout)
-    except SettingsError as error:
+    except CommandError as error:
         yield Finding("data", False, "this node cannot start", str(error))
     if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):
         hint = "this node is partly stopped; run `skiff down` to finish that, or `skiff up`"
@@ -45,7 +46,7 @@ def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iter
     """Yields findings on certificates, clock, node IP and ports. Read-only; contacts no other host."""
     try:
         expiries = certificates.expiries(layout, clock)
-    except SettingsError as error:
+    except CommandError as error:
         expiries = []
         yield Finding("certificates", False, str(error), "run `skiff up`; if that fails, restore the file")
     # A notBefore in the future means that the clock was set back.

@@ -1,7 +1,7 @@
 """Lists the health checks, and runs them.
 
 To add one, write a generator, plain or async, that takes (node, layout, clock) and yields Findings, and list it in
-CHECKS. It runs in its own process. A SettingsError becomes a problem; other errors and timeouts become "not checked".
+CHECKS. It runs in its own process. A CommandError becomes a problem; other errors and timeouts become "not checked".
 """
 
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator
@@ -10,9 +10,10 @@ from functools import partial
 
 from component_base.clock import Clock
 from skiff.backup import schedules
+from skiff.errors import CommandError
 from skiff.manifests.report import check_manifests
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import diagnosis
 from skiff.node.health import api, components, datastore, disks, isolation, local, version_skew
 from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader, HealthReport, Result, not_checked
@@ -82,7 +83,7 @@ def run_checks(
     try:
         node = settings.load(layout.settings)
         inactive = components.inactive_reason(layout)
-    except SettingsError as error:
+    except CommandError as error:
         node = None
         inactive = Finding("cluster", False, str(error))
     jobs: list[tuple[str, isolation.Job]] = []
@@ -100,7 +101,7 @@ def run_checks(
     for (subject, _), outcome in zip(jobs, isolation.run_jobs(jobs, timeout, progress), strict=True):
         for result in outcome.items:
             report.add(result)
-        if isinstance(outcome.error, SettingsError):
+        if isinstance(outcome.error, CommandError):
             report.add(Finding(subject, False, str(outcome.error)))
         elif isinstance(outcome.error, TimeoutError):
             report.add(not_checked(subject, str(outcome.error), "on a slow or busy host, raise --timeout"))

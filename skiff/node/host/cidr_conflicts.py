@@ -13,7 +13,8 @@ from contracts import addons
 from kinds.networking.service_ranges import Network
 from kube_proxy.entry import ROUTE_PROTOCOL
 from kubelet.entry import BRIDGE
-from skiff.node.config.settings import ClusterSettings, SettingsError, parse_cidrs
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings, parse_cidrs
 from skiff.node.host import interfaces, service_routes
 
 #: Routes up to this prefix length are catch-alls, such as a VPN's 10.0.0.0/8 or 0.0.0.0/1.
@@ -99,7 +100,7 @@ def choose_free_cidrs(
 ) -> ClusterSettings:
     """Replaces default CIDRs of a new cluster that overlap the host's networks.
 
-    `given` names the settings that came from flags. Raises SettingsError if a new CIDR among those overlaps, or if no
+    `given` names the settings that came from flags. Raises CommandError if a new CIDR among those overlaps, or if no
     alternative is free.
     """
     new = [field for field in FLAGS if existing is None or getattr(existing, field) != getattr(node, field)]
@@ -114,7 +115,7 @@ def choose_free_cidrs(
             free = next((other for other in _ALTERNATIVES[field] if not overlaps(other, [*avoided, *own])), None)
             if field in given or free is None:
                 example = f", such as {free}" if free and cidr.version == 4 else ""
-                raise SettingsError(f"{FLAGS[field]}: {problem}; pass a CIDR that this host does not use{example}")
+                raise CommandError(f"{FLAGS[field]}: {problem}; pass a CIDR that this host does not use{example}")
             report(f"using {FLAGS[field]}={free}, because the default {problem}")
             node = replace(node, **{field: free})
             break
@@ -122,11 +123,11 @@ def choose_free_cidrs(
 
 
 def check_joinable(node: ClusterSettings) -> None:
-    """Raises SettingsError if the CIDRs of the cluster to be joined overlap this host's networks."""
+    """Raises CommandError if the CIDRs of the cluster to be joined overlap this host's networks."""
     used = foreign_networks(node)
     for field, flag in FLAGS.items():
         for cidr, entry in overlaps(getattr(node, field), used):
-            raise SettingsError(f"the cluster's {flag} {cidr} overlaps {entry.description}; {overlap_hint(flag)}")
+            raise CommandError(f"the cluster's {flag} {cidr} overlaps {entry.description}; {overlap_hint(flag)}")
 
 
 def overlap_hint(flag: str) -> str:

@@ -11,7 +11,8 @@ from pathlib import Path
 import msgspec
 
 from component_base.durability import write_file
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 
 #: Kinds of resources that skiff creates.
 MOUNT, LINK, NFT_TABLE = "mount", "link", "nft-table"
@@ -36,7 +37,7 @@ def names(layout: Layout, kind: str) -> list[str]:
     """Returns the names of the host resources of one `kind`, such as mounts or network links, that are recorded for
     this node.
 
-    Raises SettingsError if the record file is damaged.
+    Raises CommandError if the record file is damaged.
     """
     return _read(_path(layout)).get(kind, [])
 
@@ -85,7 +86,7 @@ def _read(path: Path) -> Entries:
     except FileNotFoundError:
         return {}
     except msgspec.MsgspecError as error:
-        raise SettingsError(f"{path} is damaged ({error}); check that all disks are mounted, then remove it") from error
+        raise CommandError(f"{path} is damaged ({error}); check that all disks are mounted, then remove it") from error
 
 
 def _update(layout: Layout, kind: str, change: Callable[[list[str]], Iterable[str]]) -> None:

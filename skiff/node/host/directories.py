@@ -8,8 +8,9 @@ from component_base.durability import write_file
 from contracts.addons import CNI
 from cri_shim.entry import containerd_config
 from cri_shim.images.registry_hosts import RegistryHosts
+from skiff.errors import CommandError
 from skiff.node.config import component_processes, containerd_drop_ins, standard_paths
-from skiff.node.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout
 from skiff.node.host.file_permissions import untrusted_writer
 
 #: The free disk space that the datastore and the logs need at startup.
@@ -18,11 +19,11 @@ MIN_FREE_BYTES = 16 << 20
 
 def check_path(layout: Layout) -> None:
     if len(str(layout.run)) > MAX_RUN_PATH:
-        raise SettingsError(f"--state-dir: {layout.state} is too long a path for unix sockets; choose a shorter one")
+        raise CommandError(f"--state-dir: {layout.state} is too long a path for unix sockets; choose a shorter one")
 
 
 def prepare(settings: ClusterSettings, layout: Layout) -> None:
-    """Creates the node's directories and containerd's configuration. Raises SettingsError if a path cannot be used."""
+    """Creates the node's directories and containerd's configuration. Raises CommandError if a path cannot be used."""
     check_path(layout)
     for directory, mode in (
         (layout.state, 0o711),
@@ -39,7 +40,7 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
             directory.mkdir(mode, parents=True, exist_ok=True)
             directory.chmod(mode)
         except OSError as error:
-            raise SettingsError(f"cannot create {directory}: {error.strerror}") from error
+            raise CommandError(f"cannot create {directory}: {error.strerror}") from error
     # All users can write to the volumes in it. It may not exist yet, or be on an NFS server that squashes root.
     with contextlib.suppress(OSError):
         Path(settings.volumes_dir or layout.default_volumes).chmod(0o700)
@@ -48,12 +49,12 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
         with contextlib.suppress(OSError):  # it is there, or another kubelet has a directory of its own
             link.symlink_to(f"{layout.logs.name}/{link.name}")
     if shutil.disk_usage(layout.state).free < MIN_FREE_BYTES:
-        raise SettingsError(f"the disk of {layout.state} is full, so no component could start; free some space there")
+        raise CommandError(f"the disk of {layout.state} is full, so no component could start; free some space there")
     hosts = RegistryHosts(settings.registry_mirrors if settings.container_runtime == "containerd" else {})
     try:
         hosts_directory = hosts.export(layout.registry_hosts)
     except (OSError, ValueError) as error:
-        raise SettingsError(f"--registry-mirror: {error}") from error
+        raise CommandError(f"--registry-mirror: {error}") from error
     text = _containerd_config(settings, layout, hosts_directory)
     write_file(layout.containerd_config, text.encode(), 0o644)  # only if it differs: a change restarts containerd
 
@@ -69,7 +70,7 @@ def _private_directories(layout: Layout) -> list[Path]:
 
 
 def check_containerd_drop_ins(settings: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError if containerd cannot use the drop-in files. Changes nothing."""
+    """Raises CommandError if containerd cannot use the drop-in files. Changes nothing."""
     if settings.pods:
         containerd_drop_ins.check(_containerd_config(settings, layout, layout.registry_hosts), layout)
 
@@ -77,7 +78,7 @@ def check_containerd_drop_ins(settings: ClusterSettings, layout: Layout) -> None
 def _containerd_config(settings: ClusterSettings, layout: Layout, hosts_directory: Path) -> str:
     for path in containerd_drop_ins.files(layout):
         if problem := untrusted_writer(path):  # a drop-in names programs that run as root
-            raise SettingsError(problem)
+            raise CommandError(problem)
     has_external_cni = CNI in settings.disabled_addons
     text = containerd_config(
         root=str(layout.containerd_root),

@@ -16,7 +16,7 @@ from pathlib import Path
 from component_base import subprocesses
 from component_base.clock import Clock
 from component_base.hosts import default_route_ip, is_local_ip
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 from skiff.node.host import interfaces
 
 log = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ async def maintain(
         if may_be_fallback or not is_local_ip(address):
             try:
                 may_be_fallback = reconcile(address)
-            except SettingsError as error:
+            except CommandError as error:
                 log.warning("%s", error)
                 return
             previous = new_address
@@ -66,7 +66,7 @@ def reconcile(address: str = "") -> bool:
     """Adds `address` to loopback if no interface has it, and removes other fallback addresses. Takes a few
     milliseconds.
 
-    Returns whether the fallback is in use. Raises SettingsError if the host forbids it, as some containers do.
+    Returns whether the fallback is in use. Raises CommandError if the host forbids it, as some containers do.
     """
     assigned = _list_addresses()
     fallbacks = {ip for ip, label in assigned if label == LABEL}
@@ -80,7 +80,7 @@ def reconcile(address: str = "") -> bool:
             _swap_arp_ignore("0", "3")
             _run_ip_address("add", desired, "scope", "host", "label", LABEL)
         except OSError as error:
-            raise SettingsError(f"{prefix} cannot add it to the loopback interface: {error}") from None
+            raise CommandError(f"{prefix} cannot add it to the loopback interface: {error}") from None
         log.warning("%s keeps it on the loopback interface; see `skiff doctor`", prefix)
     elif fallbacks and not desired:
         _swap_arp_ignore("3", "0")

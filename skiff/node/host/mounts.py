@@ -7,8 +7,9 @@ from pathlib import Path
 
 from component_base import mount_table, subprocesses
 from cri_shim.entry import shared_netns_prefix
+from skiff.errors import CommandError
 from skiff.node.config import settings, standard_paths
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources
 
 TIMEOUT_SECONDS = 30.0
@@ -28,7 +29,7 @@ def component_mounts(layout: Layout) -> list[str]:
 def _kubelet_mounts(layout: Layout) -> list[str]:
     """Returns the mount points of the pods' volumes."""
     roots = {layout.kubelet_root}
-    with suppress(SettingsError):  # earlier versions accepted this flag
+    with suppress(CommandError):  # earlier versions accepted this flag
         custom = settings.require(layout).extra_config.get("kubelet.root-dir")
         # A link may lead to another node.
         if custom and not Path(custom).is_symlink() and not standard_paths.has_other_kubelet(Path(custom)):
@@ -46,7 +47,7 @@ def _mounts_under(directories: Iterable[Path]) -> list[str]:
 def unmount(layout: Layout) -> None:
     """Unmounts what the kubelet, CSI drivers and container runtimes have mounted, and then skiff's own mounts.
 
-    Raises SettingsError if a component's mount remains.
+    Raises CommandError if a component's mount remains.
     """
     for netns in standard_paths.NETNS.glob(f"{shared_netns_prefix(str(layout.shim))}*"):
         _detach(str(netns))
@@ -62,7 +63,7 @@ def unmount(layout: Layout) -> None:
     for point in reversed(component_mounts(layout)):  # these were covered by others
         _detach(point)
     if remaining := component_mounts(layout):
-        raise SettingsError(f"{remaining[0]} is still mounted; unmount it and run the command again")
+        raise CommandError(f"{remaining[0]} is still mounted; unmount it and run the command again")
     for point in created_resources.names(layout, created_resources.MOUNT):
         table = mount_table.read()
         if point in mount_table.self_bind_mount_points(table):

@@ -8,8 +8,9 @@ from urllib.parse import quote, unquote
 from component_base import mount_table
 from component_base.safe_paths import remove_tree
 from contracts.local_path_volumes import VOLUME_NAME
+from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources, directories, standard_files, storage_checks
 
 
@@ -53,7 +54,7 @@ def _shares_volumes(layout: Layout) -> bool:
         is_shared_with_copy = str(volumes.resolve()) in created_resources.names_owned_by_other_nodes(
             layout, created_resources.VOLUMES
         )
-    except SettingsError:
+    except CommandError:
         return True
     return is_shared_with_copy or bool(storage_checks.other_hosts(volumes))
 
@@ -61,14 +62,14 @@ def _shares_volumes(layout: Layout) -> bool:
 def remove(layout: Layout) -> list[Path]:
     """Deletes the node's files. Returns the mount points it left.
 
-    Raises SettingsError if something cannot be deleted; the node state then stays, so the deletion can be repeated.
+    Raises CommandError if something cannot be deleted; the node state then stays, so the deletion can be repeated.
     """
     for link in layout.log_links:
         if link.is_symlink() and os.readlink(link) == f"{layout.logs.name}/{link.name}":
             link.unlink()
     mount_points = {Path(point) for point in mount_table.storage_mount_points(mount_table.read())}
     protected = {*mount_points, *standard_files.foreign_kubelet_entries(layout)}
-    with contextlib.suppress(SettingsError):  # a node with a damaged record can be deleted, too
+    with contextlib.suppress(CommandError):  # a node with a damaged record can be deleted, too
         protected |= _preexisting(layout)
     retained: list[Path] = []
     for directory, patterns in _own_entries(layout).items():
@@ -111,5 +112,5 @@ def _remove(path: Path, protected: set[Path]) -> list[Path]:
         return []
     remove_tree(path)
     if path.exists() and any(path.iterdir()):
-        raise SettingsError(f"could not delete {path}; check for immutable files or a read-only disk, and try again")
+        raise CommandError(f"could not delete {path}; check for immutable files or a read-only disk, and try again")
     return []

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from component_base.clock import Clock
 from component_base.hosts import default_route_ip, is_local_ip
-from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings
 from skiff.node.host import fallback_address, interfaces, preflight
 
 #: The value of --node-ip that returns to detection.
@@ -20,15 +21,15 @@ WAIT_SECONDS = 30.0
 
 
 def parse(flag: str) -> list[str]:
-    """Returns the addresses of --node-ip in canonical form. Raises SettingsError."""
+    """Returns the addresses of --node-ip in canonical form. Raises CommandError."""
     try:
         return [str(ip_address(part.strip())) for part in flag.split(",") if part.strip() and flag != AUTO]
     except ValueError as error:
-        raise SettingsError(f"--node-ip: {error}") from None
+        raise CommandError(f"--node-ip: {error}") from None
 
 
 def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSettings:
-    """Returns the settings with an address for each IP family of the cluster. Blocks. Raises SettingsError.
+    """Returns the settings with an address for each IP family of the cluster. Blocks. Raises CommandError.
 
     `flag` is the value of --node-ip. `server` is the URL at which the node joins a cluster.
     """
@@ -50,10 +51,10 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
         # The host holds a missing IPv4 address on its loopback interface, so that the components can start.
         can_be_held = version == 4 and address in (previous, fallback_address.OFFLINE_IP)
         if not can_be_held and (address != previous or address in explicit) and not is_local_ip(address):
-            raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` lists its addresses")
+            raise CommandError(f"--node-ip: this host has no address {address}; `ip address` lists its addresses")
         chosen.append(address)
     if unused := [address for address in flag_ips if address not in chosen]:
-        raise SettingsError(f"--node-ip: {unused[0]} does not match the IP families of --pod-cidr {node.pod_cidr}")
+        raise CommandError(f"--node-ip: {unused[0]} does not match the IP families of --pod-cidr {node.pod_cidr}")
     return replace(node, node_ip=chosen[0], second_ip="".join(chosen[1:]), explicit_node_ips=tuple(explicit))
 
 
@@ -81,7 +82,7 @@ def _detect(node: ClusterSettings, previous: str, version: int) -> str:
         return address
     if version == node.ip_versions[0] == 4:
         return fallback_address.OFFLINE_IP
-    raise SettingsError(f"--node-ip: {preflight.missing_address_message(version)}; assign one, then try again")
+    raise CommandError(f"--node-ip: {preflight.missing_address_message(version)}; assign one, then try again")
 
 
 def for_restore(node: ClusterSettings, flag: str) -> ClusterSettings:
@@ -96,12 +97,12 @@ def for_restore(node: ClusterSettings, flag: str) -> ClusterSettings:
 
 
 def check_reachable_from_pods(flag: str, pods: bool, existing: ClusterSettings | None) -> None:
-    """Raises SettingsError if a node that runs pods is given a loopback address."""
+    """Raises CommandError if a node that runs pods is given a loopback address."""
     for address in set(parse(flag)) - set(existing.node_ips if existing else ()):
         if (existing.pods if existing else pods) and (
             ip_address(address).is_loopback or ip_address(address).is_unspecified
         ):
-            raise SettingsError(
+            raise CommandError(
                 f"--node-ip: pods cannot reach the API or DNS at {address}; omit the flag, even without a network"
             )
 

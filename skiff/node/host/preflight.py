@@ -12,8 +12,8 @@ from pathlib import Path
 from component_base import subprocesses
 from component_base.hosts import default_route_ip
 from kubelet.entry import BRIDGE
+from skiff.errors import CommandError
 from skiff.node.config.component_processes import CNI_DIRECTORIES
-from skiff.node.config.settings import SettingsError
 from skiff.node.host import fallback_address, runc_advisories
 
 #: tool -> the Debian package that contains it
@@ -64,11 +64,11 @@ def _locate_tools(pods: bool) -> dict[str, str | None]:
 
 
 def require_tools(pods: bool) -> None:
-    """Raises SettingsError listing the missing tools. Container tools are only required if `pods` is set."""
+    """Raises CommandError listing the missing tools. Container tools are only required if `pods` is set."""
     missing = {tool: TOOLS[tool] for tool, path in _locate_tools(pods).items() if path is None}
     if missing:
         packages = " ".join(sorted(set(missing.values())))
-        raise SettingsError(
+        raise CommandError(
             f"missing on this host: {', '.join(missing)}; on Debian or Ubuntu: apt-get install {packages}"
         )
 
@@ -120,9 +120,9 @@ def sudo_command(command: str = "") -> str:
 
 
 def require_root(reason: str) -> None:
-    """Raises SettingsError unless running as root."""
+    """Raises CommandError unless running as root."""
     if os.geteuid() != 0:
-        raise SettingsError(f"{reason}; run {sudo_command()}")
+        raise CommandError(f"{reason}; run {sudo_command()}")
 
 
 def executable_command() -> str:

@@ -13,8 +13,9 @@ from pathlib import Path
 from component_base import mount_table, subprocesses
 from component_base.durability import final_name, rename, write_file
 from contracts.addons import CNI
+from skiff.errors import CommandError
 from skiff.node.config import component_processes, standard_paths
-from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.node.config.standard_paths import is_link_to
 from skiff.node.host import created_resources
 from skiff.node.host.created_resources import DIRECTORY, FILE, REPLACED_DIRECTORY
@@ -36,21 +37,21 @@ REFERENCE_PLUGINS = ("bandwidth", "bridge", "host-local", "loopback", "portmap",
 
 
 def check(node: ClusterSettings, stored: ClusterSettings | None, layout: Layout, is_running: bool) -> None:
-    """Raises SettingsError if a new setting cannot take effect. Changes nothing."""
+    """Raises CommandError if a new setting cannot take effect. Changes nothing."""
     root_dir = node.extra_config.get("kubelet.root-dir")
     if root_dir and (node.standard_paths or root_dir != (stored and stored.extra_config.get("kubelet.root-dir"))):
-        raise SettingsError(
+        raise CommandError(
             "--extra-config: backups and volumes do not follow kubelet.root-dir; "
             f"use --standard-paths for {standard_paths.KUBELET}, or --state-dir for another disk"
         )
     if is_running and stored and node.uses_standard_paths(layout) != stored.uses_standard_paths(layout):
-        raise SettingsError("--standard-paths can only be changed on a stopped node; run `skiff down` first")
+        raise CommandError("--standard-paths can only be changed on a stopped node; run `skiff down` first")
     if node.standard_containerd_socket and not (stored and stored.standard_containerd_socket):
         socket = standard_paths.CONTAINERD_SOCKET
         if not node.pods or node.container_runtime == "docker":
-            raise SettingsError("--standard-containerd-socket: this node runs no containerd of its own")
+            raise CommandError("--standard-containerd-socket: this node runs no containerd of its own")
         if os.path.lexists(socket) and not is_link_to(socket, layout.containerd_socket):
-            raise SettingsError(
+            raise CommandError(
                 f"--standard-containerd-socket: {socket} belongs to another containerd; "
                 "unless Docker needs that, run `systemctl disable --now containerd`"
             )
@@ -139,7 +140,7 @@ def _create_kubelet_root(layout: Layout) -> None:
     table = mount_table.read()
     for entry in entries:
         for point in mount_table.mount_points_under(str(entry.resolve()), table, include_self=True):
-            raise SettingsError(f"--standard-paths: {point} is mounted; run `skiff down`, or pass --no-standard-paths")
+            raise CommandError(f"--standard-paths: {point} is mounted; run `skiff down`, or pass --no-standard-paths")
     staging = _staging(layout)
     staging.mkdir(exist_ok=True)
     staging.chmod(0o755)

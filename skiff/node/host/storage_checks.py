@@ -1,7 +1,7 @@
 """Checks that a node's data are present before anything starts on them.
 
 An unmounted disk looks like an empty directory, or uncovers an outdated copy. Starting there would create an empty
-cluster that reports itself healthy. All checks only read, and raise SettingsError with the way out.
+cluster that reports itself healthy. All checks only read, and raise CommandError with the way out.
 """
 
 import hashlib
@@ -11,8 +11,9 @@ from pathlib import Path
 from component_base import mount_table
 from component_base.durability import write_file
 from component_base.processes import read_text_or_empty
+from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout
 from skiff.node.host import created_resources
 
 FSTAB = Path("/etc/fstab")
@@ -32,7 +33,7 @@ def volumes_directory(layout: Layout) -> Path:
     """Returns the directory of `standard` volumes; the default one if the settings are missing or damaged."""
     try:
         return Path(settings.require(layout).volumes_dir or layout.default_volumes)
-    except SettingsError:
+    except CommandError:
         return layout.default_volumes
 
 
@@ -44,7 +45,7 @@ def data_directories(layout: Layout) -> list[Path]:
 def check(layout: Layout) -> None:
     """Checks that the node's data disks are mounted and that its settings, keys, datastore and volumes are present.
 
-    Raises SettingsError if not.
+    Raises CommandError if not.
     """
     check_mounts(layout)
     check_state(layout)
@@ -54,7 +55,7 @@ def check(layout: Layout) -> None:
 def check_mounts(layout: Layout) -> None:
     """Fails if a filesystem that held data at the last start or stop is not mounted."""
     if missing := missing_mounts(layout):
-        raise SettingsError(
+        raise CommandError(
             f"{missing[0]} holds data of this node but is not mounted; mount it and try again. "
             f"If you moved the data, or the disk is lost, run {ACCEPT_HINT}"
         )
@@ -74,7 +75,7 @@ def check_state(layout: Layout) -> None:
     stored = settings.load(layout.settings)
     check_not_deleting(layout)
     if stage == "joining":
-        raise SettingsError(
+        raise CommandError(
             f"this node has not finished joining; run `skiff join` again, or {DELETE_HINT} to start over"
         )
     if stored is None:
@@ -82,9 +83,9 @@ def check_state(layout: Layout) -> None:
             raise missing_settings(layout)
     elif stored.role == "control-plane" and stage != "new":
         if stage == "initialized" and not stored.etcd_servers and not node_state.has_datastore(layout):
-            raise SettingsError(f"the datastore in {layout.etcd} is missing. {RECOVER_HINT}. Both keep the volumes")
+            raise CommandError(f"the datastore in {layout.etcd} is missing. {RECOVER_HINT}. Both keep the volumes")
         if not any(layout.pki.glob("ca.*")):
-            raise SettingsError(f"the cluster's CA in {layout.pki} is missing. {RECOVER_HINT}")
+            raise CommandError(f"the cluster's CA in {layout.pki} is missing. {RECOVER_HINT}")
 
 
 def check_no_custom_datastore(layout: Layout) -> None:
@@ -95,18 +96,18 @@ def check_no_custom_datastore(layout: Layout) -> None:
     wal = data / (flags.get("etcd.wal-dir") or "member/wal")
     for directory, pattern in ((data / "member", "*/*"), (wal, "*.wal")):
         if any(directory.glob(pattern)) and not directory.is_relative_to(layout.etcd / "member"):
-            raise SettingsError(
+            raise CommandError(
                 f"{directory} holds the old etcd member's data; run `skiff down`, move them aside, and join again"
             )
 
 
 def check_not_deleting(layout: Layout) -> None:
     if node_state.load(layout).stage == "deleting":
-        raise SettingsError(f"the deletion of this node was interrupted; {DELETE_HINT} completes it")
+        raise CommandError(f"the deletion of this node was interrupted; {DELETE_HINT} completes it")
 
 
-def missing_settings(layout: Layout) -> SettingsError:
-    return SettingsError(
+def missing_settings(layout: Layout) -> CommandError:
+    return CommandError(
         f"this host had a node in {layout.state}, but {layout.settings.name} is missing there. {RECOVER_HINT}. "
         f"On a worker, run `skiff join`. To start over with an empty cluster, run {DELETE_HINT} first"
     )
@@ -118,7 +119,7 @@ def check_volumes(layout: Layout) -> None:
     if not node_state.load(layout).has_volumes_directory:
         return
     if all(path.name == "lost+found" for path in directory.glob("*")):
-        raise SettingsError(
+        raise CommandError(
             f"the volumes in {directory} are missing. If their disk is not mounted, mount it. "
             f"Otherwise run `skiff restore` with a backup that has volumes, or {ACCEPT_HINT} to start without them"
         )
@@ -156,7 +157,7 @@ def other_hosts(directory: Path) -> list[str]:
 def check_not_shared(directory: Path) -> None:
     """Fails if another host uses this volumes directory."""
     if hosts := other_hosts(directory):
-        raise SettingsError(
+        raise CommandError(
             f"host {hosts[0]} keeps volumes in {directory}; each node needs its own directory. "
             f"If that host is gone or was renamed, remove its line from {directory / VOLUMES_MARKER}"
         )
@@ -188,7 +189,7 @@ def record_restore(layout: Layout) -> None:
 def check_before_component_start(node: ClusterSettings, layout: Layout, component: str) -> None:
     """Checks that the disks and data that `component` needs are present, each time before the supervisor starts it.
 
-    Raises SettingsError if not.
+    Raises CommandError if not.
     """
     if component in ("etcd", "containerd", "kubelet"):
         check_mounts(layout)

@@ -13,7 +13,8 @@ from pathlib import Path
 
 from component_base import subprocesses
 from component_base.durability import write_file
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources, storage_checks
 
 UNIT = "skiff.service"
@@ -22,7 +23,7 @@ NOTIFY_SOCKET = "NOTIFY_SOCKET"
 
 
 def render_unit(layout: Layout, python: str = sys.executable) -> str:
-    """Returns the unit file. Raises SettingsError for a path that systemd does not support."""
+    """Returns the unit file. Raises CommandError for a path that systemd does not support."""
     paths = {
         *(path.resolve() for path in storage_checks.data_directories(layout)),
         *created_resources.names(layout, created_resources.REQUIRED_MOUNT),
@@ -33,10 +34,10 @@ def render_unit(layout: Layout, python: str = sys.executable) -> str:
 
 
 def _escape(path: Path | str, *, in_command: bool = True) -> str:
-    """Escapes a path for a unit file: `%` everywhere, `$` and spaces in commands. Raises SettingsError."""
+    """Escapes a path for a unit file: `%` everywhere, `$` and spaces in commands. Raises CommandError."""
     escaped = str(path).replace("%", "%%")
     if any(character in escaped for character in "\"'\\\n"):
-        raise SettingsError(f"systemd does not support paths with quotes: {path}")
+        raise CommandError(f"systemd does not support paths with quotes: {path}")
     if not in_command:
         return escaped
     escaped = escaped.replace("$", "$$")
@@ -47,15 +48,15 @@ def is_installed(layout: Layout, directory: Path = UNIT_DIRECTORY) -> bool:
     """Whether there is a unit that starts this cluster."""
     try:
         return f"--state-dir={_escape(layout.state)}\n" in (directory / UNIT).read_text()
-    except (OSError, SettingsError):
+    except (OSError, CommandError):
         return False
 
 
 def install(layout: Layout, directory: Path = UNIT_DIRECTORY) -> None:
-    """Writes the unit and enables it. Raises SettingsError, OSError."""
+    """Writes the unit and enables it. Raises CommandError, OSError."""
     unit = directory / UNIT
     if unit.exists() and not is_installed(layout, directory):
-        raise SettingsError(f"{unit} starts another cluster; `skiff uninstall` with its --state-dir removes it")
+        raise CommandError(f"{unit} starts another cluster; `skiff uninstall` with its --state-dir removes it")
     write_file(unit, render_unit(layout).encode(), 0o644)
     if directory == UNIT_DIRECTORY:
         _systemctl("enable", UNIT)
@@ -124,13 +125,13 @@ def _query(*args: str) -> str:
 
 
 def start(*, wait: bool) -> None:
-    """Starts the unit. With `wait`, blocks until all components are ready. Raises SettingsError."""
+    """Starts the unit. With `wait`, blocks until all components are ready. Raises CommandError."""
     _systemctl("reset-failed", UNIT, check=False)
     _systemctl("start", *([] if wait else ["--no-block"]), UNIT)
 
 
 def stop() -> None:
-    """Stops the unit and waits for its processes to exit. Raises SettingsError."""
+    """Stops the unit and waits for its processes to exit. Raises CommandError."""
     _systemctl("stop", UNIT)
 
 
@@ -138,9 +139,9 @@ def _systemctl(*args: str, check: bool = True) -> None:
     try:
         result = subprocesses.run(["systemctl", *args], capture_output=True, text=True, check=False)
     except OSError as error:
-        raise SettingsError(f"systemctl cannot be run ({error.strerror}); starting at boot needs systemd") from error
+        raise CommandError(f"systemctl cannot be run ({error.strerror}); starting at boot needs systemd") from error
     if result.returncode and check:
-        raise SettingsError(f"`systemctl {' '.join(args)}` failed: {result.stderr.strip()}")
+        raise CommandError(f"`systemctl {' '.join(args)}` failed: {result.stderr.strip()}")
 
 
 def notify(state: str) -> None:

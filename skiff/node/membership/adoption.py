@@ -20,9 +20,10 @@ from kubeclient.certificate_request import CertificateRequestError, client_subje
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_INFO
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import token_discovery
 from skiff.pki import certificates, file_transaction, rotation_record, worker_certificates
 
@@ -42,7 +43,7 @@ async def is_needed(layout: Layout, server: str) -> bool:
 async def adopt(node: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
     """Replaces the worker's CAs and certificates, and returns its new settings. The next start applies them.
 
-    Raises SettingsError, and has then changed nothing.
+    Raises CommandError, and has then changed nothing.
     """
     try:
         async with RestClient(
@@ -51,7 +52,7 @@ async def adopt(node: ClusterSettings, layout: Layout, server: str, clock: Clock
             await client.get(f"/api/v1/nodes/{node.node_name}")  # without it, no request would be approved
             files = await _request_files(client, node.node_name, layout, clock)
     except failures(CertificateRequestError) as error:
-        raise SettingsError(
+        raise CommandError(
             f"--server: the restored cluster at {server} cannot adopt this node ({error}); "
             f"{worker_certificates.rejoin_hint(node.node_name)}. That keeps the volumes"
         ) from error
@@ -74,7 +75,7 @@ async def _request_files(client: RestClient, name: str, layout: Layout, clock: C
     ca = base64.b64decode(published["certificate-authority-data"])
     own = await request_certificate(client, clock, client_subject(name), worker_certificates.APPROVAL_TIMEOUT_SECONDS)
     if len(certificates.pem_blocks(ca)) != 1 or not certificates.is_issued_by(own.certificate, ca):
-        raise SettingsError(f"--server: {server} is still starting, or is rotating its CA; run this again afterwards")
+        raise CommandError(f"--server: {server} is still starting, or is rotating its CA; run this again afterwards")
     agents = await worker_certificates.request_agent_kubeconfigs(client, name, server, ca, clock)
     kubeconfig = layout.kubeconfigs / "kubelet.conf"
     kubelet = layout.kubelet / "pki"

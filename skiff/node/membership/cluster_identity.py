@@ -13,10 +13,11 @@ from contracts.incarnation import ID_KEY, SUSPENDED_KEY
 from kubeclient.etcd3 import Member
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.node.addons.bootstrap_objects import patch_if_changed
 from skiff.node.config import node_state
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
 from skiff.node.membership import etcd_members
 from skiff.pki import config_maps, incarnation
@@ -32,11 +33,11 @@ async def fetch_cluster_id(client: RestClient) -> str:
     try:
         return str(((await client.get(CONFIG_MAP)).get("data") or {}).get(KEY, ""))
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"cannot read the cluster's identity: {error}; run the command again") from error
+        raise CommandError(f"cannot read the cluster's identity: {error}; run the command again") from error
 
 
 async def record(node: ClusterSettings, layout: Layout) -> None:
-    """Records the identity of the running cluster. Raises SettingsError if another one was recorded."""
+    """Records the identity of the running cluster. Raises CommandError if another one was recorded."""
     recorded_id = node_state.load(layout).cluster_id
     if node.role == "worker":
         if not recorded_id:
@@ -46,7 +47,7 @@ async def record(node: ClusterSettings, layout: Layout) -> None:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             cluster_id = (await client.get("/api/v1/namespaces/kube-system"))["metadata"]["uid"]
             if recorded_id not in ("", cluster_id):
-                raise SettingsError(
+                raise CommandError(
                     f"the datastore holds cluster {cluster_id}, "
                     f"but this node belongs to {recorded_id}; run `skiff down` and "
                     f"mount the right disk, or run `skiff restore`. To keep this datastore, "
@@ -58,7 +59,7 @@ async def record(node: ClusterSettings, layout: Layout) -> None:
             )
             await patch_if_changed(client, CONFIG_MAP, {"data": {KEY: cluster_id, ID_KEY: incarnation_id}})
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"cannot read the cluster's identity: {error}; run `skiff up` again") from error
+        raise CommandError(f"cannot read the cluster's identity: {error}; run `skiff up` again") from error
     node_state.update(layout, cluster_id=cluster_id, incarnation=incarnation_id or "")
     if not node.etcd_servers and (etcd_id := await _etcd_cluster_id(layout, etcd_members.client_url(node))):
         node_state.update(layout, etcd_cluster_id=etcd_id, etcd_member_id=f"{etcd_members.own_id(layout):x}")
@@ -76,12 +77,12 @@ async def _record_on_worker(layout: Layout) -> None:
         config = KubeConfig.load(layout.kubeconfigs / "kubelet.conf")
         async with RestClient(config, "skiff") as client, asyncio.timeout(PEER_TIMEOUT_SECONDS):
             node_state.update(layout, cluster_id=await fetch_cluster_id(client))
-    except (SettingsError, KubeConfigError, TimeoutError):
+    except (CommandError, KubeConfigError, TimeoutError):
         return  # a worker also starts while the control plane is down; the next start records it
 
 
 async def check_member(node: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError if the peers have removed this node's etcd member, or were restored without it.
+    """Raises CommandError if the peers have removed this node's etcd member, or were restored without it.
 
     Unreachable peers prove nothing: after a power loss, one node has to start first.
     """
@@ -100,7 +101,7 @@ async def check_member(node: ClusterSettings, layout: Layout) -> None:
             return  # the quorum may need this member
         if etcd_members.find_own(members, node, layout) or _awaits_first_start(members, node, layout):
             return
-    raise SettingsError(
+    raise CommandError(
         f"the cluster at {urlsplit(next(iter(peers))).hostname} has continued without this node's etcd member, which "
         f"was removed or predates a restore; run {storage_checks.REJOIN_HINT}. That keeps the volumes"
     )
@@ -122,7 +123,7 @@ async def _etcd_cluster_id(layout: Layout, url: str) -> str:
 
 
 async def reject_kine(node: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError if --etcd-servers names kine, which unlike etcd reports no cluster ID.
+    """Raises CommandError if --etcd-servers names kine, which unlike etcd reports no cluster ID.
 
     kine accepts only the transactions that upstream's apiserver sends. Ours could create objects, but not update them.
     """
@@ -137,14 +138,14 @@ async def reject_kine(node: ClusterSettings, layout: Layout) -> None:
     except (RpcError, OSError, ValueError):
         return  # later phases wait for the datastore, and report its errors
     if not status.header.cluster_id:
-        raise SettingsError(
+        raise CommandError(
             "--etcd-servers: this server is kine, which implements too little of etcd's API for skiff; "
             "to migrate from k3s, run `skiff import` with its state.db"
         )
 
 
 async def check_external_etcd(node: ClusterSettings, layout: Layout, clock: Clock) -> None:
-    """Raises SettingsError unless the external etcd has a cluster's data, so that no apiserver initializes it."""
+    """Raises CommandError unless the external etcd has a cluster's data, so that no apiserver initializes it."""
     if not node_state.load(layout).cluster_id:
         return
     prefix = node.extra_config.get("apiserver.etcd-prefix", "registry").strip("/")
@@ -155,13 +156,13 @@ async def check_external_etcd(node: ClusterSettings, layout: Layout, clock: Cloc
             try:
                 if await etcd.get(f"/{prefix}/namespaces/kube-system".encode()) is not None:
                     return
-                raise SettingsError(
+                raise CommandError(
                     f"etcd at {endpoints} does not have this cluster's data; restore its snapshot there, or run "
                     f"{storage_checks.ACCEPT_HINT} to start with an empty cluster"
                 )
             except RpcError as error:
                 if clock.monotonic() >= deadline:
-                    raise SettingsError(
+                    raise CommandError(
                         f"etcd at {endpoints} does not respond ({error.message}); start it first"
                     ) from error
             await clock.sleep(1.0)

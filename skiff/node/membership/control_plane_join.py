@@ -9,7 +9,8 @@ from component_base.rpc import RpcError
 from contracts.bootstrap_tokens import PREFIX
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, ComponentPorts, Layout
 from skiff.node.membership import etcd_members, node_versions
 from skiff.node.membership.token_discovery import JoinTarget
 from skiff.pki import shared_keys
@@ -22,7 +23,7 @@ async def upload_shared_keys(
 ) -> None:
     """Stores the cluster's shared keys, encrypted with `key`, for the holder of a bootstrap token.
 
-    Raises SettingsError, StatusError or a transport error.
+    Raises CommandError, StatusError or a transport error.
     """
     keys = SharedKeys(
         files=shared_keys.read_files(layout),
@@ -41,19 +42,19 @@ async def fetch_shared_keys(client: RestClient, target: JoinTarget, key: str) ->
     """Fetches the cluster's shared keys from the Secret that belongs to a join token, and decrypts them with `key`, for
     a joining control-plane node.
 
-    Raises SettingsError.
+    Raises CommandError.
     """
     token_id = target.token.partition(".")[0]
     try:
         return shared_keys.unseal(await client.get(f"{SECRETS}/{shared_keys.PREFIX}{token_id}"), key, token_id)
     except StatusError as error:
         if error.code in (403, 404):
-            raise SettingsError(
+            raise CommandError(
                 "--token: this token is for workers; create one with `skiff token create --control-plane`"
             ) from error
-        raise SettingsError(f"{target.server} rejected the request: {error.message}") from error
+        raise CommandError(f"{target.server} rejected the request: {error.message}") from error
     except httpx.TransportError as error:
-        raise SettingsError(f"--server: {target.server} stopped responding: {error}") from error
+        raise CommandError(f"--server: {target.server} stopped responding: {error}") from error
 
 
 def control_plane_settings(discovered: ClusterSettings, keys: SharedKeys) -> ClusterSettings:
@@ -74,7 +75,7 @@ def control_plane_settings(discovered: ClusterSettings, keys: SharedKeys) -> Clu
 async def leave(node: ClusterSettings, layout: Layout) -> str:
     """Removes this node's etcd member before the node is deleted, if other control-plane nodes remain.
 
-    Returns a message for the user; "" on a worker or on the last member. Raises SettingsError if the others would lose
+    Returns a message for the user; "" on a worker or on the last member. Raises CommandError if the others would lose
     quorum.
     """
     if node.role != "control-plane":
@@ -88,7 +89,7 @@ async def leave(node: ClusterSettings, layout: Layout) -> str:
         return f"the etcd client certificate is unusable ({error}), so this node's etcd member was not removed"
     except RpcError as error:
         if etcd_members.UNHEALTHY in error.message:
-            raise SettingsError(
+            raise CommandError(
                 "removing this node would lose etcd quorum, because another member is unreachable (see "
                 "`skiff status`); start it first. To delete the whole cluster, run `skiff down`, then retry"
             ) from error

@@ -6,8 +6,9 @@ import msgspec
 
 from component_base.clock import Clock
 from component_base.rpc import RpcError
+from skiff.errors import CommandError
 from skiff.node.config import component_processes, settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host.probe import ReadinessProber, accepts_connections
 from skiff.node.membership import etcd_members
 from skiff.node.supervisor import launch
@@ -17,21 +18,21 @@ RESTART_SECONDS = 120.0
 
 
 async def expose(layout: Layout, clock: Clock, report: Reporter) -> None:
-    """Makes the running datastore reachable for a control-plane node that is about to join. Raises SettingsError."""
+    """Makes the running datastore reachable for a control-plane node that is about to join. Raises CommandError."""
     node = settings.require(layout)
     # The port, not only the setting: an earlier call may have been interrupted before the restart.
     if node.etcd_servers or (node.etcd_on_lan and await accepts_connections(node.node_ip, node.ports.etcd_peer)):
         _save(node, layout, exposed=True)
         return
     if not launch.supervisor_pid(layout):
-        raise SettingsError("the supervisor is not running; run `skiff up` first")
+        raise CommandError("the supervisor is not running; run `skiff up` first")
     report(f"restarting the datastore, to listen on {node.node_ip} for other control-plane nodes")
     _save(node, layout, exposed=True)
     await _restart(layout, clock)
 
 
 async def migrate(layout: Layout, clock: Clock, report: Reporter) -> None:
-    """Restricts an earlier version's single-member datastore to localhost. Raises SettingsError."""
+    """Restricts an earlier version's single-member datastore to localhost. Raises CommandError."""
     node = settings.require(layout)
     if node.etcd_exposed is not None or node.role == "worker" or node.etcd_servers:
         return
@@ -39,7 +40,7 @@ async def migrate(layout: Layout, clock: Clock, report: Reporter) -> None:
         async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
             is_single_member = not node.store_peers and len(await etcd.members()) == 1
     except RpcError as error:
-        raise SettingsError(f"cannot list the datastore's members: {error.message}; run this again") from error
+        raise CommandError(f"cannot list the datastore's members: {error.message}; run this again") from error
     _save(node, layout, exposed=not is_single_member)
     if is_single_member:
         report("restarting the datastore, to listen on localhost only until `skiff token create --control-plane`")
@@ -63,4 +64,4 @@ async def _restart(layout: Layout, clock: Clock) -> None:
             ):
                 await clock.sleep(launch.POLL_SECONDS)
     except TimeoutError:
-        raise SettingsError(f"the datastore has not restarted; {launch.log_tail(layout, 'etcd')}") from None
+        raise CommandError(f"the datastore has not restarted; {launch.log_tail(layout, 'etcd')}") from None

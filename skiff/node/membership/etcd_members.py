@@ -19,8 +19,9 @@ from etcd_raft.entry import stored_member_id
 from kubeclient.etcd3 import EtcdClient, Member
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE
+from skiff.errors import CommandError
 from skiff.node.config import node_state
-from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError, load
+from skiff.node.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, load
 from skiff.node.membership import peer_urls
 
 RETRY_INTERVAL_SECONDS = 0.2
@@ -88,7 +89,7 @@ async def add_learner(
     """Adds this host as a learner, after `remove_previous`. Returns the settings with which it starts.
 
     Concurrent joins wait for each other, since etcd allows one learner at a time. An interrupted join can be retried.
-    Raises SettingsError.
+    Raises CommandError.
     """
     own_peer_url = peer_url(settings)
     try:
@@ -99,7 +100,7 @@ async def add_learner(
             node_state.update(layout, etcd_member_id=f"{added.id:x}")
             others = [member for member in await etcd.members() if member.id != added.id]
     except RpcError as error:
-        raise SettingsError(
+        raise CommandError(
             f"the datastore at {', '.join(endpoints)} cannot add a member: {_explain_error(error)}"
         ) from error
     return msgspec.structs.replace(
@@ -115,7 +116,7 @@ async def add_learner(
 
 def _check_name_is_free(others: Sequence[Member], settings: ClusterSettings) -> None:
     if any(member.name == settings.node_name for member in others):
-        raise SettingsError(
+        raise CommandError(
             f"--node-name: another control-plane node is called {settings.node_name}; give this host another name, "
             f"or run `skiff node remove {settings.node_name}` on a control-plane node if that one is lost"
         )
@@ -153,7 +154,7 @@ async def remove_previous(
     endpoints: tuple[str, ...],
     clock: Clock,
 ) -> None:
-    """Removes the member that this host had before, if any. Raises SettingsError unless the others have a quorum.
+    """Removes the member that this host had before, if any. Raises CommandError unless the others have a quorum.
 
     That member may have voted, so it must not return under the same ID without its log.
     """
@@ -172,7 +173,7 @@ async def remove_previous(
                 return
             except RpcError as error:
                 if clock.monotonic() >= deadline:
-                    raise SettingsError(
+                    raise CommandError(
                         f"etcd at {', '.join(endpoints)} cannot change its members: "
                         f"{_explain_error(error)}. Start the other "
                         "control-plane nodes, then run `skiff join` again"
@@ -218,7 +219,7 @@ async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> No
                 await others.promote(status.header.member_id)
             except RpcError as error:
                 if error.code not in TRANSIENT_CODES:
-                    raise SettingsError(f"this node's etcd learner cannot be promoted: {error.message}") from error
+                    raise CommandError(f"this node's etcd learner cannot be promoted: {error.message}") from error
             await clock.sleep(RETRY_INTERVAL_SECONDS)
 
 
@@ -241,12 +242,12 @@ async def announce_new_address(previous: ClusterSettings, settings: ClusterSetti
 
 
 async def update_peer_url(settings: ClusterSettings, layout: Layout) -> None:
-    """Replaces the local member's stale peer URL, which joining nodes would otherwise use. Raises SettingsError."""
+    """Replaces the local member's stale peer URL, which joining nodes would otherwise use. Raises CommandError."""
     try:
         async with client(layout, (client_url(settings),)) as etcd:
             await _assign_peer_url(etcd, (await etcd.status()).header.member_id, peer_url(settings), SystemClock())
     except RpcError as error:
-        raise SettingsError(f"cannot update the etcd member's peer URL: {error.message}; run this again") from error
+        raise CommandError(f"cannot update the etcd member's peer URL: {error.message}; run this again") from error
 
 
 async def _assign_peer_url(etcd: EtcdClient, member_id: int, url: str, clock: Clock) -> None:

@@ -13,9 +13,10 @@ from component_base.source_version import source_files, source_hash
 from contracts.pod_network import PEER_PREFIX
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.node.addons.bootstrap_objects import patch_if_changed
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.supervisor import status
 
 PATH = f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}"
@@ -58,16 +59,16 @@ async def remove(client: RestClient, node_name: str) -> bool:
 
 
 async def check_control_plane(node: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError unless all control-plane nodes run this version."""
+    """Raises CommandError unless all control-plane nodes run this version."""
     try:
         async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
             recorded = await recorded_versions(client)
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"cannot read the control-plane nodes' versions from {node.server}: {error}") from error
+        raise CommandError(f"cannot read the control-plane nodes' versions from {node.server}: {error}") from error
     others = sorted(name for name, version in recorded.items() if version != source_hash())
     if others or not recorded:
         names = ", ".join(others) or node.server
-        raise SettingsError(
+        raise CommandError(
             f"upgrade the control plane first: {names} runs a different version; run `skiff upgrade` there"
         )
 

@@ -26,8 +26,9 @@ from kube_proxy.pod_network import wireguard_keys
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.workflow import Reporter
 from skiff.pki import config_maps, revocation
 
@@ -37,9 +38,9 @@ APISERVER_PORT = "apiserverPort"
 
 
 def check_flags(node: ClusterSettings, given: Collection[str]) -> None:
-    """Raises SettingsError if one of the `given` settings needs WireGuard, and it is not installed."""
+    """Raises CommandError if one of the `given` settings needs WireGuard, and it is not installed."""
     if "network_backend" in given and node.network_backend and addons.CNI in node.disabled_addons:
-        raise SettingsError("--network-backend has no effect, since the add-on cni is disabled")
+        raise CommandError("--network-backend has no effect, since the add-on cni is disabled")
     if "network_backend" in given and node.network_backend == WIREGUARD:
         _need_wireguard("--network-backend=wireguard")
     if "behind_nat" in given and node.behind_nat:
@@ -48,7 +49,7 @@ def check_flags(node: ClusterSettings, given: Collection[str]) -> None:
 
 def _need_wireguard(who: str) -> None:
     if not wireguard_keys.is_installed():
-        raise SettingsError(f"{who} needs WireGuard; {INSTALL_WIREGUARD}")
+        raise CommandError(f"{who} needs WireGuard; {INSTALL_WIREGUARD}")
 
 
 def show_warnings(layout: Layout, report: Reporter) -> None:
@@ -61,7 +62,7 @@ async def publish(client: RestClient, node: ClusterSettings, layout: Layout, rep
     """Publishes this control-plane host's pod network details, such as its WireGuard key, in the API. Also switches the
     cluster's network backend if that was requested.
 
-    Raises SettingsError, StatusError or a transport error.
+    Raises CommandError, StatusError or a transport error.
     """
     await _withdraw_removed_nodes(client, layout, report)
     key = await asyncio.to_thread(wireguard_keys.public_key, layout.wireguard_key)
@@ -85,7 +86,7 @@ async def publish(client: RestClient, node: ClusterSettings, layout: Layout, rep
     # Otherwise this host's next start would undo a later switch from another control-plane node.
     settings.save(layout.settings, replace(settings.require(layout), network_backend=""))
     if unprepared:
-        raise SettingsError(
+        raise CommandError(
             f"--network-backend: not changed, since {', '.join(sorted(unprepared))} cannot use WireGuard; "
             f"{INSTALL_WIREGUARD} and `skiff upgrade` there"
         )
@@ -138,13 +139,13 @@ async def prepare_join(
 ) -> ClusterSettings:
     """Returns the settings with `behind_nat`, which is detected if it is None. Changes nothing.
 
-    `config` has the join token. Raises SettingsError if the node needs WireGuard and cannot have it.
+    `config` has the join token. Raises CommandError if the node needs WireGuard and cannot have it.
     """
     try:
         async with RestClient(config, "skiff") as client:
             data = await config_maps.read(client, SETTINGS)
     except failures() as error:
-        raise SettingsError(f"cannot read the cluster's settings: {error}; run the command again") from error
+        raise CommandError(f"cannot read the cluster's settings: {error}; run the command again") from error
     records = pod_network.control_plane_records(data).values()
     if behind_nat is None:
         port = data.get(APISERVER_PORT, "6443")
@@ -154,19 +155,19 @@ async def prepare_join(
         seen = [address for address in await asyncio.gather(*probes) if address]
         behind_nat = not any(map(is_local_ip, seen)) if seen else any(record.externalIP for record in records)
         if records and not seen and not behind_nat:
-            raise SettingsError(
+            raise CommandError(
                 f"the control plane is not reachable at its node IP {next(iter(records)).address}, port {port}. If it "
                 "is behind NAT, run `skiff up --node-external-ip ADDRESS` there; otherwise pass --no-behind-nat here"
             )
     if addons.CNI in addons.disabled_addons(data):
         if behind_nat:
-            raise SettingsError("this node is behind NAT, which needs skiff's pod network; the add-on cni is disabled")
+            raise CommandError("this node is behind NAT, which needs skiff's pod network; the add-on cni is disabled")
     elif data.get(BACKEND_KEY) == WIREGUARD:
         _need_wireguard("this cluster's network backend")
     if behind_nat:
         _need_wireguard("a node behind NAT")
         if not any(record.publicKey for record in records):
-            raise SettingsError(
+            raise CommandError(
                 f"a node behind NAT needs WireGuard on the control plane; {INSTALL_WIREGUARD} and `skiff up` there"
             )
         report("there is NAT between this node and the control plane; it connects through WireGuard")

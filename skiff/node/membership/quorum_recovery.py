@@ -12,8 +12,9 @@ import msgspec
 
 from component_base.clock import Clock
 from component_base.rpc import RpcError
+from skiff.errors import CommandError
 from skiff.node.config import component_processes, settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
 from skiff.node.membership import etcd_members
 from skiff.node.supervisor import launch, status
@@ -22,9 +23,9 @@ READY_SECONDS = 60.0
 
 
 async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock, report: Callable[[str], None]) -> None:
-    """Restarts etcd once with --force-new-cluster, making this node its only member. Raises SettingsError."""
+    """Restarts etcd once with --force-new-cluster, making this node its only member. Raises CommandError."""
     if node.etcd_servers:
-        raise SettingsError("the datastore is external: start one of its members with --force-new-cluster")
+        raise CommandError("the datastore is external: start one of its members with --force-new-cluster")
     storage_checks.check(layout)
     await _check_peers_unreachable(node, layout)
     single_member = msgspec.structs.replace(node, store_peers={}, store_members=())
@@ -47,7 +48,7 @@ async def _check_peers_unreachable(node: ClusterSettings, layout: Layout) -> Non
     own_id = etcd_members.own_id(layout)
     reachable = [url for url, member_id in zip(urls, ids, strict=True) if member_id not in (0, own_id)]
     if reachable:
-        raise SettingsError(
+        raise CommandError(
             f"the control-plane node at {urlsplit(reachable[0]).hostname} responds. Start enough nodes for a quorum; "
             "if they are lost, run `skiff delete` on those that still respond, which deletes their data, then retry"
         )
@@ -62,5 +63,5 @@ async def _await_leader(node: ClusterSettings, layout: Layout, clock: Clock) -> 
                     return
             except RpcError as error:
                 if clock.monotonic() >= deadline:
-                    raise SettingsError(f"no leader ({error.message}); see `skiff logs etcd`") from error
+                    raise CommandError(f"no leader ({error.message}); see `skiff logs etcd`") from error
             await clock.sleep(0.2)

@@ -15,8 +15,8 @@ from component_base.pki import uri_names
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
-from skiff.node.config.settings import SettingsError
 from skiff.node.membership.token_discovery import JoinTarget, transport_error_message
 from skiff.node.workflow import Reporter
 from skiff.pki import config_maps
@@ -30,12 +30,12 @@ REPORT_SECONDS = 30.0
 DENIALS = 5
 
 
-class NotReadyError(SettingsError):
+class NotReadyError(CommandError):
     """The server cannot be joined now, but may be later."""
 
 
 async def retry(attempt: Callable[[], Awaitable[T]], timeout: float, clock: Clock, report: Reporter) -> T:
-    """Repeats `attempt` while it raises NotReadyError, for `timeout` seconds. Raises SettingsError."""
+    """Repeats `attempt` while it raises NotReadyError, for `timeout` seconds. Raises CommandError."""
     deadline = clock.monotonic() + timeout
     next_report = clock.monotonic()
     while True:
@@ -44,7 +44,7 @@ async def retry(attempt: Callable[[], Awaitable[T]], timeout: float, clock: Cloc
         except NotReadyError as error:
             now = clock.monotonic()
             if now >= deadline:
-                raise SettingsError(f"{error}; gave up after --wait-for-server={format_duration(timeout)}") from error
+                raise CommandError(f"{error}; gave up after --wait-for-server={format_duration(timeout)}") from error
             if now >= next_report:
                 report(f"waiting up to {format_duration(round(deadline - now))}: {error}")
                 next_report = now + REPORT_SECONDS
@@ -91,7 +91,7 @@ async def fetch_endorsed_ca(server: str, token: WorkerToken) -> bytes:
 async def check_token(target: JoinTarget, for_control_plane: bool, clock: Clock) -> None:
     """Tries a preset token over a connection that verifies `target.ca`.
 
-    Raises NotReadyError if the request fails, and SettingsError if the token is denied.
+    Raises NotReadyError if the request fails, and CommandError if the token is denied.
     """
     for _ in range(DENIALS):
         try:
@@ -106,4 +106,4 @@ async def check_token(target: JoinTarget, for_control_plane: bool, clock: Clock)
             raise NotReadyError(transport_error_message(error, target)) from error
         await clock.sleep(RETRY_SECONDS)
     other_cause = ", or the first node lacks `accept-control-plane: true`" if for_control_plane else ""
-    raise SettingsError(f"--token: it has expired or was deleted{other_cause}; `skiff token create` creates another")
+    raise CommandError(f"--token: it has expired or was deleted{other_cause}; `skiff token create` creates another")

@@ -32,9 +32,10 @@ from contracts.bootstrap_tokens import TOKEN_PATTERN
 from contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import CLUSTER_INFO, CLUSTER_SETTINGS
 from skiff.node.config import settings
-from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError, validate
+from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout, validate
 from skiff.pki.certificates import AGENT_FILES
 from skiff.pki.worker_certificates import rejoin_hint
 
@@ -58,29 +59,29 @@ class JoinTarget:
 
 
 def server_url(server: str) -> str:
-    """https://HOST:PORT for the value of --server. Raises SettingsError."""
+    """https://HOST:PORT for the value of --server. Raises CommandError."""
     url = urlsplit(server if "//" in server else f"https://{server}")
     try:
         port = url.port or DEFAULT_PORT
     except ValueError as error:
-        raise SettingsError(f"--server: {server!r}: {error}") from None
+        raise CommandError(f"--server: {server!r}: {error}") from None
     if url.scheme != "https" or not url.hostname or url.path.strip("/") or url.query:
-        raise SettingsError(f"--server: {server!r} is not of the form https://HOST:PORT")
+        raise CommandError(f"--server: {server!r} is not of the form https://HOST:PORT")
     return f"https://{join_host_port(url.hostname, port)}"
 
 
 def parse_join_target(server: str, token: str, ca_hash: str, ca_data: str = "") -> JoinTarget:
-    """Validates the flags of `skiff join`. Raises SettingsError naming the invalid flag."""
+    """Validates the flags of `skiff join`. Raises CommandError naming the invalid flag."""
     url = server_url(server)
     if not TOKEN_PATTERN.fullmatch(token):
-        raise SettingsError("--token: not of the form abcdef.0123456789abcdef; `skiff token create` creates one")
+        raise CommandError("--token: not of the form abcdef.0123456789abcdef; `skiff token create` creates one")
     if not ca_hash:
-        raise SettingsError(
+        raise CommandError(
             "--ca-hash: is required to authenticate the server; `skiff token create` prints it, and the tokens of "
             "`skiff token generate` need none"
         )
     if not _HASH.fullmatch(ca_hash):
-        raise SettingsError("--ca-hash: not of the form sha256:<64 hex digits>; `skiff token create` prints it")
+        raise CommandError("--ca-hash: not of the form sha256:<64 hex digits>; `skiff token create` prints it")
     try:
         bundle = base64.b64decode(ca_data, validate=True)
         # Only the first certificate, since the hash covers no other.
@@ -89,7 +90,7 @@ def parse_join_target(server: str, token: str, ca_hash: str, ca_data: str = "") 
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise SettingsError("--ca-data: incomplete, or not the CA of --ca-hash; copy the whole join command again")
+        raise CommandError("--ca-data: incomplete, or not the CA of --ca-hash; copy the whole join command again")
     return JoinTarget(url, token, ca_hash, ca)
 
 
@@ -97,7 +98,7 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
     """Performs bootstrap token discovery: fetches and verifies the CA certificate of the cluster to join, and returns
     it as PEM.
 
-    `client` must have no credentials. Raises SettingsError on failure.
+    `client` must have no credentials. Raises CommandError on failure.
     """
     if target.ca:
         return target.ca
@@ -110,22 +111,22 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
             if is_signed_by_token(cluster_info, target.token):
                 return ca_pem
             if clock.monotonic() >= deadline:
-                raise SettingsError(
+                raise CommandError(
                     "--token: cluster-info is not signed with it: it is wrong or has expired, or lacks the usage "
                     "`signing`; `skiff token create` on the control plane creates a new one"
                 )
             await clock.sleep(POLL_INTERVAL_SECONDS)
     except StatusError as error:
         if error.code == 401:
-            raise SettingsError(
+            raise CommandError(
                 f"--ca-data is required, since {target.server} rejects anonymous requests; `skiff token create` there "
                 "prints the whole command"
             ) from error
-        raise SettingsError(
+        raise CommandError(
             f"{target.server} does not publish its CA ({error.message}); `skiff up` there publishes it"
         ) from error
     except (httpx.TransportError, ValueError) as error:
-        raise SettingsError(
+        raise CommandError(
             f"--server: no apiserver responds at {target.server} ({error}); check address, port and firewall"
         ) from error
     finally:
@@ -164,14 +165,14 @@ def verified_ca(config_map: dict[str, Any], target: JoinTarget) -> bytes:
         encoded = document["clusters"][0]["cluster"]["certificate-authority-data"]
         published = x509.load_pem_x509_certificates(base64.b64decode(encoded, validate=True))
     except (KeyError, IndexError, TypeError, ValueError, yaml.YAMLError) as error:
-        raise SettingsError(f"the cluster-info of {target.server} contains no CA") from error
+        raise CommandError(f"the cluster-info of {target.server} contains no CA") from error
     hashes = {
         certificate.public_bytes(Encoding.PEM): spki_hash(certificate.public_bytes(Encoding.PEM))
         for certificate in published
     }
     pinned = [pem for pem, key_hash in hashes.items() if hmac.compare_digest(key_hash, target.ca_hash)]
     if not pinned:
-        raise SettingsError(
+        raise CommandError(
             f"--ca-hash: the CA of {target.server} has the hash {next(iter(hashes.values()))}, not "
             f"{target.ca_hash}: this is another cluster or a man-in-the-middle; no credentials were sent"
         )
@@ -192,18 +193,18 @@ WORKER_KUBECONFIGS = ("kubelet.conf", *AGENT_FILES)
 async def fetch_settings(
     client: RestClient, target: JoinTarget, node_name: str, rejoining: bool = False
 ) -> ClusterSettings:
-    """Returns the settings for a worker. Its name must be free, unless it is `rejoining`. Raises SettingsError."""
+    """Returns the settings for a worker. Its name must be free, unless it is `rejoining`. Raises CommandError."""
     try:
         config_map = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
         name_taken = not rejoining and await is_ready(client, node_name)
     except StatusError as error:
         if error.code in (403, 404) and await _is_kubeadm_cluster(client):
-            raise SettingsError(f"--server: {target.server} is a kubeadm cluster; use `kubeadm join`") from error
-        raise SettingsError(_rejection_message(error, target)) from error
+            raise CommandError(f"--server: {target.server} is a kubeadm cluster; use `kubeadm join`") from error
+        raise CommandError(_rejection_message(error, target)) from error
     except httpx.TransportError as error:
-        raise SettingsError(transport_error_message(error, target)) from error
+        raise CommandError(transport_error_message(error, target)) from error
     if name_taken:
-        raise SettingsError(f"--node-name: a node {node_name} is in this cluster and Ready; choose another name")
+        raise CommandError(f"--node-name: a node {node_name} is in this cluster and Ready; choose another name")
     return worker_settings(config_map.get("data") or {}, target.server, node_name)
 
 
@@ -237,7 +238,7 @@ def worker_settings(data: dict[str, str], server: str, node_name: str) -> Cluste
             )
         )
     except (KeyError, ValueError) as error:
-        raise SettingsError(f"ConfigMap kube-system/{CLUSTER_SETTINGS} of {server} lacks {error}") from error
+        raise CommandError(f"ConfigMap kube-system/{CLUSTER_SETTINGS} of {server} lacks {error}") from error
 
 
 async def is_ready(client: RestClient, name: str) -> bool:
@@ -269,17 +270,17 @@ def transport_error_message(error: Exception, target: JoinTarget) -> str:
 async def switch_server(node: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
     """Points a worker at its control plane's new URL. Returns the updated settings.
 
-    Raises SettingsError if `server` is unreachable or is another cluster.
+    Raises CommandError if `server` is unreachable or is another cluster.
     """
     try:
         kubeconfig = KubeConfig.load(layout.kubeconfigs / WORKER_KUBECONFIGS[0])
     except KubeConfigError as error:
-        raise SettingsError(f"--server: this host has not joined {node.server} yet: {error}") from error
+        raise CommandError(f"--server: this host has not joined {node.server} yet: {error}") from error
     try:
         async with RestClient(dataclasses.replace(kubeconfig, server=server, others=None), "skiff", clock) as client:
             await client.get(f"/api/v1/nodes/{node.node_name}")
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(
+        raise CommandError(
             f"--server: this host belongs to {node.server}, and {server} is not that cluster "
             f"({error}). If it was restored from a backup of it, {rejoin_hint(node.node_name)}, which keeps the "
             f"volumes. Otherwise run {DELETE_HINT} to leave it"

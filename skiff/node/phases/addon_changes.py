@@ -13,11 +13,12 @@ from contracts import addons, pod_network
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_objects, dns_service
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.node.addons.class_addons import CLASS_ADDONS
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import cidr_conflicts, interoperability, preflight
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
@@ -49,7 +50,7 @@ async def publish(client: RestClient, node: ClusterSettings, layout: Layout, rep
 
 
 async def check(node: ClusterSettings, layout: Layout, report: Reporter) -> None:
-    """Raises SettingsError if a requested change would break the cluster. Changes nothing."""
+    """Raises CommandError if a requested change would break the cluster. Changes nothing."""
     stored = settings.load(layout.settings)
     if stored is None:
         return
@@ -70,7 +71,7 @@ def _check_cni_is_uninstalled(node: ClusterSettings) -> None:
         entry.interface: entry.description for cidr, entry in overlaps if entry.network.prefixlen >= cidr.prefixlen
     }.values()
     if leftovers:
-        raise SettingsError(
+        raise CommandError(
             f"cannot enable cni: another provider is still present ({'; '.join(leftovers)}). Uninstall it, then remove "
             "its configuration and interfaces (`ip link delete NAME`) on each node"
         )
@@ -78,31 +79,31 @@ def _check_cni_is_uninstalled(node: ClusterSettings) -> None:
 
 async def _check_running_cluster(node: ClusterSettings, layout: Layout, changes: Mapping[str, bool]) -> None:
     if changes.get(addons.KUBE_PROXY) and node.pods and preflight.port_conflict("0.0.0.0", node.ports.proxy_health):
-        raise SettingsError(
+        raise CommandError(
             f"cannot enable kube-proxy: its replacement still uses port {node.ports.proxy_health}; uninstall that first"
         )
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             await check_objects(client, node, changes)
     except failures(KubeConfigError) as error:
-        raise SettingsError(f"cannot change add-ons while the API fails ({error}); run `skiff up` first") from error
+        raise CommandError(f"cannot change add-ons while the API fails ({error}); run `skiff up` first") from error
 
 
 async def check_objects(client: RestClient, node: ClusterSettings, changes: Mapping[str, bool]) -> None:
-    """Raises SettingsError if a replacement is still installed, or if a node depends on skiff's pod network."""
+    """Raises CommandError if a replacement is still installed, or if a node depends on skiff's pod network."""
     if changes.get(addons.DNS) and (service := await dns_service.find_replacement(client, node)):
-        raise SettingsError(
+        raise CommandError(
             f"cannot enable dns: Service kube-system/{service['metadata']['name']} belongs to another DNS server; "
             "uninstall that first"
         )
     if changes.get(addons.METRICS_API) and (name := await bootstrap_objects.foreign_metrics_api(client)):
-        raise SettingsError(
+        raise CommandError(
             f"cannot enable metrics-api: APIService {name} belongs to another server; uninstall that first"
         )
     for item in (await client.get("/api/v1/nodes"))["items"] if changes.get(addons.CNI) is False else ():
         record = pod_network.parse_record((item["metadata"].get("annotations") or {}).get(PEER_ANNOTATION, ""))
         if record and record.behindNAT:
-            raise SettingsError(
+            raise CommandError(
                 f"cannot disable cni: node {item['metadata']['name']} is behind NAT and needs skiff's tunnels; "
                 "remove that node first"
             )

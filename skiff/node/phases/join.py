@@ -18,10 +18,11 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.backup.file_move_journal import check_finished
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS
 from skiff.node.config import node_state, protections, settings
-from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import DELETE_HINT, ClusterSettings, Layout
 from skiff.node.host import (
     cidr_conflicts,
     created_resources,
@@ -115,7 +116,7 @@ async def await_server(
     """Waits for the server, and replaces a preset token by a bootstrap token and the verified CA. Changes nothing.
 
     `timeout` is --wait-for-server in seconds. A node that has joined does not wait, since it must start without the
-    server, and after its token has expired. Raises SettingsError.
+    server, and after its token has expired. Raises CommandError.
     """
     ca_file = layout.pki / "ca.crt"
     has_joined = layout.settings.exists() and ca_file.exists() and _can_start(layout)
@@ -135,7 +136,7 @@ async def await_server(
                 raise
             ca = ca_file.read_bytes()
         if options.ca_hash not in ("", spki_hash(ca)):
-            raise SettingsError(f"--ca-hash: the cluster's CA has the hash {spki_hash(ca)}; a preset token needs none")
+            raise CommandError(f"--ca-hash: the cluster's CA has the hash {spki_hash(ca)}; a preset token needs none")
         verified = replace(options, token=bootstrap_token, ca_hash=spki_hash(ca), ca_data=base64.b64encode(ca).decode())
         if not has_joined:
             await server_wait.check_token(verified.target, bool(options.certificate_key), clock)
@@ -146,7 +147,7 @@ async def await_server(
 
 
 def join_node(layout: Layout, options: JoinOptions, clock: Clock, report: Reporter) -> ClusterSettings:
-    """Makes the host a member of the cluster, and returns the settings to start it with. Raises SettingsError."""
+    """Makes the host a member of the cluster, and returns the settings to start it with. Raises CommandError."""
     context = JoinContext(layout, options, clock, report, settings.load(layout.settings))
     workflow.run([Phase("preflight", _preflight), Phase("node-ip", _check_node_ip)], context)
     node = _join(context)
@@ -174,7 +175,7 @@ def _join_control_plane(context: JoinContext) -> ClusterSettings:
     intact = context.existing if _can_start(context.layout) else None
     try:
         workflow.run([Phase("discovery", _discover)], context)
-    except SettingsError as error:
+    except CommandError as error:
         if intact is None or not _has_same_ca(context):
             raise
         # The token may have expired since, or the quorum may need this very member.
@@ -194,7 +195,7 @@ def _join_control_plane(context: JoinContext) -> ClusterSettings:
 def _can_start(layout: Layout) -> bool:
     try:
         storage_checks.check_state(layout)
-    except SettingsError:
+    except CommandError:
         return False
     return True
 
@@ -218,13 +219,13 @@ def _preflight(context: JoinContext) -> None:
         return
     storage_checks.check_volumes(layout)
     if existing.role != "worker" and not options.certificate_key:
-        raise SettingsError(f"this host has a control plane of its own in {layout.state}; {DELETE_HINT} removes it")
+        raise CommandError(f"this host has a control plane of its own in {layout.state}; {DELETE_HINT} removes it")
     if existing.role == "worker" and options.certificate_key:
-        raise SettingsError(
+        raise CommandError(
             f"this host is a worker of {existing.server}; run {DELETE_HINT} before making it a control-plane node"
         )
     if (name := options.node_name) and name != existing.node_name:
-        raise SettingsError(
+        raise CommandError(
             f"--node-name: this node has {existing.node_name}; run {DELETE_HINT} before joining as {name}"
         )
     legacy_node_adoption.adopt(layout)
@@ -251,7 +252,7 @@ async def _discover(context: JoinContext) -> None:
     recorded_id = node_state.load(context.layout).cluster_id
     is_same = recorded_id == context.cluster_id if recorded_id and context.cluster_id else False
     if (context.existing or node_state.has_datastore(context.layout)) and not (is_same or _has_same_ca(context)):
-        raise SettingsError(f"--ca-hash: this host belongs to another cluster; run {DELETE_HINT} to leave it")
+        raise CommandError(f"--ca-hash: this host belongs to another cluster; run {DELETE_HINT} to leave it")
     context.node = await asyncio.to_thread(
         node_ip.select, context.existing or discovered, options.node_ip or "", target.server
     )
@@ -259,7 +260,7 @@ async def _discover(context: JoinContext) -> None:
         await asyncio.to_thread(cidr_conflicts.check_joinable, context.node)
     if options.certificate_key:
         if context.keys.files["ca.crt"].encode().strip() != context.ca.strip():
-            raise SettingsError("the uploaded keys have another CA; run `skiff token create --control-plane` again")
+            raise CommandError("the uploaded keys have another CA; run `skiff token create --control-plane` again")
         pods = context.existing.pods if context.existing else options.pods
         context.node = msgspec.structs.replace(
             control_plane_join.control_plane_settings(context.node, context.keys), pods=pods
@@ -275,11 +276,11 @@ async def _discover(context: JoinContext) -> None:
 
 
 async def _check_not_replaced(context: JoinContext, client: RestClient, name: str) -> None:
-    """Raises SettingsError if another host runs under this node's name, because it has restored this node's backup."""
+    """Raises CommandError if another host runs under this node's name, because it has restored this node's backup."""
     if not context.existing or context.keys.files.get(incarnation.ID_FILE, "") == incarnation.read_id(context.layout):
         return
     if not _has_same_ca(context) and await token_discovery.is_ready(client, name):
-        raise SettingsError(
+        raise CommandError(
             f"--server: another host is node {name} there, since one of the two was restored from the other's backup; "
             f"to join under another name, back up this host's volumes and run {DELETE_HINT} first"
         )
@@ -368,8 +369,8 @@ async def _rejoin_worker(existing: ClusterSettings, context: JoinContext) -> Clu
         return adopted
     if not _has_same_ca(context):
         if not options.token or not await _is_same_cluster(context):
-            raise SettingsError(f"--ca-hash: this host belongs to another cluster; run {DELETE_HINT} to leave it")
-        with suppress(SettingsError):  # the token may allow more than the old certificate does
+            raise CommandError(f"--ca-hash: this host belongs to another cluster; run {DELETE_HINT} to leave it")
+        with suppress(CommandError):  # the token may allow more than the old certificate does
             if adopted := await _adopt(existing, context):
                 return adopted
         return await _renew_credentials(existing, context)
@@ -410,7 +411,7 @@ async def _is_same_cluster(context: JoinContext) -> bool:
         async with context.client() as client:
             data = await config_maps.read(client, CLUSTER_SETTINGS)
     except failures() as error:
-        raise SettingsError(f"cannot read the cluster's identity: {error}; run the command again") from error
+        raise CommandError(f"cannot read the cluster's identity: {error}; run the command again") from error
     if recorded_id := node_state.load(context.layout).cluster_id:
         return recorded_id == data.get(cluster_identity.KEY)
     return spki_hash((context.layout.pki / "ca.crt").read_bytes()) in data.get(trust_publishing.RETIRED_CAS, "").split()

@@ -17,9 +17,10 @@ from cri_shim.images.image_store import open_images
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.backup.images import import_restored
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_objects, ingress_settings
 from skiff.node.config import node_state
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import node_versions, pod_network
 from skiff.node.phases import addon_changes
 from skiff.node.workflow import Reporter
@@ -46,14 +47,14 @@ async def write_bootstrap_objects(
             await addon_changes.publish(client, node, layout, report)
             await pod_network.publish(client, node, layout, report)
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"the bootstrap objects could not be written: {error}") from error
+        raise CommandError(f"the bootstrap objects could not be written: {error}") from error
     node_state.update(layout, has_bootstrap_objects=True)
     if created:
         report(f"{created} bootstrap objects: roles, Services, cluster-info")
 
 
 async def record_version(node: ClusterSettings, layout: Layout) -> None:
-    """Records which version this control-plane node runs, for workers that are upgraded later. Raises SettingsError."""
+    """Records which version this control-plane node runs, for workers that are upgraded later. Raises CommandError."""
     version = node_versions.running_version(layout)
     if not version:
         return
@@ -61,7 +62,7 @@ async def record_version(node: ClusterSettings, layout: Layout) -> None:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             await node_versions.record(client, node.node_name, version)
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(
+        raise CommandError(
             f"the version of this control-plane node could not be recorded: {error}; run this again"
         ) from error
 
@@ -69,21 +70,21 @@ async def record_version(node: ClusterSettings, layout: Layout) -> None:
 async def renew_worker(node: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:
     """Renews a worker's certificates if needed, and returns the changed kubeconfigs.
 
-    Keeps the current ones if the control plane is unreachable. Raises SettingsError.
+    Keeps the current ones if the control plane is unreachable. Raises CommandError.
     """
     with file_transaction.locked(layout):
         pass  # completes an interrupted adoption
     bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
     hint = worker_certificates.rejoin_hint(node.node_name)
     if worker_certificates.has_expired(layout, clock) and not bootstrap.exists():
-        raise SettingsError(f"the certificate of this node has expired; {hint}")
+        raise CommandError(f"the certificate of this node has expired; {hint}")
     if not (layout.kubeconfigs / "kubelet.conf").exists():
         return []
     if not bootstrap.exists() and await worker_certificates.is_denied(layout, node.server):
-        raise SettingsError(f"the cluster denies this node, which was removed or has missed a CA rotation; {hint}")
+        raise CommandError(f"the cluster denies this node, which was removed or has missed a CA rotation; {hint}")
     try:
         return await worker_certificates.renew(node, layout, clock)
-    except (SettingsError, KubeConfigError):
+    except (CommandError, KubeConfigError):
         return []
 
 
@@ -103,7 +104,7 @@ async def wait_for_node(node: ClusterSettings, layout: Layout, clock: Clock, rep
             has_cni = addons.CNI not in node.disabled_addons
             reason = await bootstrap_objects.wait_for_node(client, name, clock, NODE_READY_TIMEOUT_SECONDS, has_cni)
             if reason and (has_cni or not reason.startswith(bootstrap_objects.NETWORK_NOT_READY)):
-                raise SettingsError(f"node {name} is not Ready: {reason}; see `skiff logs kubelet`")
+                raise CommandError(f"node {name} is not Ready: {reason}; see `skiff logs kubelet`")
             if node.role == "control-plane":
                 await bootstrap_objects.mark_control_plane(client, name)
                 if node.classic_tokens and not await bootstrap_objects.wait_for_token(
@@ -111,7 +112,7 @@ async def wait_for_node(node: ClusterSettings, layout: Layout, clock: Clock, rep
                 ):
                     report("ServiceAccount kube-system/default has no token yet; see `skiff logs controller_manager`")
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"node {name} could not be labelled: {error}") from error
+        raise CommandError(f"node {name} could not be labelled: {error}") from error
     if has_cni:
         report(f"node {name} is Ready")
     else:  # a Ready condition may date from before the switch
@@ -142,4 +143,4 @@ async def load_builtin_images(node: ClusterSettings, layout: Layout, ready: Read
     except NoBusyboxError as error:
         report(f"skipping image skiff.local/toolbox: {error}")
     except RpcError as error:
-        raise SettingsError(f"cannot load images on this node: {error.message}") from error
+        raise CommandError(f"cannot load images on this node: {error.message}") from error

@@ -10,9 +10,10 @@ from contracts.bootstrap_tokens import PREFIX, BootstrapToken
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import BOOTSTRAPPERS
 from skiff.node.config import node_state
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import control_plane_join
 from skiff.node.workflow import Reporter
 from skiff.pki import bootstrap_tokens, certificates, config_maps, preset_tokens, rotation_record, shared_keys
@@ -49,7 +50,7 @@ def is_known(layout: Layout, request: TokenRequest) -> bool:
 async def activate(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter) -> None:
     """Creates the bootstrap tokens of a saved request, and has the apiserver present the endorsement of its CA.
 
-    Raises SettingsError.
+    Raises CommandError.
     """
     try:
         request = msgspec.json.decode(layout.pending_token.read_bytes(), type=TokenRequest)
@@ -68,7 +69,7 @@ async def activate(node: ClusterSettings, layout: Layout, clock: Clock, report: 
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             await reconcile_tokens(client, request, node, layout, clock.now(), report)
     except failures() as error:
-        raise SettingsError(f"cannot create the preset token: {error}; run `skiff up` again") from error
+        raise CommandError(f"cannot create the preset token: {error}; run `skiff up` again") from error
     # Last, since waiting nodes take the endorsement as the sign that their token exists.
     certificates.ensure(node, layout, clock)
     layout.pending_token.unlink(missing_ok=True)

@@ -5,8 +5,9 @@ import os
 import signal
 
 from component_base.clock import Clock
+from skiff.errors import CommandError
 from skiff.node.config.component_processes import processes
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.supervisor import hang_detection, launch, liveness, status
 from skiff.node.workflow import Reporter
 
@@ -15,13 +16,13 @@ TIMEOUT_SECONDS = 120.0
 
 
 async def await_responses(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter) -> None:
-    """Resumes stopped processes, and waits until the running ones respond. Raises SettingsError."""
+    """Resumes stopped processes, and waits until the running ones respond. Raises CommandError."""
     deadline = clock.monotonic() + TIMEOUT_SECONDS
     announced = set()
     while silent := await _unresponsive(node, layout):
         for name, pid in silent.items():
             if clock.monotonic() >= deadline:
-                raise SettingsError(
+                raise CommandError(
                     f"{name} does not respond: {hang_detection.sample([pid]).describe()}; see `skiff doctor`. "
                     f"To restart it, run `kill -KILL {pid}` and `skiff up`"
                 )

@@ -12,11 +12,12 @@ from component_base.hosts import is_local_ip
 from component_base.processes import terminate_pid
 from component_base.tasks import wait_for_first
 from etcd_raft.entry import reports_unusable_data
+from skiff.errors import CommandError
 from skiff.manifests import files as manifest_files
 from skiff.node import workflow
 from skiff.node.config import image_pull_environment, node_state, profiles, protections, settings
 from skiff.node.config.component_processes import processes
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import diagnosis
 from skiff.node.host import (
     created_resources,
@@ -66,7 +67,7 @@ class StartContext:
 
 
 def start_node(node: ClusterSettings, layout: Layout, report: Reporter, wait: bool = True) -> None:
-    """Starts the node, or brings a running one in line with its settings. Raises SettingsError."""
+    """Starts the node, or brings a running one in line with its settings. Raises CommandError."""
     with workflow.lock(layout, report):
         workflow.run([*PREFLIGHT, *UP], StartContext(node, layout, report, wait))
 
@@ -159,7 +160,7 @@ async def ensure_supervisor(context: StartContext) -> None:
     report = context.report
     if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):
         if launch.is_supervised(layout):
-            raise SettingsError("this node is shutting down")
+            raise CommandError("this node is shutting down")
         report("the last shutdown was interrupted; restarting the components")
         await launch.stop_supervisor(layout)
     if not launch.supervisor_pid(layout):
@@ -221,7 +222,7 @@ async def await_address(layout: Layout, flag: str, at_boot: bool, clock: Clock, 
 async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter) -> list[str]:
     """Writes the directories, settings and certificates that the components need.
 
-    Returns the names of the new certificates and kubeconfigs. Raises SettingsError.
+    Returns the names of the new certificates and kubeconfigs. Raises CommandError.
     """
     previous = settings.load(layout.settings)
     if previous is not None and previous.node_ip != node.node_ip:
@@ -245,13 +246,13 @@ async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, report: R
 
 
 def check_ports(node: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError if another process uses one of the node's ports."""
+    """Raises CommandError if another process uses one of the node's ports."""
     # A killed supervisor leaves its components running; the next one adopts them.
     components_running = any(status.is_running(p.pid, p.argv) for p in status.processes(layout.status))
     if not components_running and not launch.supervisor_pid(layout) and (problem := launch.find_port_conflict(node)):
         if network.is_used_by_another_node():
             problem += ". Another Kubernetes node seems to be running here, and there can be only one cluster per host"
-        raise SettingsError(problem)
+        raise CommandError(problem)
 
 
 async def _complete_worker(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter, wait: bool) -> None:
@@ -296,7 +297,7 @@ async def _complete_control_plane(
 
 
 async def _watch_membership(node: ClusterSettings, layout: Layout, clock: Clock, etcd_is_ready: asyncio.Event) -> None:
-    """Repeats the membership check while etcd has no quorum, until cancelled. Raises SettingsError.
+    """Repeats the membership check while etcd has no quorum, until cancelled. Raises CommandError.
 
     The nodes that have continued without this one may be at addresses that only the supervisor's discovery finds.
     """
@@ -311,7 +312,7 @@ async def report_startup_progress(
 ) -> None:
     """Reports each component as it becomes ready, and sets its event in `ready`.
 
-    Raises SettingsError with the log tail of a component that keeps crashing.
+    Raises CommandError with the log tail of a component that keeps crashing.
     """
     crashes: dict[str, int] = {}
     try:
@@ -326,9 +327,9 @@ async def report_startup_progress(
                     log = launch.log_tail(layout, process.name)
                     is_unusable = process.name == "etcd" and reports_unusable_data(log)
                     hint = f"\nThis node's datastore is unusable. {storage_checks.RECOVER_HINT}" if is_unusable else ""
-                    raise SettingsError(f"{process.name} keeps crashing; {log}{hint}")
+                    raise CommandError(f"{process.name} keeps crashing; {log}{hint}")
     except TimeoutError:
-        raise SettingsError(
+        raise CommandError(
             f"timed out waiting for components: no progress for {START_TIMEOUT_SECONDS:.0f} s; "
             "see `skiff status` and `skiff logs COMPONENT`"
         ) from None

@@ -12,9 +12,10 @@ from component_base.rpc import RpcError
 from cri_shim.entry import stop_docker_containers
 from kube_proxy.entry import http_proxy_pid
 from kubeclient.kubeconfig import KubeConfigError
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import node_state, settings, user_kubeconfig
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import (
     created_resources,
     mounts,
@@ -59,18 +60,18 @@ def readable_settings(layout: Layout) -> ClusterSettings | None:
     """
     try:
         return settings.load(layout.settings)
-    except SettingsError:
+    except CommandError:
         return None
 
 
 def stop_node(layout: Layout, report: Reporter, max_grace: int | None = None) -> None:
-    """Stops all pods and components. Raises SettingsError."""
+    """Stops all pods and components. Raises CommandError."""
     with workflow.lock(layout, report):
         workflow.run(DOWN, TeardownContext(layout, report, max_grace))
 
 
 def delete_node(layout: Layout, report: Reporter, max_grace: int | None = None) -> None:
-    """Removes the node from its cluster and from this host. Raises SettingsError."""
+    """Removes the node from its cluster and from this host. Raises CommandError."""
     with workflow.lock(layout, report):
         workflow.run(DELETE, TeardownContext(layout, report, max_grace))
 
@@ -82,7 +83,7 @@ def stop_for_systemd(layout: Layout, report: Reporter) -> None:
 
 def _record_mounts(context: TeardownContext) -> None:
     """Records disks that were mounted while the node was running."""
-    with suppress(OSError, SettingsError):  # a node with a full disk must stop, too
+    with suppress(OSError, CommandError):  # a node with a full disk must stop, too
         legacy_node_adoption.adopt(context.layout)
         if launch.supervisor_pid(context.layout):
             storage_checks.record_mounts(context.layout)
@@ -124,7 +125,7 @@ async def _stop_components(context: TeardownContext) -> None:
         await _terminate([process for process in current.processes if process.name in group])
     for process in current.processes:
         if status.is_running(process.pid, process.argv):
-            raise SettingsError(f"{process.name} (PID {process.pid}) does not exit; check its disk with `dmesg`")
+            raise CommandError(f"{process.name} (PID {process.pid}) does not exit; check its disk with `dmesg`")
         if process.state != "stopped":
             process.pid, process.state, process.since = 0, "stopped", context.clock.now()
     with suppress(OSError):
@@ -185,7 +186,7 @@ async def _delete_node_object(context: TeardownContext) -> None:
 def _remove_unit(context: TeardownContext) -> None:
     try:
         systemd.uninstall(context.layout)
-    except (SettingsError, OSError) as error:
+    except (CommandError, OSError) as error:
         context.report(f"warning: {systemd.UNIT} remains: {error}")
 
 
@@ -200,7 +201,7 @@ def _remove_context(context: TeardownContext) -> None:
 
 def _remove_files(context: TeardownContext) -> None:
     layout = context.layout
-    with suppress(SettingsError):
+    with suppress(CommandError):
         for point in storage_checks.missing_mounts(layout):
             context.report(f"{point} is not mounted, so the data on that disk are not deleted")
     volumes = storage_checks.volumes_directory(layout)
@@ -210,7 +211,7 @@ def _remove_files(context: TeardownContext) -> None:
         context.report(f"the volumes in {volumes} stay, since other hosts have used them: {', '.join(hosts)}")
         with suppress(OSError):
             storage_checks.write_marker(volumes, hosts)
-    with suppress(SettingsError):  # the record is damaged
+    with suppress(CommandError):  # the record is damaged
         standard_files.keep_foreign_kubelet_entries(layout, context.report)
         standard_files.remove_directories(layout)
     created_resources.remove(layout)

@@ -11,8 +11,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from component_base.clock import Clock
+from skiff.errors import CommandError
 from skiff.node.config.component_processes import ComponentProcess
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.supervisor import launch, status
 from skiff.node.supervisor.status import ProcessStatus
 
@@ -60,9 +61,9 @@ class NodeUpgrade:
         self._supervisor = [previous, *status.command_line(launch.supervisor_pid(layout))[1:]]
 
     async def run(self, on_upgraded: Callable[[str], Awaitable[None]]) -> None:
-        """Runs the upgrade. `on_upgraded` is called with each upgraded component's name, and may raise SettingsError.
+        """Runs the upgrade. `on_upgraded` is called with each upgraded component's name, and may raise CommandError.
 
-        Raises UpgradeRolledBackError, or SettingsError if a rollback is impossible.
+        Raises UpgradeRolledBackError, or CommandError if a rollback is impossible.
         """
         pinned = dict(self._previous)
         try:
@@ -75,10 +76,10 @@ class NodeUpgrade:
                     await self._upgrade_component(name, pinned)
                     await on_upgraded(name)
                     self._report(f"{name} is upgraded")
-        except SettingsError as error:
+        except CommandError as error:
             # An in-place update cannot be rolled back.
             if all(self._previous.get(name, command)[0] == command[0] for name, command in self._planned.items()):
-                raise SettingsError(
+                raise CommandError(
                     f"{error}\nThis version has overwritten the earlier one. Reinstall that, and run `skiff upgrade`"
                 ) from error
             self._report(f"{error}\n          rolling back")
@@ -93,7 +94,7 @@ class NodeUpgrade:
         await launch.replace_supervisor(self._layout, self._clock, command, timeout)
 
     async def _upgrade_component(self, name: str, pinned: CommandLines) -> None:
-        """Restarts one component with the new version. Raises SettingsError if it does not become ready."""
+        """Restarts one component with the new version. Raises CommandError if it does not become ready."""
         previous = self._find(name)
         old_pid = 0
         if previous is not None and tuple(previous.argv) == tuple(self._planned[name]):
@@ -122,7 +123,7 @@ class NodeUpgrade:
             if current is not None and current.restarts - crashes > MAX_CRASHES:
                 break
             await self._clock.sleep(POLL_SECONDS)
-        raise SettingsError(f"{name} did not become ready; {launch.log_tail(self._layout, name)}")
+        raise CommandError(f"{name} did not become ready; {launch.log_tail(self._layout, name)}")
 
     def _find(self, name: str) -> ProcessStatus | None:
         return next((p for p in status.processes(self._layout.status) if p.name == name), None)
@@ -133,7 +134,7 @@ class NodeUpgrade:
             if name in self._previous and name not in pinned:
                 pinned[name] = self._previous[name]
                 await self._replace_supervisor(pinned, timeout=ROLLBACK_TIMEOUT_SECONDS)
-                with suppress(SettingsError):
+                with suppress(CommandError):
                     await self._wait_until_ready(name, pinned[name])
         added = [self._find(name) for name in self._planned if name not in self._previous]
         await self._replace_supervisor({}, self._supervisor, ROLLBACK_TIMEOUT_SECONDS)

@@ -12,10 +12,11 @@ from contracts.pod_network import BACKEND_KEY, SETTINGS
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import protections, settings
 from skiff.node.config.component_processes import processes
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.pki.config_maps import COLLECTION
 
 log = logging.getLogger(__name__)
@@ -41,7 +42,7 @@ async def run(node: ClusterSettings, layout: Layout, clock: Clock, reconfigure: 
                     if not await follow(msgspec.json.decode(event.object).get("data") or {}, node, layout, reconfigure):
                         break  # the next watch starts with the current version
                     delay = MIN_RETRY_SECONDS
-        except failures(KubeConfigError, SettingsError, OSError, msgspec.MsgspecError) as error:
+        except failures(KubeConfigError, CommandError, OSError, msgspec.MsgspecError) as error:
             log.debug("following ConfigMap %s: %s", SETTINGS, error)
 
 

@@ -21,7 +21,7 @@ MAX_GRACE_SECONDS = 30
 def prepare_kubelet_start(node: ClusterSettings, layout: Layout) -> None:
     """Stops all pods if the CNI provider has changed, so that the kubelet starts them in the new network.
 
-    The container runtime must be running, and the kubelet must not. Blocks. Raises OSError or SettingsError.
+    The container runtime must be running, and the kubelet must not. Blocks. Raises OSError or CommandError.
     """
     is_external = CNI in node.disabled_addons
     if is_external == node_state.load(layout).has_external_cni:

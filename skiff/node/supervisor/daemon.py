@@ -62,7 +62,7 @@ class Supervisor:
     ) -> None:
         """`held_back` names the components that an upgrade has not reached yet.
 
-        `guard` is called with a component's name before each start, and prevents it by raising SettingsError.
+        `guard` is called with a component's name before each start, and prevents it by raising CommandError.
         """
         self._guard = guard
         self._held_back = held_back
@@ -153,7 +153,7 @@ class Supervisor:
                 if state.pid != pid:
                     state.pid, state.argv = pid, list(process.argv)
                     self._set_state(state, "starting")
-            except (OSError, settings.SettingsError) as error:
+            except (OSError, settings.CommandError) as error:
                 log.error("cannot start %s: %s", process.name, error)
                 state.last_exit = f"could not start: {error}"
                 self._set_state(state, "backoff")

@@ -17,9 +17,10 @@ from component_base.clock import Clock
 from component_base.logs import escape_control_chars
 from component_base.processes import child_pids, terminate_pid
 from contracts import addons
+from skiff.errors import CommandError
 from skiff.node.config import image_pull_environment
 from skiff.node.config.component_processes import ComponentProcess
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import preflight, systemd
 from skiff.node.supervisor import status
 
@@ -92,12 +93,12 @@ def start_detached(layout: Layout, command: Sequence[str], name: str = "supervis
 async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str] = (), timeout: float = 0.0) -> None:
     """Replaces the supervisor by `command`, or by this version's, and waits until it has started.
 
-    It adopts components whose command lines are unchanged and restarts the others. Raises SettingsError after `timeout`
+    It adopts components whose command lines are unchanged and restarts the others. Raises CommandError after `timeout`
     seconds or START_TIMEOUT_SECONDS, whichever is longer.
     """
     next_command = list(command) or supervisor_command(layout)
     if shutil.which(next_command[0]) is None:
-        raise SettingsError(f"{next_command[0]} no longer exists; reinstall that version of skiff")
+        raise CommandError(f"{next_command[0]} no longer exists; reinstall that version of skiff")
     pid = supervisor_pid(layout)
     before = status.read(layout.status)
     deadline = clock.monotonic() + max(timeout, START_TIMEOUT_SECONDS)
@@ -108,7 +109,7 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
         start_detached(layout, next_command)
     while (current := status.read(layout.status)) is None or (before is not None and current.started == before.started):
         if clock.monotonic() >= deadline:
-            raise SettingsError("timed out waiting for the new supervisor; `skiff logs supervisor` shows why")
+            raise CommandError("timed out waiting for the new supervisor; `skiff logs supervisor` shows why")
         await clock.sleep(POLL_SECONDS)
 
 

@@ -23,8 +23,9 @@ from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient, RangeResult
 from skiff.__main__ import root
 from skiff.backup import datastore
+from skiff.errors import CommandError
 from skiff.node.config import component_processes, settings
-from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout
 from skiff.node.membership import etcd_members
 from skiff.pki import certificates
 from tests.integration.components import ApiServer, start_apiserver
@@ -191,6 +192,6 @@ def test_a_restore_imports_nothing_from_the_current_directory(tmp_path: Path, mo
         (tmp_path / f"{module}.py").write_text(f"open('{tmp_path}/ran', 'w')")
     monkeypatch.chdir(tmp_path)
     config = ClusterSettings(node_name="a", node_ip="127.0.0.1")
-    with pytest.raises(SettingsError, match=r"missing\.db"):
+    with pytest.raises(CommandError, match=r"missing\.db"):
         datastore.build_data_directory(config, Path("missing.db"), tmp_path / "data")
     assert not (tmp_path / "ran").exists()

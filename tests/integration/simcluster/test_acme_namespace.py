@@ -8,9 +8,10 @@ from apimachinery.errors import tolerate
 from contracts.ingress_settings import ACME_EMAIL_KEY, ACME_NAMESPACE, CONFIG_MAP, CONFIG_MAPS
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_manifests, ingress_settings
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.testing import Cluster
 
 
@@ -23,7 +24,7 @@ async def test_a_foreign_namespace_is_rejected(cluster: Cluster, tmp_path: Path)
             await client.create(CONFIG_MAPS, {"metadata": {"name": CONFIG_MAP}, "data": {"a": "b"}})
         for was_enabled in (False, True):
             await client.create(*bootstrap_manifests.load_section("acme")[0])  # even with skiff's labels
-            with pytest.raises(SettingsError, match="no record of creating"):
+            with pytest.raises(CommandError, match="no record of creating"):
                 await ingress_settings.publish(client, node, layout, print)
             assert (ACME_EMAIL_KEY in (await client.get(f"{CONFIG_MAPS}/{CONFIG_MAP}"))["data"]) == was_enabled
             assert not cluster.list("rolebindings", namespace=ACME_NAMESPACE)

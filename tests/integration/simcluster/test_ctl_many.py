@@ -11,8 +11,8 @@ from kinds.podspec import resources
 from skiff.ctl import targets
 from skiff.ctl.__main__ import run
 from skiff.ctl.client import CliRestClient
-from skiff.ctl.failures import CommandError
 from skiff.ctl.manifest_loader import parse_documents
+from skiff.errors import CommandError
 from skiff.testing import Cluster
 from tests.integration.simcluster.test_ctl_waiting import MAP, SHIP, SHIPS
 

@@ -15,8 +15,9 @@ from kubeclient.rest import RestClient
 from skiff.backup import namespace_restore, namespace_restore_plan
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.commands import volumes
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.testing import Cluster
 
 ENFORCE = "pod-security.kubernetes.io/enforce"
@@ -73,7 +74,7 @@ async def test_the_namespace_of_an_undeleted_volume_gets_its_labels_back(
 @pytest.mark.parametrize("labels", [{"team": "a"}, {ENFORCE: "baseline"}, LABELS | {f"{ENFORCE}-version": "v1.0"}])
 async def test_a_namespace_with_weaker_labels_gets_no_workloads(client: RestClient, labels: Obj) -> None:
     await client.create("/api/v1/namespaces", {"metadata": {"name": "shop", "labels": labels}})
-    with pytest.raises(SettingsError, match="kubectl label --overwrite namespace shop"):
+    with pytest.raises(CommandError, match="kubectl label --overwrite namespace shop"):
         await namespace_restore.check_conflicts([NAMESPACE], client)
     assert (await restore(client, pod("a")))[1] == []
     assert await restore(client, pod("a"), accept_labels=True) == ("", ["a"])

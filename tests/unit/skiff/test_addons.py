@@ -8,9 +8,10 @@ import pytest
 
 from contracts.local_path_volumes import PROVISIONER
 from contracts.routes import INGRESS_CONTROLLER
+from skiff.errors import CommandError
 from skiff.node.addons.class_addons import CLASS_ADDONS
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.phases import addon_changes
 from skiff.node.supervisor import addon_watch
 from skiff.pki import config_maps
@@ -32,7 +33,7 @@ def test_disable_flag_requests_only_the_differences() -> None:
     requested, fields = ClusterSettings(node_name="n", disabled_addons=("cni", "dns")), frozenset({"disabled_addons"})
     merged = settings.merge(ClusterSettings(node_name="n", disabled_addons=("dns", "ingress")), requested, fields)
     assert (merged.disabled_addons, merged.addon_changes) == (("cni", "dns"), {"cni": False, "ingress": True})
-    with pytest.raises(SettingsError, match="control-plane node"):
+    with pytest.raises(CommandError, match="control-plane node"):
         settings.merge(ClusterSettings(node_name="n", role="worker"), requested, fields)
 
 

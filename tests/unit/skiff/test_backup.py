@@ -14,8 +14,9 @@ import pytest
 from skiff.backup import archive, restore_phases
 from skiff.backup.archive import BackupArchiveError, BackupSummary
 from skiff.commands.restore import RestorePrompts
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 
 #: The store is outside the cluster, so a restore needs no snapshot.
 SAVED = ClusterSettings(node_name="a", node_ip="10.0.0.1", etcd_servers=("https://10.0.0.9:2379",))
@@ -90,11 +91,11 @@ def test_corrupt_backup_is_rejected_cleanly(saved: Path, tmp_path: Path, damage:
     data = saved.read_bytes()
     assert damage(data) != data
     saved.write_bytes(damage(data))
-    with pytest.raises(SettingsError, match=r"saved cannot be restored: it .*use (another copy|the skiff that)"):
+    with pytest.raises(CommandError, match=r"saved cannot be restored: it .*use (another copy|the skiff that)"):
         restored(saved, tmp_path / "new")
     assert not (tmp_path / "new").exists()
     (tmp_path / "mounted").mkdir()
-    with pytest.raises(SettingsError):
+    with pytest.raises(CommandError):
         restored(saved, tmp_path / "mounted")
     assert not list((tmp_path / "mounted").iterdir())
 

@@ -16,8 +16,9 @@ from skiff.backup import restore_phases as phases
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.commands.backup import backup
+from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.pki import revocation
 
 #: The password of worker "w", derived from the main password "main".
@@ -31,7 +32,7 @@ def test_the_derived_password_never_changes() -> None:
 
 @pytest.mark.parametrize(("password", "node"), [("main", "../w"), ("main", ""), (PASSWORD, "x"), (PASSWORD[:-1], "x")])
 def test_derivation_needs_a_main_password_and_a_node_name(password: str, node: str) -> None:
-    with pytest.raises(SettingsError):
+    with pytest.raises(CommandError):
         worker_passwords.derive(password, node)
 
 
@@ -52,13 +53,13 @@ def test_a_node_neither_uses_nor_stores_the_password_of_another(
     flags = [f"--state-dir={tmp_path}", f"--repository={tmp_path / 'repository'}", "--every=1h"]
     assert "password" in str(CliRunner().invoke(backup, flags, env={"RESTIC_PASSWORD": password}).exception)
     assert not list(tmp_path.iterdir())
-    with pytest.raises(SettingsError, match="password"):  # a schedule from before a change of role
+    with pytest.raises(CommandError, match="password"):  # a schedule from before a change of role
         node_backup.BackupRun(config, Layout.of(tmp_path), Mock(access=RepositoryAccess("/nas", password)), print)
 
 
 def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restore, "current_settings", Mock(return_value=Mock(role="worker", node_name="w")))
-    with pytest.raises(SettingsError, match="--worker-password w"):
+    with pytest.raises(CommandError, match="--worker-password w"):
         phases.run(
             Layout.of(tmp_path), phases.RestoreOptions(repository=RepositoryAccess("/nas", "main")), Mock(), print
         )
@@ -67,7 +68,7 @@ def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkey
 def test_no_datastore_is_restored_from_a_workers_repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tags = NodeBackup(node="a", cluster_id="ours", time=1, has_datastore=True).tags()
     monkeypatch.setattr(Restic, "snapshots", Mock(return_value=[{"id": "1", "tags": tags}]))
-    with pytest.raises(SettingsError, match="contains control-plane backups"):
+    with pytest.raises(CommandError, match="contains control-plane backups"):
         phases.run(
             Layout.of(tmp_path), phases.RestoreOptions(repository=RepositoryAccess("/nas", PASSWORD)), Mock(), print
         )

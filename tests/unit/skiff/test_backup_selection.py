@@ -13,7 +13,7 @@ from skiff.backup.catalog import NodeBackup
 from skiff.backup.namespace_restore_plan import SavedObject
 from skiff.backup.node_backup import directory_fingerprint
 from skiff.backup.restic import RepositoryAccess, Restic
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 
 
 def backup(**fields: Any) -> NodeBackup:
@@ -29,7 +29,7 @@ def test_tags_describe_a_backup_and_other_snapshots_are_ignored() -> None:
 @pytest.mark.parametrize("newer", [backup(cluster_id="other"), backup(defects=frozenset({"lacks-pvc-1"}))])
 def test_a_doubtful_backup_is_not_chosen_by_default(newer: NodeBackup) -> None:
     assert catalog.newest([backup(), backup(id="2"), backup(node="b")], "a").id == "2"
-    with pytest.raises(SettingsError, match="--snapshot"):
+    with pytest.raises(CommandError, match="--snapshot"):
         catalog.newest([backup(), newer], "a")
 
 
@@ -92,5 +92,5 @@ def test_a_snapshot_with_an_invalid_tag_is_no_backup(tag: str) -> None:
 def test_a_link_is_not_restored_as_a_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"")))
     (tmp_path / "pvc-1").symlink_to(tmp_path)
-    with pytest.raises(SettingsError, match="symbolic link"):
+    with pytest.raises(CommandError, match="symbolic link"):
         Restic(RepositoryAccess("repository", "password"), None, print).restore("0123abcd", ["pvc-1"], tmp_path)

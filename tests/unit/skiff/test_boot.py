@@ -13,8 +13,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from skiff.errors import CommandError
 from skiff.node import workflow
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.node.config.settings import Layout
 from skiff.node.host import systemd
 from skiff.node.phases import teardown
 
@@ -36,7 +37,7 @@ def test_systemd_accepts_the_unit(state: str, tmp_path: Path) -> None:
 def test_the_unit_of_another_cluster_stays(tmp_path: Path) -> None:
     first, second = Layout.of(Path("/srv/one")), Layout.of(Path("/srv/one-more"))
     systemd.install(second, tmp_path)
-    with pytest.raises(SettingsError, match="starts another cluster"):
+    with pytest.raises(CommandError, match="starts another cluster"):
         systemd.install(first, tmp_path)
     assert not systemd.uninstall(first, tmp_path)
     assert systemd.is_installed(second, tmp_path)

@@ -15,9 +15,10 @@ from apiserver.encryption import configuration
 from component_base.pki import CertificateAuthority, CertificateUsage
 from kubeclient.kubeconfig import build_kubeconfig
 from skiff.commands.up import check_extra_flags, parse_extra_config, parse_history, print_next_steps
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_manifests
 from skiff.node.config import component_processes, settings, user_kubeconfig
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import directories, node_file_removal
 from skiff.pki import certificates, encryption
 from tests.support.manual_clock import ManualClock
@@ -54,7 +55,7 @@ def layout() -> Iterator[Layout]:
     ],
 )
 def test_invalid_settings_name_the_flag(change: dict[str, Any], sentence: str) -> None:
-    with pytest.raises(SettingsError, match=sentence):
+    with pytest.raises(CommandError, match=sentence):
         settings.validate(wanted(**change))
 
 
@@ -72,11 +73,11 @@ def test_a_cluster_of_two_ip_families_uses_addresses_of_both(layout: Layout) -> 
 
 
 def test_settings_embedded_in_certificates_are_immutable() -> None:
-    with pytest.raises(SettingsError, match="--service-cidr: this cluster has"):
+    with pytest.raises(CommandError, match="--service-cidr: this cluster has"):
         settings.merge(wanted(), wanted(service_cidr="10.97.0.0/16"), frozenset({"service_cidr"}))
     both = {"service_cidr": f"{wanted().service_cidr},fd00:1::/112", "pod_cidr": f"{wanted().pod_cidr},fd00:2::/56"}
     assert settings.merge(wanted(), wanted(**both), frozenset(both)).ip_versions == (4, 6)
-    with pytest.raises(SettingsError, match="--pod-cidr: this cluster has"):
+    with pytest.raises(CommandError, match="--pod-cidr: this cluster has"):
         settings.merge(wanted(**both), wanted(), frozenset({"pod_cidr"}))
     merged = settings.merge(wanted(), wanted(extra_names=("lb",)), frozenset({"extra_names"}))
     assert merged.extra_names == ("lb",)
@@ -89,7 +90,7 @@ def test_adding_mirror_keeps_others() -> None:
     both = merge(wanted(registry_mirrors={"docker.io": "https://m"}), {"quay.io": "http://q"})
     assert both.registry_mirrors == {"docker.io": "https://m", "quay.io": "http://q"}
     assert merge(both, {"docker.io": ""}).registry_mirrors == {"quay.io": "http://q"}
-    with pytest.raises(SettingsError, match=r"'ghcr\.io' must look like"):
+    with pytest.raises(CommandError, match=r"'ghcr\.io' must look like"):
         merge(both, {"ghcr.io": ""})
 
 
@@ -97,7 +98,7 @@ def test_settings_survive_the_disk(layout: Layout) -> None:
     settings.save(layout.settings, wanted(node_labels={"a": "b"}))
     assert settings.load(layout.settings) == wanted(node_labels={"a": "b"})
     layout.settings.write_text("{")
-    with pytest.raises(SettingsError, match="not readable as cluster settings"):
+    with pytest.raises(CommandError, match="not readable as cluster settings"):
         settings.load(layout.settings)
 
 
@@ -162,7 +163,7 @@ def test_unknown_component_flags_are_rejected(entry: str, sentence: str) -> None
         extra = parse_extra_config([entry])
         check_extra_flags(extra, component_processes.processes(wanted(extra_config=extra), Layout.of(Path("/x"))))
 
-    with pytest.raises(SettingsError, match=f"^--extra-config: {sentence}"):
+    with pytest.raises(CommandError, match=f"^--extra-config: {sentence}"):
         ask()
 
 
@@ -248,7 +249,7 @@ def test_missing_file_does_not_regenerate_ca_or_token_key(layout: Layout) -> Non
     (layout.pki / "sa.pub").unlink()
     assert certificates.ensure(wanted(), layout, ManualClock(NOW)) == []
     (layout.pki / "ca.key").unlink()
-    with pytest.raises(SettingsError, match=r"pki/ca\.key.*restore the file"):
+    with pytest.raises(CommandError, match=r"pki/ca\.key.*restore the file"):
         certificates.ensure(wanted(), layout, ManualClock(NOW))
     assert [(layout.pki / name).read_bytes() for name in ("ca.crt", "sa.key")] == before
 
@@ -261,7 +262,7 @@ def test_control_plane_nodes_share_encryption_key(layout: Layout) -> None:
     assert entry.resources == ("secrets",)
     assert [provider.aesgcm is not None for provider in entry.providers] == [True, False]
     file.unlink()
-    with pytest.raises(SettingsError, match="Secrets cannot be read without it"):
+    with pytest.raises(CommandError, match="Secrets cannot be read without it"):
         certificates.ensure(wanted(), layout, ManualClock(NOW))
     (layout.pki / encryption.INDEPENDENT).unlink()  # the nodes of an older cluster all derive the same key from the CA
     assert certificates.ensure(wanted(), layout, ManualClock(NOW)) == [encryption.FILE]
@@ -289,7 +290,7 @@ def test_the_keys_of_a_file_that_is_not_named_any_more_stay_in_use(layout: Layou
     encryption.adopt_custom_config(layout, wanted())
     assert [file.with_suffix(f".earlier-{number}").read_bytes() for number in (1, 2)] == [first, b"keys"]
     own.unlink()
-    with pytest.raises(SettingsError, match=r"own\.yaml to copy its keys .*: No such file"):
+    with pytest.raises(CommandError, match=r"own\.yaml to copy its keys .*: No such file"):
         encryption.adopt_custom_config(layout, wanted())
 
 
@@ -359,7 +360,7 @@ def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_d
 
 
 def test_overlong_socket_path_is_rejected(tmp_path: Path) -> None:
-    with pytest.raises(SettingsError, match="too long a path for unix sockets"):
+    with pytest.raises(CommandError, match="too long a path for unix sockets"):
         directories.prepare(wanted(), Layout.of(tmp_path / ("x" * 60)))
 
 
@@ -478,5 +479,5 @@ def test_history_retention_is_configurable() -> None:
         ]
         assert found == flags
     for text in ("30s", "25h", "long", "0"):
-        with pytest.raises(settings.SettingsError, match="--history"):
+        with pytest.raises(settings.CommandError, match="--history"):
             parse_history(text)

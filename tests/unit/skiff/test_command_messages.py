@@ -128,7 +128,7 @@ def test_stopped_node_shows_only_remote_leaders(
 
 def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
-    with pytest.raises(settings.SettingsError, match=r"missing on this host: nft, ip; .* nftables$"):
+    with pytest.raises(settings.CommandError, match=r"missing on this host: nft, ip; .* nftables$"):
         preflight.require_tools(pods=False)
 
 

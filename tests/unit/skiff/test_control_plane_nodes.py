@@ -12,8 +12,9 @@ import pytest
 
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient, Member
+from skiff.errors import CommandError
 from skiff.node.config import component_processes
-from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout
 from skiff.node.membership import control_plane_join, etcd_members, quorum_recovery
 from skiff.node.supervisor import launch
 from skiff.pki import certificates, encryption, shared_keys
@@ -56,11 +57,11 @@ def test_the_stored_keys_open_with_their_key_and_token_only(keys: SharedKeys) ->
     assert "PRIVATE KEY" not in str(secret)
     assert "PRIVATE KEY" not in repr(keys)
     for wrong_key, token in ((shared_keys.generate_key(), TOKEN), (key, "ghijkl")):
-        with pytest.raises(SettingsError, match="--certificate-key: cannot decrypt"):
+        with pytest.raises(CommandError, match="--certificate-key: cannot decrypt"):
             shared_keys.unseal(secret, wrong_key, token)
-    with pytest.raises(SettingsError, match="contains no control-plane keys"):
+    with pytest.raises(CommandError, match="contains no control-plane keys"):
         shared_keys.unseal({"data": {}}, key, TOKEN)
-    with pytest.raises(SettingsError, match="lack"):
+    with pytest.raises(CommandError, match="lack"):
         shared_keys.unseal(stored(SharedKeys(files={}, apiserver_port=1), key), key, TOKEN)
 
 
@@ -75,7 +76,7 @@ def test_uploaded_keys_are_private_and_deleted_with_token(keys: SharedKeys) -> N
 
 @pytest.mark.parametrize("key", ["", "12", "g" * 64, "A" * 64, "0" * 63])
 def test_malformed_certificate_key_is_rejected(key: str) -> None:
-    with pytest.raises(SettingsError, match="--certificate-key: not 64 hex digits"):
+    with pytest.raises(CommandError, match="--certificate-key: not 64 hex digits"):
         shared_keys.check_key(key)
 
 

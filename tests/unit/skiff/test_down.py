@@ -80,7 +80,7 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     with monkeypatch.context() as busy:
         busy.setattr(node_file_removal, "remove_tree", lambda path: None if path == layout.kubelet else remove(path))
         assert "could not delete" in CliRunner().invoke(root, command).output
-    with pytest.raises(settings.SettingsError, match="deletion of this node was interrupted"):
+    with pytest.raises(settings.CommandError, match="deletion of this node was interrupted"):
         storage_checks.check(layout)
     assert CliRunner().invoke(root, command).exit_code == 0
     assert (user_kubeconfig.read(theirs) or {})["contexts"] == []

@@ -15,8 +15,9 @@ from etcd_raft.member.roster import ConfChangeContext, MemberRoster, encode_cont
 from etcd_raft.raft.membership import ConfChange, ConfChangeKind, MembershipError
 from etcd_raft.wal import records
 from kubeclient.etcd3 import Member
+from skiff.errors import CommandError
 from skiff.node.config import component_processes
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import cluster_identity, etcd_members
 from skiff_pb.etcd import rpc_pb2
 from tests.support.quick_clock import QuickClock
@@ -149,9 +150,9 @@ async def test_a_replaced_node_is_not_taken_for_its_replacement(cluster: Cluster
     cluster.change(ConfChangeKind.ADD_VOTER, 4, ConfChangeContext(0, 0, "m3", (peer(3),)))
     cluster.run({1: 1, 2: 2})
     old, layout = node(3, host=3), cluster.layout(3)
-    with pytest.raises(SettingsError, match="has continued without this node"):
+    with pytest.raises(CommandError, match="has continued without this node"):
         await cluster_identity.check_member(old, layout)
-    with pytest.raises(SettingsError, match="another control-plane node is called m3"):
+    with pytest.raises(CommandError, match="another control-plane node is called m3"):
         await etcd_members.remove_previous(old, old, layout, ENDPOINTS, QuickClock())
     assert not await etcd_members.leave(old, layout)
     assert cluster.peers().keys() == {1, 2, 4}

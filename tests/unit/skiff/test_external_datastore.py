@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import CertificateAuthority, days_until_expiry
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.health import local
 from skiff.pki import certificates, external_etcd
 from tests.support.manual_clock import ManualClock
@@ -30,14 +31,14 @@ def test_certificates_last_as_long_as_ca(tmp_path: Path) -> None:
     assert {days_until_expiry(file.read_bytes(), NOW) for file in created} == {3650}
     later = ManualClock(NOW + 3000 * DAY)
     assert names(external_etcd.generate(tmp_path, (*MEMBERS, "10.0.1.3"), later), tmp_path) == ["10.0.1.3/server.crt"]
-    with pytest.raises(SettingsError, match=r"ca\.crt has expired; pass a new directory"):
+    with pytest.raises(CommandError, match=r"ca\.crt has expired; pass a new directory"):
         external_etcd.generate(tmp_path, MEMBERS, ManualClock(NOW + 3651 * DAY))
 
 
 def test_ca_without_key_is_not_replaced(tmp_path: Path) -> None:
     external_etcd.generate(tmp_path, MEMBERS, ManualClock(NOW))
     (tmp_path / "ca.key").unlink()
-    with pytest.raises(SettingsError, match=r"ca\.key.*restore the file"):
+    with pytest.raises(CommandError, match=r"ca\.key.*restore the file"):
         external_etcd.generate(tmp_path, MEMBERS, ManualClock(NOW))
 
 

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 from skiff.pki.forced_deletion import force_delete
 
 HELD = {"metadata": {"uid": "1", "finalizers": ["example.com/marker"]}}
@@ -16,7 +16,7 @@ def ticking_clock() -> Mock:
 
 
 async def test_an_object_that_stays_is_an_error() -> None:
-    with pytest.raises(SettingsError, match="still exists"):
+    with pytest.raises(CommandError, match="still exists"):
         await force_delete(AsyncMock(find=AsyncMock(return_value=HELD)), "/a", ticking_clock())
 
 

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 from apiserver.audit import policy
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, spki_hash
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_manifests
 from skiff.node.config import component_processes, profiles
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import runc_advisories
 from skiff.node.membership import token_discovery
 
@@ -43,9 +44,9 @@ def test_other_settings_cannot_silently_undo_the_profile(tmp_path: Path) -> None
     file.write_text(profiles.ADMISSION.read_text())
     profiles.check(node)
     file.write_text("plugins: [name: ResourceQuota]")
-    with pytest.raises(SettingsError, match="does not configure PodSecurity"):
+    with pytest.raises(CommandError, match="does not configure PodSecurity"):
         profiles.check(node)
-    with pytest.raises(SettingsError, match="--classic-tokens"):
+    with pytest.raises(CommandError, match="--classic-tokens"):
         profiles.check(replace(HARDENED, classic_tokens=True))
 
 
@@ -55,7 +56,7 @@ async def test_ca_data_replaces_anonymous_discovery_if_it_matches_the_hash() -> 
     invited = token_discovery.parse_join_target(*join_args, base64.b64encode(ours + other).decode())
     assert await token_discovery.discover(invited, SystemClock()) == ours
     for wrong in (base64.b64encode(other).decode(), "cut off"):
-        with pytest.raises(SettingsError, match="--ca-data"):
+        with pytest.raises(CommandError, match="--ca-data"):
             token_discovery.parse_join_target(*join_args, wrong)
 
 

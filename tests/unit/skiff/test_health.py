@@ -14,8 +14,9 @@ from click.testing import CliRunner
 from component_base.pki import CertificateAuthority
 from kubeclient import certificate_files
 from skiff.__main__ import root
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout
 from skiff.node.health import disks, local
 from skiff.node.phases import post_start
 from skiff.node.supervisor import status
@@ -59,7 +60,7 @@ def test_clock_rollback_is_reported_and_certificates_renewed(layout: Layout) -> 
 
 def test_a_clock_that_has_not_been_set_makes_no_certificates(tmp_path: Path) -> None:
     """Those of 1970 would have expired when NTP answers, the CAs among them."""
-    with pytest.raises(settings.SettingsError, match="the clock says 1970-01-02: set it first"):
+    with pytest.raises(settings.CommandError, match="the clock says 1970-01-02: set it first"):
         certificates.ensure(WANTED, Layout.of(tmp_path), ManualClock(DAY))
     assert not list(tmp_path.iterdir())
 
@@ -97,7 +98,7 @@ async def test_expired_worker_gets_rejoin_instructions(layout: Layout) -> None:
     own.parent.mkdir(parents=True)
     certificate_files.write(own, long_ago.issue("system:node:a", ("system:nodes",)))
     assert wrong(layout, wanted=worker)["node credentials"] == "its certificate has expired"
-    with pytest.raises(SettingsError, match="has expired; run `skiff token create --node-name "):
+    with pytest.raises(CommandError, match="has expired; run `skiff token create --node-name "):
         await post_start.renew_worker(worker, layout, ManualClock(NOW))
     layout.kubeconfigs.joinpath(worker_certificates.BOOTSTRAP).touch()
     layout.kubeconfigs.joinpath("kubelet.conf").unlink()

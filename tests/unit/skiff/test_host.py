@@ -10,7 +10,8 @@ import pytest
 from component_base.hosts import is_local_ip
 from cri_shim import settings as shim
 from cri_shim.oci import apparmor_profile
-from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings
 from skiff.node.host import node_ip, preflight
 from skiff.node.supervisor.status import is_running
 
@@ -52,13 +53,13 @@ def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_ho
     assert address("", "127.0.0.2") == "127.0.0.2"
     assert address("", elsewhere) == here
     assert address("127.0.0.2", here) == "127.0.0.2"
-    with pytest.raises(SettingsError, match=f"--node-ip: this host has no address {elsewhere}"):
+    with pytest.raises(CommandError, match=f"--node-ip: this host has no address {elsewhere}"):
         address(elsewhere, here)
-    with pytest.raises(SettingsError, match="--node-ip: ::1 does not match the IP families"):
+    with pytest.raises(CommandError, match="--node-ip: ::1 does not match the IP families"):
         address("::1", here)
     two = ClusterSettings(node_name="n", service_cidr="fd00:1::/112", pod_cidr="fd00:2::/56,10.244.0.0/16")
     assert node_ip.select(two, f"{here},::1").node_ips == ("::1", here)
-    with pytest.raises(SettingsError, match="this host has no IPv6 address other than loopback"):
+    with pytest.raises(CommandError, match="this host has no IPv6 address other than loopback"):
         node_ip.select(two, here)
     monkeypatch.setattr(preflight, "primary_ip", lambda *_: None)
     assert address("", elsewhere) == elsewhere, "a laptop without a network"

@@ -7,7 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from component_base.hosts import source_ip_for
-from skiff.node.config.settings import ClusterSettings, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings
 from skiff.node.connectivity import diagnosis, firewalls
 from skiff.node.host import cidr_conflicts, node_ip, service_routes
 from tests.networks.firewall_programs import IPTABLES, NFTABLES
@@ -65,7 +66,7 @@ def test_cidrs_avoid_the_networks_of_the_host(host: Place, script: str, chosen: 
         "an existing cluster keeps its CIDRs"
     )
     if chosen != NEW.pod_cidr:
-        with pytest.raises(SettingsError, match=f"--pod-cidr: .* overlaps .* such as {chosen}"):
+        with pytest.raises(CommandError, match=f"--pod-cidr: .* overlaps .* such as {chosen}"):
             host.do(lambda: cidr_conflicts.choose_free_cidrs(NEW, None, ["pod_cidr"], print))
 
 

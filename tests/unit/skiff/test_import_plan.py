@@ -12,10 +12,11 @@ from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
 from kinds.resources import RESOURCES
 from skiff.backup.inventory import node_affinity_for
+from skiff.errors import CommandError
 from skiff.migration import objects, planner, skip_rules, source_cluster, verification, volumes
 from skiff.migration.objects import ImportPlan
 from skiff.node.config import component_processes
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 
 Values = dict[bytes, bytes]
 POD = {"containers": [{"name": "a", "image": "a"}]}
@@ -141,7 +142,7 @@ def test_the_label_of_default_roles_exempts_no_other_kind_from_the_comparison() 
 def test_the_replaced_node_must_be_unambiguous() -> None:
     plan = decode(stored("Node a") | stored("Node b"))
     assert source_cluster.choose_node_name(plan, "b") == "b"
-    with pytest.raises(SettingsError, match="--node-name"):
+    with pytest.raises(CommandError, match="--node-name"):
         source_cluster.choose_node_name(plan, "c")
 
 
@@ -224,7 +225,7 @@ def test_services_lose_only_stale_finalizers_and_reserved_addresses() -> None:
     plan = plan_for(stored("Service a/b", {"finalizers": finalizers}, spec={"clusterIP": "10.96.0.10"}))
     assert plan.lookup("Service a/b", "metadata", "finalizers") == ["example.com/mine"]
     assert plan.lookup("Service a/b", "spec", "clusterIP") == "10.96.0.2"
-    with pytest.raises(SettingsError, match="--service-cidr"):
+    with pytest.raises(CommandError, match="--service-cidr"):
         plan_for(stored("Service a/b", spec={"clusterIP": "10.43.0.5"}))
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from etcd_raft.entry import write_snapshot
+from skiff.errors import CommandError
 from skiff.migration import source_files
-from skiff.node.config.settings import SettingsError
 
 VALUES = {b"/registry/a": b"k8s\0\xff", b"/registry/b": b"{}" * 50_000}
 
@@ -75,11 +75,11 @@ def test_a_snapshot_may_be_zipped(file: Path, tmp_path: Path) -> None:
 def test_an_incomplete_snapshot_is_rejected(file: Path, tmp_path: Path, end: int, message: str) -> None:
     write_snapshot(file, VALUES)
     file.write_bytes(file.read_bytes()[:end])
-    with pytest.raises(SettingsError, match=message):
+    with pytest.raises(CommandError, match=message):
         source_files.read(file, tmp_path)
 
 
 def test_another_sqlite_database_is_rejected(kine: sqlite3.Connection, file: Path, tmp_path: Path) -> None:
     kine.execute("ALTER TABLE kine RENAME TO other")
-    with pytest.raises(SettingsError, match="no table `kine`"):
+    with pytest.raises(CommandError, match="no table `kine`"):
         source_files.read(file, tmp_path)

@@ -27,9 +27,10 @@ from kubeclient import certificate_files
 from kubeclient.certificate_request import CertificateSubject
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_manifests
 from skiff.node.config import component_processes, settings
-from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, ComponentPorts, Layout
 from skiff.node.host import preflight
 from skiff.node.membership import control_plane_join, token_discovery
 from skiff.node.membership.token_discovery import JoinTarget
@@ -90,7 +91,7 @@ def test_the_server_may_be_given_without_scheme_and_port() -> None:
     ],
 )
 def test_invalid_flag_is_reported(server: str, token: str, ca_hash: str, flag: str) -> None:
-    with pytest.raises(SettingsError, match=flag):
+    with pytest.raises(CommandError, match=flag):
         token_discovery.parse_join_target(server, token, ca_hash)
 
 
@@ -101,7 +102,7 @@ def test_ca_with_matching_hash_is_trusted(authority: CertificateAuthority) -> No
 
 def test_ca_with_other_hash_is_untrusted(authority: CertificateAuthority) -> None:
     shown = bootstrap_manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
-    with pytest.raises(SettingsError, match=r"--ca-hash: .* no credentials were sent"):
+    with pytest.raises(CommandError, match=r"--ca-hash: .* no credentials were sent"):
         token_discovery.verified_ca(shown, invited(authority))
 
 
@@ -126,13 +127,13 @@ async def test_cluster_info_has_to_be_signed_with_the_token(
     if is_trusted:
         assert await asking == authority.certificate_pem
     else:
-        with pytest.raises(SettingsError, match=r"--token: cluster-info is not signed with it: it is wrong or has exp"):
+        with pytest.raises(CommandError, match=r"--token: cluster-info is not signed with it: it is wrong or has exp"):
             await asking
 
 
 @pytest.mark.parametrize("data", [{}, {"kubeconfig": "]["}, {"kubeconfig": "clusters: []"}])
 def test_cluster_info_without_ca_is_rejected(authority: CertificateAuthority, data: dict[str, str]) -> None:
-    with pytest.raises(SettingsError, match="contains no CA"):
+    with pytest.raises(CommandError, match="contains no CA"):
         token_discovery.verified_ca({"data": data}, invited(authority))
 
 
@@ -150,14 +151,14 @@ async def test_the_name_of_a_ready_node_is_taken(authority: CertificateAuthority
     if free:
         assert (await asking).node_name == "w"
     else:
-        with pytest.raises(SettingsError, match="--node-name: a node w is in this cluster"):
+        with pytest.raises(CommandError, match="--node-name: a node w is in this cluster"):
             await asking
 
 
 @pytest.mark.parametrize(("code", "sentence"), [(401, "wrong or has expired"), (403, "does not allow joining")])
 async def test_rejected_token_is_reported(authority: CertificateAuthority, code: int, sentence: str) -> None:
     status = {"kind": "Status", "code": code, "reason": "Unauthorized", "message": "no"}
-    with pytest.raises(SettingsError, match=f"--token: it .*{sentence}"):
+    with pytest.raises(CommandError, match=f"--token: it .*{sentence}"):
         await token_discovery.fetch_settings(client(("skiff-settings", code, status)), invited(authority), "w")
 
 
@@ -225,7 +226,7 @@ def test_files_of_a_worker_keep_the_token_private(tmp_path: Path, authority: Cer
 
 @pytest.mark.parametrize("name", ["", "Under_score", "UPPER"])
 def test_invalid_node_name_is_rejected(name: str) -> None:
-    with pytest.raises(SettingsError, match="--node-name"):
+    with pytest.raises(CommandError, match="--node-name"):
         token_discovery.worker_settings(bootstrap_manifests.cluster_settings(CLUSTER)["data"], SERVER, name)
 
 
@@ -239,7 +240,7 @@ async def test_a_certificate_for_another_name_is_explained(authority: Certificat
     api = RestClient(KubeConfig(url, authority.certificate_pem, token=TOKEN))
     requested = JoinTarget(url, TOKEN, spki_hash(authority.certificate_pem))
     try:
-        with pytest.raises(SettingsError, match=r"--server: .*`skiff up --apiserver-name 127.0.0.1`"):
+        with pytest.raises(CommandError, match=r"--server: .*`skiff up --apiserver-name 127.0.0.1`"):
             await token_discovery.fetch_settings(api, requested, "w")
     finally:
         server.close()
@@ -272,7 +273,7 @@ async def test_a_worker_follows_its_control_plane_to_another_address_only_with_p
     for name in token_discovery.WORKER_KUBECONFIGS:
         write_private(layout.kubeconfigs / name, certificates.kubeconfig(SERVER, ca.certificate_pem, pair))
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
-    with pytest.raises(SettingsError, match=f"belongs to {SERVER}, and https://127.0.0.1:1 is not"):
+    with pytest.raises(CommandError, match=f"belongs to {SERVER}, and https://127.0.0.1:1 is not"):
         await token_discovery.switch_server(worker, layout, "https://127.0.0.1:1", QuickClock())
     assert {KubeConfig.load(layout.kubeconfigs / name).server for name in token_discovery.WORKER_KUBECONFIGS} == {
         SERVER
@@ -325,7 +326,7 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     monkeypatch.setattr(join, "discover", AsyncMock(return_value=authority.certificate_pem))
     monkeypatch.setattr(join, "_request_certificates", requested := AsyncMock())
     monkeypatch.setattr(config_maps, "read", AsyncMock(return_value=published))
-    with pytest.raises(SettingsError, match="--ca-hash: this host belongs to another cluster"):
+    with pytest.raises(CommandError, match="--ca-hash: this host belongs to another cluster"):
         await asyncio.to_thread(join.join_node, layout, join_options, clock, print)
     published["retiredCAs"] = spki_hash((layout.pki / "ca.crt").read_bytes())  # its own cluster, after a rotation
     await asyncio.to_thread(join.join_node, layout, join_options, clock, print)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from component_base.hosts import is_local_ip
-from skiff.node.config.settings import SettingsError
+from skiff.errors import CommandError
 from skiff.node.host import fallback_address
 from tests.support.manual_clock import ManualClock
 from tests.unit.kube_proxy.network_namespaces import Place
@@ -89,7 +89,7 @@ def test_unprivileged_container_warns_once(
     places: tuple[Place, Place], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     host, _ = places
-    with pytest.raises(SettingsError, match=r"cannot add it to the loopback interface: .*192\.0\.2\.300"):
+    with pytest.raises(CommandError, match=r"cannot add it to the loopback interface: .*192\.0\.2\.300"):
         host.do(lambda: fallback_address.reconcile("192.0.2.300"))
     monkeypatch.setattr(fallback_address, "ARP_IGNORE", Path("/proc/sys/not-there"))
     host.do(lambda: asyncio.run(fallback_address.maintain(["198.51.100.7"], ManualClock())))

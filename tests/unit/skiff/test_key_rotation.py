@@ -14,8 +14,9 @@ from apiserver.encryption import configuration, providers
 from component_base import jwt
 from component_base.clock import SystemClock
 from component_base.durability import write_file
+from skiff.errors import CommandError
 from skiff.node.config import user_kubeconfig
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.pki import ca_rotation, certificates, encryption, file_transaction, rotation_record, shared_keys
 from skiff.pki.rotation_record import Progress, Rotation, RotationPhase, next_nodes
 from tests.support.expired_pki import expire
@@ -123,7 +124,7 @@ def test_nodes_with_expired_cas_recover_without_talking_to_each_other(first: Lay
     assert ca_rotation.extend_expired_cas(first, CLOCK) == []
     for node in (first, second):
         expire(node)
-        with pytest.raises(SettingsError, match=r"has expired .* `skiff certs rotate-ca`"):
+        with pytest.raises(CommandError, match=r"has expired .* `skiff certs rotate-ca`"):
             certificates.ensure(SETTINGS, node, CLOCK)
         assert ca_rotation.extend_expired_cas(node, CLOCK) == list(certificates.CAS)
         certificates.ensure(SETTINGS, node, CLOCK)
@@ -138,7 +139,7 @@ def test_only_the_recipient_decrypts_new_keys() -> None:
     sealed = rotation_record.seal({"ca.key": b"new"}, rotation_record.public_key(own))
     assert rotation_record.unseal(sealed, own) == {"ca.key": b"new"}
     for content, key in ((sealed, other), (b"", own), (sealed, b"")):
-        with pytest.raises(SettingsError, match="not encrypted for this node"):
+        with pytest.raises(CommandError, match="not encrypted for this node"):
             rotation_record.unseal(content, key)
 
 
@@ -173,10 +174,10 @@ def test_a_new_encryption_key_is_readable_before_it_is_used_and_old_data_stay_re
     "content", ["resources: [{resources: [secrets], providers: [{kms: {}}]}]", "resources: []", "{"]
 )
 def test_keys_that_are_kept_elsewhere_are_not_rotated(first: Layout, content: str) -> None:
-    with pytest.raises(SettingsError, match="rotate them there"):
+    with pytest.raises(CommandError, match="rotate them there"):
         encryption.check_rotatable(replace(SETTINGS, extra_config={encryption.FLAG: "/own.yaml"}), first)
     (first.pki / encryption.FILE).write_text(content)
-    with pytest.raises(SettingsError, match=encryption.FILE):
+    with pytest.raises(CommandError, match=encryption.FILE):
         encryption.check_rotatable(SETTINGS, first)
 
 

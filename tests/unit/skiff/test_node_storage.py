@@ -15,8 +15,9 @@ import pytest
 from component_base import mount_table
 from skiff.commands.conventions import STATE_DIR
 from skiff.commands.down import deletion_summary
+from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.health import local
 from skiff.node.host import created_resources, mounts, node_file_removal, storage_checks
 from skiff.node.phases import legacy_node_adoption, startup, teardown
@@ -81,9 +82,9 @@ def mounted(directory: Path) -> list[str]:
 def test_an_emptied_directory_stops_commands_and_restarts(layout: Layout, lost: str, component: str) -> None:
     shutil.rmtree(layout.state / lost)
     (layout.state / lost / "lost+found").mkdir(parents=True)
-    with pytest.raises(SettingsError, match=r"missing.*`skiff restore`"):
+    with pytest.raises(CommandError, match=r"missing.*`skiff restore`"):
         storage_checks.check(layout)
-    with pytest.raises(SettingsError, match="missing"):
+    with pytest.raises(CommandError, match="missing"):
         storage_checks.check_before_component_start(NODE, layout, component)
     assert [finding.fatal for finding in local.inspect_node(layout)] == [True]
 
@@ -94,14 +95,14 @@ def test_lost_volumes_can_be_accepted_but_not_a_lost_datastore(layout: Layout) -
     storage_checks.check(layout)
     shutil.rmtree(layout.etcd)
     startup.accept_storage_changes(layout)
-    with pytest.raises(SettingsError, match="datastore"):
+    with pytest.raises(CommandError, match="datastore"):
         storage_checks.check(layout)
 
 
 def test_a_node_of_an_earlier_version_is_guarded(legacy: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     storage_checks.check(legacy)
     shutil.rmtree(legacy.etcd)
-    with pytest.raises(SettingsError, match="datastore"):
+    with pytest.raises(CommandError, match="datastore"):
         storage_checks.check(legacy)
     shutil.rmtree(legacy.state)
     monkeypatch.setattr(storage_checks, "FSTAB", legacy.state.with_name("fstab"))
@@ -118,7 +119,7 @@ def test_an_interrupted_first_start_can_be_repeated_but_an_interrupted_join_crea
     layout.etcd.mkdir()
     storage_checks.check(layout)
     node_state.update(layout, stage="joining")
-    with pytest.raises(SettingsError, match="`skiff join` again"):
+    with pytest.raises(CommandError, match="`skiff join` again"):
         storage_checks.check(layout)
 
 
@@ -138,7 +139,7 @@ def test_a_disk_stays_mounted_and_the_outdated_copy_below_it_is_never_used(
     assert mounted(tmp_path) == [str(Path("state", where))]
     storage_checks.check(layout)
     subprocess.run(["umount", layout.state / where], check=True)
-    with pytest.raises(SettingsError, match="is not mounted"):
+    with pytest.raises(CommandError, match="is not mounted"):
         storage_checks.check(layout)
 
 
@@ -242,5 +243,5 @@ def test_old_member_data_in_a_custom_directory_are_found(layout: Layout, tmp_pat
     settings.save(layout.settings, ClusterSettings(node_name="a", extra_config={flag: str(tmp_path / "ssd")}))
     storage_checks.check_no_custom_datastore(layout)
     touch(tmp_path / "ssd" / name)
-    with pytest.raises(SettingsError, match="move them aside"):
+    with pytest.raises(CommandError, match="move them aside"):
         storage_checks.check_no_custom_datastore(layout)

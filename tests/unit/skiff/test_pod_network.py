@@ -10,9 +10,10 @@ from contracts.pod_network import BACKEND_KEY, SETTINGS, PeerRecord
 from contracts.revocations import Revocation
 from kube_proxy.pod_network import wireguard_keys
 from kubeclient.kubeconfig import KubeConfig
+from skiff.errors import CommandError
 from skiff.node.addons import bootstrap_objects
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import pod_network
 from skiff.pki import config_maps, revocation
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -36,7 +37,7 @@ async def test_backend_changes_only_on_request_and_only_if_all_nodes_can_follow(
     await client.create("/api/v1/nodes", {"metadata": {"name": "old"}, "spec": {}})
     assert await start("") is None
     assert await start("vxlan") == "vxlan"
-    with pytest.raises(SettingsError, match="old cannot use WireGuard"):
+    with pytest.raises(CommandError, match="old cannot use WireGuard"):
         await start("wireguard")
     assert await start(settings.require(layout).network_backend) == "vxlan"
     assert layout.wireguard_key.stat().st_mode & 0o777 == 0o600
@@ -61,7 +62,7 @@ async def test_nat_detection(
     monkeypatch.setattr(pod_network, "_client_ip", AsyncMock(return_value=client_ip))
     join = pod_network.prepare_join(ClusterSettings(node_name="w"), KubeConfig("http://unused"), None, lambda _: None)
     if behind_nat is None:
-        with pytest.raises(SettingsError, match="--node-external-ip"):
+        with pytest.raises(CommandError, match="--node-external-ip"):
             await join
     else:
         assert (await join).behind_nat == behind_nat
@@ -84,6 +85,6 @@ async def test_deleting_the_settings_does_not_switch_to_an_unencrypted_backend()
     client = Store().client()
     await client.create("/api/v1/nodes", {"metadata": {"name": "cp", "annotations": {PEER_ANNOTATION: "{}"}}})
     node = ClusterSettings(node_name="cp", node_ip="192.0.2.1")
-    with pytest.raises(SettingsError, match="skiff up --network-backend"):
+    with pytest.raises(CommandError, match="skiff up --network-backend"):
         await bootstrap_objects.apply(client, node, "", "", node.server)
     assert BACKEND_KEY not in await config_maps.read(client, SETTINGS)

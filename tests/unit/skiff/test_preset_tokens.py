@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import CertificateAuthority, CertificateUsage, spki_hash
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.phases.join import JoinOptions, await_server
 from skiff.pki import preset_tokens
 from skiff.pki.preset_tokens import ServerToken
@@ -53,7 +54,7 @@ def test_tokens_are_parsed_and_typos_rejected() -> None:
     for token in (TOKEN, TOKEN.worker):
         assert preset_tokens.parse(token.text) == token
         for damaged in (token.text[:-1], token.text + "a", token.text.lower(), token.text[:13] + "a" * 48):
-            with pytest.raises(SettingsError, match="checksum"):
+            with pytest.raises(CommandError, match="checksum"):
                 preset_tokens.parse(damaged)
     assert TOKEN.bootstrap_token != TOKEN.worker.bootstrap_token
 
@@ -72,14 +73,14 @@ async def test_join_waits_for_the_endorsed_server(tmp_path: Path) -> None:
 )
 async def test_another_server_receives_nothing(tmp_path: Path, uris: list[str]) -> None:
     async with serve(tmp_path, OTHER_CA, uris) as (url, requests):
-        with pytest.raises(SettingsError, match="gave up after --wait-for-server=5s"):
+        with pytest.raises(CommandError, match="gave up after --wait-for-server=5s"):
             await join(tmp_path, url)
     assert requests == []
 
 
 async def test_an_expired_token_ends_the_wait(tmp_path: Path) -> None:
     async with serve(tmp_path, CA, [ENDORSEMENT], *[401] * 9) as (url, _):
-        with pytest.raises(SettingsError, match="has expired or was deleted"):
+        with pytest.raises(CommandError, match="has expired or was deleted"):
             await join(tmp_path, url)
 
 

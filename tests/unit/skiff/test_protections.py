@@ -11,8 +11,9 @@ from contracts.revocations import Revocation
 from skiff.__main__ import root
 from skiff.commands.up import start
 from skiff.commands.upgrade import upgrade_node
+from skiff.errors import CommandError
 from skiff.node.config import protections, settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import directories, preflight
 from skiff.node.phases import startup
 from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
@@ -43,7 +44,7 @@ async def test_each_protection_counts_from_its_first_use(downgraded: Layout, mon
     encryption.ensure(downgraded.pki)
     settings.save(downgraded.settings, ClusterSettings(node_name="cp", profile="hardened"))
     (downgraded.pki / incarnation.ID_FILE).write_text("1f")
-    with pytest.raises(SettingsError, match=", ".join(protection.name for protection in ALL)):
+    with pytest.raises(CommandError, match=", ".join(protection.name for protection in ALL)):
         protections.check(downgraded)
     monkeypatch.setattr(protections, "PROTECTIONS", ALL)
     protections.check(downgraded)
@@ -57,13 +58,13 @@ def test_upgrade_up_and_boot_are_rejected(downgraded: Layout, monkeypatch: pytes
         monkeypatch.setattr(startup, phases, None)  # so that nothing starts if the check is missing
     assert "encryption at rest" in CliRunner().invoke(root, ["upgrade", f"--state-dir={downgraded.state}"]).output
     for foreground in (False, True):
-        with pytest.raises(SettingsError, match="encryption at rest"):
+        with pytest.raises(CommandError, match="encryption at rest"):
             start(startup.StartContext(NODE, downgraded, print), None, foreground)
 
 
 def test_a_damaged_record_fails_closed(downgraded: Layout) -> None:
     downgraded.protections.write_text("{")
-    with pytest.raises(SettingsError, match="cannot check"):
+    with pytest.raises(CommandError, match="cannot check"):
         protections.check(downgraded)
 
 

@@ -34,10 +34,11 @@ from skiff.backup import (
 )
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
+from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import node_state, settings
 from skiff.node.config.backup_schedule import BackupSchedule
-from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout, SettingsError
+from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout
 from skiff.node.host import storage_checks
 from skiff.pki import certificates, file_transaction, incarnation
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -267,7 +268,7 @@ def interrupted(template: Path, parent: Path, is_cross_device: bool, *words: str
 def test_an_interrupted_restore_resumes(template: Path, saved: Path, tmp_path: Path, is_cross_device: bool) -> None:
     for node in interrupted(template, tmp_path, is_cross_device, "restore", saved, "--yes"):
         if file_move_journal.pending(node):
-            with pytest.raises(SettingsError, match="was interrupted; run `skiff restore`"):
+            with pytest.raises(CommandError, match="was interrupted; run `skiff restore`"):
                 file_move_journal.check_finished(node)
         elif contents(node.state) != contents(template):
             assert_restored(node)
@@ -366,7 +367,7 @@ def test_volumes_are_not_moved_into_another_hosts_directory(node: Layout, tmp_pa
 
 def test_another_provisioners_volumes_are_not_adopted(tmp_path: Path) -> None:
     write_private(tmp_path / "nas/pvc-1/rows", b"")
-    with pytest.raises(SettingsError, match="has other files"):
+    with pytest.raises(CommandError, match="has other files"):
         volume_data.check_dedicated_volumes_dir(tmp_path / "nas")
     storage_checks.write_marker(tmp_path / "nas", [])
     volume_data.check_dedicated_volumes_dir(tmp_path / "nas")

@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from cri_shim.entry import CRI_PLUGIN, containerd_config
+from skiff.errors import CommandError
 from skiff.node.config import component_processes, containerd_drop_ins, standard_paths
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import directories, interoperability, node_file_removal, standard_files
 
 
@@ -118,11 +119,11 @@ def test_empty_kubelet_directory_is_used_and_put_back(layout: Layout) -> None:
 
 def test_settings_that_cannot_work_are_rejected(layout: Layout) -> None:
     write(standard_paths.CONTAINERD_SOCKET)
-    with pytest.raises(SettingsError, match="another containerd"):
+    with pytest.raises(CommandError, match="another containerd"):
         up(layout, standard_containerd_socket=True)
     node = ClusterSettings(node_name="n", extra_config={"kubelet.root-dir": "/data"})
     standard_files.check(node, node, layout, is_running=True)
-    with pytest.raises(SettingsError, match="--standard-paths"):
+    with pytest.raises(CommandError, match="--standard-paths"):
         standard_files.check(node, None, layout, is_running=False)
 
 
@@ -158,13 +159,13 @@ def test_drop_ins_are_merged_key_by_key(layout: Layout) -> None:
 @pytest.mark.parametrize("text", ["[", 'root = "/x"', 'grpc.address = "/x"', "grpc = 1", "version = 3"])
 def test_bad_drop_in_is_named(layout: Layout, text: str) -> None:
     write(layout.containerd_drop_ins / "bad.toml", text)
-    with pytest.raises(SettingsError, match=r"bad\.toml: "):
+    with pytest.raises(CommandError, match=r"bad\.toml: "):
         containerd_drop_ins.apply(containerd_config("/r", "/s", "/socket"), layout)
 
 
 def test_drop_in_that_other_users_can_edit_is_rejected(layout: Layout) -> None:
     write(layout.containerd_drop_ins / "a.toml", "").chmod(0o666)
-    with pytest.raises(SettingsError, match="writable by other users"):
+    with pytest.raises(CommandError, match="writable by other users"):
         directories.check_containerd_drop_ins(ClusterSettings(node_name="n"), layout)
 
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from skiff.node.config.settings import Layout, SettingsError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
 from skiff.node.phases import startup
 from skiff.node.supervisor import launch
 from skiff.node.supervisor.status import ProcessStatus
@@ -33,6 +34,6 @@ async def test_a_restore_is_advised_only_for_damaged_data(
     layout.logs.mkdir()
     layout.log_path("etcd").write_text(f"etcd_raft: {logged}\n")
     monkeypatch.setattr(launch, "watch_startup", crashes)
-    with pytest.raises(SettingsError, match=logged) as raised:
+    with pytest.raises(CommandError, match=logged) as raised:
         await startup.report_startup_progress(layout, QuickClock(), print, defaultdict(asyncio.Event))
     assert ("skiff restore" in str(raised.value)) == is_damaged

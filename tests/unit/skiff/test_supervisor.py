@@ -19,9 +19,10 @@ from component_base.processes import describe_exit
 from component_base.tasks import spawn
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.errors import CommandError
 from skiff.node.config import component_processes
 from skiff.node.config.component_processes import ComponentProcess, Probe
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.phases import startup
 from skiff.node.supervisor import launch, log_rotation, status
 from skiff.node.supervisor.daemon import Supervisor, backoff_seconds, exec_next_supervisor
@@ -274,7 +275,7 @@ def test_supervisor_continues_if_successor_fails(layout: Layout, caplog: pytest.
 
 
 async def test_a_supervisor_whose_python_is_gone_is_not_waited_for(layout: Layout) -> None:
-    with pytest.raises(SettingsError, match="/removed/bin/python no longer exists"):
+    with pytest.raises(CommandError, match="/removed/bin/python no longer exists"):
         await launch.replace_supervisor(layout, QuickClock(), ["/removed/bin/python"])
 
 
@@ -312,7 +313,7 @@ async def test_failed_handover_aborts_command(layout: Layout, monkeypatch: pytes
     await stubborn.stdout.readline()
     monkeypatch.setattr(launch, "supervisor_pid", lambda _: stubborn.pid)
     try:
-        with pytest.raises(SettingsError, match="timed out waiting for the new supervisor"):
+        with pytest.raises(CommandError, match="timed out waiting for the new supervisor"):
             await launch.replace_supervisor(layout, QuickClock())
     finally:
         stubborn.kill()
@@ -463,7 +464,7 @@ async def test_a_restart_is_guarded_and_a_released_kubelet_stays_stopped(layout:
     task = asyncio.ensure_future(running.run())
     await until(lambda: running.status.all_ready)
     running.release_kubelet()
-    guard.side_effect = SettingsError("the datastore is missing")
+    guard.side_effect = CommandError("the datastore is missing")
     for name in ("kubelet", "etcd"):
         os.kill(state(layout, name).pid, signal.SIGKILL)
     await until(lambda: "datastore is missing" in state(layout, "etcd").last_exit)

@@ -13,8 +13,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from component_base.clock import SystemClock
+from skiff.errors import CommandError
 from skiff.node.config import settings
-from skiff.node.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.supervisor import launch, status
 from tests.unit.skiff import small_supervisor
@@ -124,7 +125,7 @@ async def test_a_repeated_upgrade_completes_the_service_at_which_it_was_interrup
 async def test_repeated_upgrade_rolls_back(layout: Layout) -> None:
     """The supervisor that it finds is of the new version already."""
     await interrupted(layout)
-    after = AsyncMock(side_effect=SettingsError("it fails"))
+    after = AsyncMock(side_effect=CommandError("it fails"))
     with pytest.raises(UpgradeRolledBackError) as refused:
         await NodeUpgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
     assert str(refused.value) == status.command_line(launch.supervisor_pid(layout))[0] == PYTHON["1"]

@@ -18,10 +18,11 @@ from skiff.ctl.commands.create import load_data_sources
 from skiff.ctl.commands.label import parse_changes
 from skiff.ctl.commands.nodes import apply_taint_changes, filter_pods_for_drain
 from skiff.ctl.commands.wait import parse_condition
-from skiff.ctl.failures import CommandError, format_error
+from skiff.ctl.failures import format_error
 from skiff.ctl.manifest_loader import flatten_items, load, parse_documents
 from skiff.ctl.session import parse_seconds
 from skiff.ctl.targets import parse_targets
+from skiff.errors import CommandError
 
 
 def entry(

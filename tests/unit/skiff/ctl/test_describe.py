@@ -10,8 +10,8 @@ from skiff.ctl.commands.describe import describer
 from skiff.ctl.commands.rollout import rollout_status
 from skiff.ctl.commands.tree import render_tree
 from skiff.ctl.describe.sections import RelatedObjects
-from skiff.ctl.failures import CommandError
 from skiff.ctl.printing.columns import align_tabs
+from skiff.errors import CommandError
 
 NOW = 1767322800.0  # 2026-01-02T03:00:00Z
 META = {

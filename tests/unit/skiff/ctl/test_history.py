@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from skiff.ctl.commands.history import diff_fields, last_manager
-from skiff.ctl.failures import CommandError
 from skiff.ctl.object_history import parse_time
+from skiff.errors import CommandError
 
 NOW = datetime(2026, 1, 31, 12, 0, 0).astimezone().timestamp()
 

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from skiff.ctl.failures import CommandError, ErrorCollector
+from skiff.ctl.failures import ErrorCollector
 from skiff.ctl.manifest_loader import load
+from skiff.errors import CommandError
 
 
 def test_selector_filters_directory_manifests(tmp_path: Path) -> None:

@@ -9,13 +9,13 @@ import yaml
 
 from apimachinery.schema import yaml_body
 from kubeclient.discovery import Resource
-from skiff.ctl.failures import CommandError
 from skiff.ctl.printing.columns import StreamingTableFormatter, align_tabs
 from skiff.ctl.printing.formats import wrap_in_v1_list
 from skiff.ctl.printing.go_template import GoTemplate
 from skiff.ctl.printing.jsonpath_template import CustomColumns, JSONPathTemplate
 from skiff.ctl.printing.server_table import TablePrinter, sort_key
 from skiff.ctl.printing.yaml_json import to_json, to_kyaml, to_yaml, without_managed_fields
+from skiff.errors import CommandError
 
 #: The flags of a simple `get`.
 PLAIN: dict[str, Any] = {"output": "", "label_columns": ()}

@@ -19,9 +19,9 @@ from kubeclient import websocket
 from kubeclient.kubeconfig import KubeConfig
 from skiff.ctl import streams
 from skiff.ctl.commands.cp import extract_tar, parse_remote_path
-from skiff.ctl.failures import CommandError
 from skiff.ctl.session import GlobalFlags, Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
+from skiff.errors import CommandError
 
 
 def test_frames() -> None:

@@ -10,12 +10,12 @@ import pytest
 from apimachinery import Obj
 from tests.addons import replacements
 from tests.addons.hosts import Lan, Machine
-from tests.e2e.cluster import TIMEOUT, eventually
+from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
 from tests.networks.topology import Host
 
 MISSING = [name for name in replacements.BINARIES if not (replacements.DIRECTORY / name).exists()]
 pytestmark = [
-    pytest.mark.timeout(900 * TIMEOUT),
+    pytest.mark.timeout(900 * TIMEOUT_FACTOR),
     pytest.mark.skipif(bool(MISSING), reason=f"BINARIES lacks {', '.join(MISSING)}"),
 ]
 SERVER = "https://192.168.1.10:6443"

@@ -8,10 +8,10 @@ import pytest
 
 from apimachinery import Obj
 from tests.addons.hosts import Lan
-from tests.e2e.cluster import ROOT, TIMEOUT, eventually
+from tests.e2e.cluster import ROOT, TIMEOUT_FACTOR, eventually
 from tests.support import csi_driver
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT)
+pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
 
 

@@ -43,7 +43,7 @@ def test_a_lesson_is_done_in_the_browser(browser: Browser, cluster: Cluster, add
     page.get_by_role("button", name="Check").click()
     expect(page.get_by_text("Right")).to_have_count(3)
     expect(page.get_by_role("button", name="Next lesson")).to_be_visible()
-    if directory := os.environ.get("SKIFF_PICTURES"):
+    if directory := os.environ.get("SKIFF_TEST_SCREENSHOTS"):
         page.screenshot(path=Path(directory) / "learn.png")
     page.goto(address.replace("#!/learn", "#!/graph?namespace=learn-first-pod"))
     expect(page.get_by_role("link", name="Pod hello")).to_be_visible()

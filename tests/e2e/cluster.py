@@ -32,7 +32,7 @@ NODE_IPS = {4: "10.89.77.1/24", 6: "fd89:77::1/64"}
 NODE_IP = NODE_IPS[VERSIONS[0]].partition("/")[0]
 SERVICE_CIDRS, POD_CIDRS = {4: "10.96.0.0/16", 6: "fd00:10:96::/112"}, {4: "10.244.0.0/16", 6: "fd00:10:244::/56"}
 #: How much longer the tests wait than on a machine of today.
-TIMEOUT = int(os.environ.get("SKIFF_TEST_PATIENCE", "1"))
+TIMEOUT_FACTOR = int(os.environ.get("SKIFF_TEST_TIMEOUT_FACTOR", "1"))
 log = logging.getLogger(__name__)
 KUBECTL_DIRECTORIES = ("/usr/lib/google-cloud-sdk/bin", "/usr/local/bin", "/usr/bin", "/snap/bin")
 
@@ -86,12 +86,14 @@ class Cluster:
     def run(
         self, *command: str | Path, check: bool = True, timeout: float = 120, **more: Any
     ) -> subprocess.CompletedProcess[str]:
-        words = [re.sub(r"(?<=^--timeout=)\d+", lambda found: str(int(found[0]) * TIMEOUT), str(w)) for w in command]
+        words = [
+            re.sub(r"(?<=^--timeout=)\d+", lambda found: str(int(found[0]) * TIMEOUT_FACTOR), str(w)) for w in command
+        ]
         result = subprocess.run(
             self.words(words),
             capture_output=True,
             text=True,
-            timeout=timeout * TIMEOUT,
+            timeout=timeout * TIMEOUT_FACTOR,
             env={**os.environ, "KUBECONFIG": str(self.kubeconfig), **self.environment},
             check=False,
             **more,
@@ -202,7 +204,7 @@ def eventually(condition: Callable[[], Any], what: str, seconds: float = 90, pau
     reason.
     """
     log.info("until %s", what)
-    end = time.monotonic() + seconds * TIMEOUT
+    end = time.monotonic() + seconds * TIMEOUT_FACTOR
     last: object = None
     while time.monotonic() < end:
         try:
@@ -211,8 +213,8 @@ def eventually(condition: Callable[[], Any], what: str, seconds: float = 90, pau
                 return last
         except (AssertionError, subprocess.SubprocessError, OSError, ValueError, KeyError, IndexError) as error:
             last = error
-        time.sleep(pause * TIMEOUT)  # questions keep a slow machine from its work
-    raise AssertionError(f"{what} did not happen within {seconds * TIMEOUT} s; last: {last}")
+        time.sleep(pause * TIMEOUT_FACTOR)  # questions keep a slow machine from its work
+    raise AssertionError(f"{what} did not happen within {seconds * TIMEOUT_FACTOR} s; last: {last}")
 
 
 def fetch_responses(kubectl: Kubectl, namespace: str, pod: str, url: str, times: int) -> set[str]:

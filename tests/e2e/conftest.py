@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT, Cluster, Kubectl, kubectls, need
+from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, Kubectl, kubectls, need
 from tests.e2e.virtual_machine import Machine
 
 _numbers = itertools.count(1)
@@ -51,7 +51,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if "tests/e2e" in str(item.path):
             item.add_marker(pytest.mark.root)
             if item.get_closest_marker("timeout") is None:
-                item.add_marker(pytest.mark.timeout(300 * TIMEOUT))
+                item.add_marker(pytest.mark.timeout(300 * TIMEOUT_FACTOR))
 
 
 @pytest.fixture(scope="session")

@@ -11,7 +11,7 @@ import pytest
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, toolbox_image
 from cri_shim.images.image_build import MANIFEST_TYPE, blob_path, sha256_digest
 from tests.e2e.cluster import NODE_IP, SKIFF, Cluster, Kubectl, eventually
-from tests.e2e.test_healing import SERVICES
+from tests.e2e.test_self_healing import SERVICES
 
 
 def test_status_lists_components_and_next_certificate_expiry(cluster: Cluster) -> None:

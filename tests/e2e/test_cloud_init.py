@@ -20,11 +20,11 @@ import yaml
 
 from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.e2e.cloud_host import CloudHost
-from tests.e2e.cluster import ROOT, SKIFF, TIMEOUT, eventually, kubectls
+from tests.e2e.cluster import ROOT, SKIFF, TIMEOUT_FACTOR, eventually, kubectls
 from tests.networks.topology import Host, Topology
 from tests.support.pebble import Pebble
 
-pytestmark = pytest.mark.timeout(900 * TIMEOUT)
+pytestmark = pytest.mark.timeout(900 * TIMEOUT_FACTOR)
 
 ROUTER = "192.168.1.1"
 FIRST = "192.168.1.10"

@@ -25,12 +25,12 @@ from component_base.pki import spki_hash
 from skiff.node.config.settings import Layout
 from skiff.pki import certificates, rotation_record
 from skiff.pki.rotation_record import RotationPhase
-from tests.e2e.cluster import TIMEOUT, kubectls
+from tests.e2e.cluster import TIMEOUT_FACTOR, kubectls
 from tests.integration.high_availability import clients
 from tests.support.expired_pki import expire
 from tools.lab.hosts import SKIFF, Host, Lan, connect, disconnect
 
-pytestmark = pytest.mark.timeout(1200 * TIMEOUT)
+pytestmark = pytest.mark.timeout(1200 * TIMEOUT_FACTOR)
 
 ROTATE = ("certs", "rotate-ca", "--yes", "--grace-period=1s")
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -39,7 +39,7 @@ PODS = ("on-cp1", "on-w1")
 
 
 def eventually(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 300 * TIMEOUT
+    deadline = time.monotonic() + 300 * TIMEOUT_FACTOR
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.5)

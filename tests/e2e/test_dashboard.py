@@ -1,6 +1,6 @@
 """`make test SUITE=dashboard`: the dashboard's buttons, plots, logs and terminal on real containers, in Chromium.
 
-With PICTURES=DIRECTORY it also takes the screenshots of docs/dashboard.md.
+With SCREENSHOTS=DIRECTORY it also takes the screenshots of docs/dashboard.md.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.browser.conftest import find_chromium
 from tests.e2e.cluster import SKIFF, Cluster, Kubectl, eventually, need
 
 TIMEOUT_MS = 90_000
-PICTURES = os.environ.get("SKIFF_PICTURES", "")
+SCREENSHOTS = os.environ.get("SKIFF_TEST_SCREENSHOTS", "")
 DESKTOP: ViewportSize = {"width": 1280, "height": 860}
 GROUP = "shop.example.com"
 WIDGETS: dict[str, Any] = {
@@ -85,10 +85,10 @@ def visit(browser: Browser, cluster: Cluster, token: str, place: str, **options:
 
 
 def picture(page: Page, name: str) -> None:
-    if PICTURES:
+    if SCREENSHOTS:
         page.wait_for_timeout(500)  # transitions
         expect(page.get_by_text("Loading…")).to_have_count(0)
-        page.screenshot(path=Path(PICTURES) / f"{name}.png")
+        page.screenshot(path=Path(SCREENSHOTS) / f"{name}.png")
 
 
 def go(page: Page, place: str) -> None:
@@ -261,7 +261,7 @@ def test_diagnostics_and_drain_on_a_real_cluster(
     expect(page.get_by_role("status")).to_contain_text("storefront-clients")
     expect(page.get_by_role("row").filter(has_text="listener").first).to_contain_text("observed")
     picture(page, "trace")
-    if PICTURES:
+    if SCREENSHOTS:
         take_remaining_pictures(page)
 
     choose(page, "nodes/e2e", "Drain")

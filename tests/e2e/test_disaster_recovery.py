@@ -23,7 +23,7 @@ import yaml
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.node.config.settings import Layout
-from tests.e2e.cluster import TIMEOUT, eventually, kubectls
+from tests.e2e.cluster import TIMEOUT_FACTOR, eventually, kubectls
 from tests.e2e.test_backup import APPLICATION
 from tools.lab.hosts import COMMAND_TIMEOUT, SKIFF, Host, Lan, connect, disconnect
 
@@ -78,7 +78,7 @@ def hosts() -> Iterator[list[Host]]:
 def skiff(host: Host, *words: str, code: int = 0) -> str:
     """Runs a command and returns its output, which is also shown as it appears."""
     print(f"{host.name}$ skiff {words[0]}", flush=True)
-    command, output = host.command("timeout", str(COMMAND_TIMEOUT * TIMEOUT), SKIFF, *words), ""
+    command, output = host.command("timeout", str(COMMAND_TIMEOUT * TIMEOUT_FACTOR), SKIFF, *words), ""
     with subprocess.Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, text=True) as process:
         for line in process.stdout or ():
             print(line, end="", flush=True)

@@ -21,14 +21,14 @@ from component_base.processes import child_pids
 from kube_proxy.entry import http_proxy_pid
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import hang_detection, launch, liveness
-from tests.e2e.cluster import TIMEOUT, eventually, kubectls
-from tests.e2e.test_healing import web
-from tests.unit.skiff.test_support_bundle import read_bundle
+from tests.e2e.cluster import TIMEOUT_FACTOR, eventually, kubectls
+from tests.e2e.test_self_healing import web
+from tests.unit.skiff.node.test_support_bundle import read_bundle
 from tools.lab.hosts import Host, Lan, connect, disconnect
 
 #: Longer than the supervisor needs to restart a hung component.
 HANG_SECONDS = liveness.PERIOD_SECONDS + (hang_detection.FAILURE_THRESHOLD + 1) * liveness.TIMEOUT_SECONDS
-pytestmark = pytest.mark.timeout(600 * TIMEOUT)
+pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 
 
 @contextmanager
@@ -68,7 +68,7 @@ def stopped(*pids: int) -> Iterator[None]:
 
 
 def problems(host: Host, command: str = "status") -> dict[str, str]:
-    result = host.skiff(command, "-o", "json", f"--timeout={30 * TIMEOUT}s", check=False)
+    result = host.skiff(command, "-o", "json", f"--timeout={30 * TIMEOUT_FACTOR}s", check=False)
     findings = json.loads(result.stdout)["findings"]
     found = {entry["subject"]: entry["message"] for entry in findings if entry["status"] == "problem"}
     print(host.name, command, result.returncode, found)

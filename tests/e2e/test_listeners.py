@@ -30,8 +30,7 @@ from pyroute2 import netns
 from component_base import processes
 from kubeclient.kubeconfig import KubeConfig
 from skiff.node.supervisor import control_plane_discovery as discovery
-from tests.e2e.cluster import TIMEOUT as PATIENCE
-from tests.e2e.cluster import Cluster, eventually
+from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, eventually
 from tests.hostile import attacks
 from tests.hostile.attacks import Address, Attack, client_tls, http1_request
 from tests.hostile.inventory import ANY_PORT, ENDPOINTS, HEALTH_CHECK_NODE_PORT, Endpoint
@@ -39,7 +38,7 @@ from tests.hostile.inventory import ANY_PORT, ENDPOINTS, HEALTH_CHECK_NODE_PORT,
 CLIENTS = int(os.environ.get("HOSTILE_N") or 0)
 ONE_BY_ONE = bool(CLIENTS) and not os.environ.get("HOSTILE_MIXED")
 MAX_GROWTH_MB = 50
-TIMEOUT = 30.0 * PATIENCE
+TIMEOUT = 30.0 * TIMEOUT_FACTOR
 NODE_PORTS = range(30000, 32768)
 SKIFFCTL = sys.executable, "-m", "skiff.ctl"
 SERVICE = f"""
@@ -242,7 +241,7 @@ def _attack(node: Node, endpoint: Endpoint, chosen: Sequence[Attack]) -> tuple[i
     return flooding.result(), waits
 
 
-@pytest.mark.timeout((300 + CLIENTS) * PATIENCE)
+@pytest.mark.timeout((300 + CLIENTS) * TIMEOUT_FACTOR)
 @pytest.mark.parametrize("endpoint", ENDPOINTS, ids=str)
 def test_anonymous_clients_get_little_memory_and_others_are_served(node: Node, endpoint: Endpoint) -> None:
     component, all_attacks = endpoint.component, attacks.attacks_on(endpoint)

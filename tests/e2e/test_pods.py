@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import NODE_IP, ROOT, TIMEOUT, Cluster, Kubectl, eventually, is_ready, need
+from tests.e2e.cluster import NODE_IP, ROOT, TIMEOUT_FACTOR, Cluster, Kubectl, eventually, is_ready, need
 
 IMAGE = "skiff.local/toolbox:latest"
 FOREVER = "trap 'exit 0' TERM; while :; do sleep 0.2; done"
@@ -120,8 +120,8 @@ spec:
 for _word, _value in {
     "FOREVER": FOREVER,
     "IMAGE": IMAGE,
-    "LONG": 20 * TIMEOUT,
-    "periodSeconds: 1": f"periodSeconds: {TIMEOUT}",
+    "LONG": 20 * TIMEOUT_FACTOR,
+    "periodSeconds: 1": f"periodSeconds: {TIMEOUT_FACTOR}",
 }.items():
     MANY = MANY.replace(_word, str(_value))
 LOOK = """

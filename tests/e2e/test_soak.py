@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.cluster import Cluster, Kubectl, eventually, is_ready
-from tests.e2e.test_healing import SERVICES, web
+from tests.e2e.test_self_healing import SERVICES, web
 
 SECONDS = int(os.environ["SKIFF_TEST_SOAK"])
 SEED = int(os.environ.get("SEED") or random.randrange(10**6))

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import NODE_IP, SKIFF, Cluster, Kubectl, eventually, kubectls
-from tests.e2e.test_healing import ready_pods, web
+from tests.e2e.test_self_healing import ready_pods, web
 
 FROM = Path(os.environ.get("SKIFF_TEST_UPGRADE", ""))
 

@@ -22,7 +22,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.e2e.cluster import TIMEOUT, Cluster, Kubectl, kubectls
+from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, Kubectl, kubectls
 
 log = logging.getLogger(__name__)
 CASES = sorted(Path(__file__).with_name("why").glob("*.yaml"))
@@ -55,7 +55,7 @@ def test_first_line(case: Path, cluster: Cluster, newest: Kubectl) -> None:
     for line in header.get("then", ()):
         newest("-n", case.stem, *shlex.split(line))
     command = [sys.executable, "-m", "skiff.ctl", "-n", case.stem, "why", *header["target"].split()]
-    deadline = time.monotonic() + SETTLE_SECONDS * TIMEOUT
+    deadline = time.monotonic() + SETTLE_SECONDS * TIMEOUT_FACTOR
     while True:
         result = cluster.run(*command, check=False)
         output = result.stdout + result.stderr

@@ -28,7 +28,7 @@ from skiff.node.sandbox.manager import AUDIT_SOCKET, SandboxManager
 from skiff.node.supervisor import status
 from tests.e2e.cluster import need
 from tests.support.waiting import until
-from tests.unit.skiff.test_supervisor import state, supervisor
+from tests.unit.skiff.node.test_supervisor import state, supervisor
 
 pytestmark = pytest.mark.root
 

@@ -25,7 +25,7 @@ from pyroute2 import netns
 
 from apimachinery import Obj
 from component_base.hosts import join_host_port
-from tests.e2e.cluster import TIMEOUT, Kubectl, eventually
+from tests.e2e.cluster import TIMEOUT_FACTOR, Kubectl, eventually
 
 LARGE = 3_000_000
 GROUP = "networks.skiff.test"
@@ -46,7 +46,7 @@ class Pod:
     def mtu(self) -> int:
         return int(json.loads(self.run("ip", "-json", "link", "show", "eth0").stdout)[0]["mtu"])
 
-    def fetch(self, address: str, port: int = 8080, path: str = "", seconds: int = 3 * TIMEOUT) -> str:
+    def fetch(self, address: str, port: int = 8080, path: str = "", seconds: int = 3 * TIMEOUT_FACTOR) -> str:
         """Returns the response's body, or "" without one."""
         url = f"{'https' if port == 443 else 'http'}://{join_host_port(address, port)}/{path}"
         return self.run("curl", "-sk", "--noproxy", "*", "-m", str(seconds), url).stdout.strip()
@@ -84,7 +84,7 @@ class Checks:
             for address, port in (*((ip, 8080) for ip in target.ips), *((ip, 80) for ip in target.cluster_ips)):
                 what = f"a response to {source.name} from {target.name} at {address}"
                 assert eventually(partial(source.fetch, address, port), what, 60) == target.name
-                assert len(source.fetch(address, port, "large", 30 * TIMEOUT)) == LARGE, what
+                assert len(source.fetch(address, port, "large", 30 * TIMEOUT_FACTOR)) == LARGE, what
 
     def kubelet(self, pod: Pod) -> None:
         """Checks logs and exec, and DNS and the API from inside the pod."""

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT, eventually
+from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
 from tests.networks.checks import Checks
 from tests.networks.layouts import DUAL_STACK, one_switch, two_interfaces
 from tests.networks.topology import Host, Topology
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT)
+pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 
 
 def setting(host: Host, name: str) -> Any:

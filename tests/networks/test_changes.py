@@ -8,12 +8,12 @@ import pytest
 from apimachinery.conditions import find_condition
 from contracts.pod_network import CONDITION, WIREGUARD_PORT
 from skiff.node.config.settings import Layout
-from tests.e2e.cluster import TIMEOUT, eventually
+from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
 from tests.networks import layouts
 from tests.networks.checks import Checks
 from tests.networks.topology import Host, Topology
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT)
+pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 
 
 def relay(host: Host, peer: str) -> str:

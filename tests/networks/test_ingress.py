@@ -11,11 +11,11 @@ import pytest
 
 from skiff.node.config.settings import Layout
 from skiff.node.phases.teardown import stop_http_proxy
-from tests.e2e.cluster import TIMEOUT, eventually, need
+from tests.e2e.cluster import TIMEOUT_FACTOR, eventually, need
 from tests.networks.topology import Topology
 from tests.support.pebble import Pebble
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT)
+pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 
 OBJECTS = """
 apiVersion: gateway.networking.k8s.io/v1

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT
+from tests.e2e.cluster import TIMEOUT_FACTOR
 from tests.networks.checks import Checks
 from tests.networks.layouts import LAYOUTS
 from tests.networks.topology import Topology
 
-pytestmark = pytest.mark.timeout(600 * TIMEOUT)
+pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 
 
 @pytest.mark.parametrize("name", LAYOUTS)

@@ -25,7 +25,7 @@ from kubelet.sync.container_launcher import check_non_root
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from skiff.ctl.commands.cp import extract_tar
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.unit.controller_manager.test_autoscaler import sizes
+from tests.unit.controller_manager.test_horizontalpodautoscaler import sizes
 from tests.unit.kubelet.pods import make_pod
 
 

@@ -2,7 +2,7 @@
 
 `discover` reads the cluster-info ConfigMap anonymously and verifies it as kubeadm does: --ca-hash must match the CA's
 public key, and the signature must match the token's secret. No secret is sent before both checks pass. Later
-connections are verified against the CA, and `cluster/pki/worker_certificates.py` requests certificates.
+connections are verified against the CA, and `skiff/pki/worker_certificates.py` requests certificates.
 """
 
 import base64

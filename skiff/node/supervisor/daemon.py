@@ -26,6 +26,7 @@ from component_base.file_locks import file_lock
 from component_base.flags import FlagSet
 from component_base.processes import describe_exit, terminate_pid, wait_for_pid
 from component_base.tasks import restart_on_failure, spawn
+from skiff.errors import CommandError
 from skiff.node.config import component_processes, image_pull_environment, settings
 from skiff.node.config.component_processes import ComponentProcess
 from skiff.node.config.settings import DEFAULT_STATE, Layout
@@ -153,7 +154,7 @@ class Supervisor:
                 if state.pid != pid:
                     state.pid, state.argv = pid, list(process.argv)
                     self._set_state(state, "starting")
-            except (OSError, settings.CommandError) as error:
+            except (OSError, CommandError) as error:
                 log.error("cannot start %s: %s", process.name, error)
                 state.last_exit = f"could not start: {error}"
                 self._set_state(state, "backoff")

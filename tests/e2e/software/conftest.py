@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT, Cluster, Kubectl
+from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, Kubectl
 from tests.e2e.software import images
 from tests.e2e.software.trial import Trial
 
@@ -31,7 +31,7 @@ _rows: list[str] = []
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.parent == Path(__file__).parent and item.path.name != SHORT:
-            item.add_marker(pytest.mark.timeout(1200 * TIMEOUT))  # an image may need 500 MB of packages
+            item.add_marker(pytest.mark.timeout(1200 * TIMEOUT_FACTOR))  # an image may need 500 MB of packages
 
 
 def pytest_configure() -> None:

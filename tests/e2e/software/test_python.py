@@ -9,7 +9,7 @@ import sys
 
 import yaml
 
-from tests.e2e.cluster import TIMEOUT, eventually
+from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
 from tests.e2e.software.images import CONDA, PYTHON, conda, debian, python, run, version
 from tests.e2e.software.trial import Trial
 
@@ -185,7 +185,7 @@ def test_jupyterhub(trial: Trial) -> None:
     )
     settings = ("--set=hub.config.Authenticator.allow_all=true", "--set=hub.config.DummyAuthenticator.password=known")
     # A busy machine takes over 30 s to start a notebook.
-    timeout = f"--set=hub.config.KubeSpawner.http_timeout={240 * TIMEOUT}"
+    timeout = f"--set=hub.config.KubeSpawner.http_timeout={240 * TIMEOUT_FACTOR}"
     trial.helm("install", "hub", str(chart), *settings, timeout, "--wait", "--timeout=280s")
     jar = trial.directory / "cookies"
 

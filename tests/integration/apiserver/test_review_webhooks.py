@@ -23,7 +23,7 @@ from tests.integration.ports import free_port
 from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_admission import request
-from tests.unit.apiserver.test_admission_files import configured
+from tests.unit.apiserver.test_admission_configuration import configured
 
 READ = AuthorizationAttributes(
     User("jane", ("g",), "7", {"k": ("v",)}), "get", "", "apps", "v1", "deployments", "scale", "ns", "d"

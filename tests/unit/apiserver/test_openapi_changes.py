@@ -23,7 +23,7 @@ from apiserver.openapi.serve import ExtensionOpenApi, OpenApiHandler
 from apiserver.openapi.v2_document import BINARY, TEXT, V2Document, deflate_chunk, join_as_gzip
 from apiserver.request.exchange import HttpExchange
 from component_base.free_memory import clear_caches
-from tests.unit.apiserver.test_custom_documents import definition
+from tests.unit.apiserver.test_crd_openapi import definition
 
 THING = "com.example.a.v1.Thing"
 

@@ -20,8 +20,8 @@ from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.volumes.pvc_controllers import PersistentVolumeBinder
 from kubeclient.selector_index import SelectorIndex
 from tests.support.step_counter import lines_run
+from tests.unit.controller_manager.addons.test_load_balancer import SERVICES, LoadBalancerHarness
 from tests.unit.controller_manager.caches import NOW, Caches, owner, patches, pod
-from tests.unit.controller_manager.test_load_balancer import SERVICES, LoadBalancerHarness
 
 SIMPLE = (
     *(DeploymentController, ReplicaSetController, HostEndpointsController),

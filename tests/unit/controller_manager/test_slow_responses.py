@@ -15,11 +15,11 @@ from kubeclient.informer import InformerFactory
 from kubeclient.plan_executor import MAX_ACTIONS, MAX_BATCH_CONCURRENCY, PlanExecutor
 from kubeclient.reconcile_plan import Action, Create, Delete, Plan
 from tests.support.manual_clock import ManualClock
-from tests.unit.controller_manager import test_garbage as garbage
+from tests.unit.controller_manager import test_garbage_collector as garbage
 from tests.unit.controller_manager.caches import NOW, pod
-from tests.unit.controller_manager.test_nodes import NODES, PODS, node
+from tests.unit.controller_manager.test_node import NODES, PODS, node
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.kubeclient.test_runner import settle
+from tests.unit.kubeclient.test_controller_runner import settle
 
 
 class SlowApi(MemoryApi):

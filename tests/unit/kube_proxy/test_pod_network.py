@@ -21,7 +21,7 @@ from kube_proxy.pod_network.wireguard import PeerState, TunnelLivenessTracker, W
 from kube_proxy.rules.service_map import endpoints_by_port
 from kube_proxy.views import EndpointSlice, Node
 from tests.support.manual_clock import ManualClock
-from tests.unit.kube_proxy.test_service import NODES, VIEWS, World
+from tests.unit.kube_proxy.services.test_proxier import NODES, VIEWS, World
 from tests.unit.kubelet.event_loop import settled, without_threads
 
 CIDRS = ("10.244.0.0/16",)

@@ -15,7 +15,7 @@ from kubeclient.plan_executor import PlanExecutor
 from kubeclient.reconcile_plan import EMPTY_PLAN, Create, Plan
 from tests.support.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.kubeclient.test_runner import PODS, Pod, settle
+from tests.unit.kubeclient.test_controller_runner import PODS, Pod, settle
 
 EVERY_POD = "/api/v1/pods"
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.unit.kubelet.harness import KubeletHarness
-from tests.unit.kubelet.test_plan import RESTARTS_ALL
+from tests.unit.kubelet.test_pod_actions import RESTARTS_ALL
 
 
 async def test_one_container_restarts_the_pod_in_place(bench: KubeletHarness) -> None:

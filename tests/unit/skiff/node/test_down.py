@@ -17,6 +17,7 @@ from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
 from skiff.__main__ import root
 from skiff.commands.down import deletion_summary
+from skiff.errors import CommandError
 from skiff.node.config import settings, user_kubeconfig
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import network, node_file_removal, storage_checks
@@ -80,7 +81,7 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     with monkeypatch.context() as busy:
         busy.setattr(node_file_removal, "remove_tree", lambda path: None if path == layout.kubelet else remove(path))
         assert "could not delete" in CliRunner().invoke(root, command).output
-    with pytest.raises(settings.CommandError, match="deletion of this node was interrupted"):
+    with pytest.raises(CommandError, match="deletion of this node was interrupted"):
         storage_checks.check(layout)
     assert CliRunner().invoke(root, command).exit_code == 0
     assert (user_kubeconfig.read(theirs) or {})["contexts"] == []

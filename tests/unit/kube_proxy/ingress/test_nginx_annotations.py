@@ -33,8 +33,8 @@ from controller_manager.addons.ingress.routing import IngressReferenceLookups
 from controller_manager.addons.ingress.translation import translate_ingresses
 from controller_manager.addons.ingress.views import Ingress
 from controller_manager.views import Secret, Service
+from tests.unit.kube_proxy.ingress.test_tls import identity
 from tests.unit.kube_proxy.ingress_harness import Outside, Server, to
-from tests.unit.kube_proxy.test_http_tls import identity
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")

@@ -31,8 +31,8 @@ from controller_manager.addons.ingress.views import Ingress
 from controller_manager.views import Secret, Service
 from tests.integration.ports import free_ports
 from tests.support.waiting import SECONDS
+from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT
 from tests.unit.kube_proxy.tenants import Tenants, nginx
-from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 SEEDS = range(*map(int, os.environ.get("INGRESS_SEEDS", "0:150").split(":")))

@@ -479,5 +479,5 @@ def test_history_retention_is_configurable() -> None:
         ]
         assert found == flags
     for text in ("30s", "25h", "long", "0"):
-        with pytest.raises(settings.CommandError, match="--history"):
+        with pytest.raises(CommandError, match="--history"):
             parse_history(text)

@@ -11,10 +11,10 @@ from component_base.pki import CertificateUsage
 from contracts.nginx import PREFIX, NginxAnnotations
 from contracts.routes import ClientCertValidation, RouteBackend, SiteCertificate, VirtualHost
 from tests.support.waiting import SECONDS
-from tests.unit.kube_proxy import test_http_tls as tls
+from tests.unit.kube_proxy.ingress import test_tls as tls
+from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT, CASES, OURS, REFUSES
 from tests.unit.kube_proxy.ingress_harness import Outside, Server, to
 from tests.unit.kube_proxy.tenants import SERVICES, Tenants, listener, nginx
-from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT, CASES, OURS, REFUSES
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 PRIVATE = nginx(allowlist_source_range="10.0.0.0/8")

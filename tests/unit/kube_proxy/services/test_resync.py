@@ -14,7 +14,7 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.services import conntrack
 from kube_proxy.services.proxier import SYNC_PERIOD_SECONDS, Proxier
 from tests.support.manual_clock import ManualClock
-from tests.unit.kube_proxy.test_service import NODES, SERVICES, SLICES, Recorder, World
+from tests.unit.kube_proxy.services.test_proxier import NODES, SERVICES, SLICES, Recorder, World
 from tests.unit.kubelet.event_loop import settled, without_threads
 
 NODE = {

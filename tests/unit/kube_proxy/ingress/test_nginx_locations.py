@@ -9,8 +9,8 @@ from contracts.hostname_ownership import SHARE_HOSTS
 from controller_manager.addons.ingress.views import INGRESSES
 from diagnostics.trace.routes import best_route, ingress_routes
 from tests.unit.controller_manager.harness import merge
+from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT
 from tests.unit.kube_proxy.tenants import SERVICES, Annotations, Tenants, listener, nginx
-from tests.unit.kube_proxy.test_nginx_annotations import BCRYPT
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 PRIVATE = nginx(allowlist_source_range="10.0.0.0/8")

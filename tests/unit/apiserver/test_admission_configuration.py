@@ -15,7 +15,7 @@ from apiserver.interfaces import User
 from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_admission import admit, expect_rejection, pod, request
-from tests.unit.apiserver.test_admission_on_request import annotate, objects, only
+from tests.unit.apiserver.test_optional_admission_plugins import annotate, objects, only
 
 __all__ = ["objects"]
 PLACES = "PodNodeSelector"

@@ -14,7 +14,7 @@ import pytest
 from kubeclient import failover as module
 from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool
 from kubeclient.failover import INITIAL_CONNECT_SECONDS, FailoverRoundTripper, read_server_urls
-from tests.unit.kubeclient.test_connections import OK, Script, reached, saying
+from tests.unit.kubeclient.test_connection_pool import OK, Script, reached, saying
 
 NOWHERE = "http://127.0.0.1:1"
 

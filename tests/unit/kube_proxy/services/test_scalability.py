@@ -16,7 +16,7 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
 from tests.support.step_counter import Counted, lines_run
-from tests.unit.controller_manager.test_traffic_scalability import Work, ips
+from tests.unit.controller_manager.addons.test_scalability import Work, ips
 from tests.unit.kube_proxy.policy_world import Node
 
 

@@ -13,11 +13,11 @@ from controller_manager.addons.load_balancer.assignment import CandidateNode, Po
 from controller_manager.views import Service, ServicePort, ServiceSpec, ServiceStatus
 from kubeclient.views import LoadBalancerIngress, LoadBalancerStatus, Meta
 from tests.support.step_counter import Counted, lines_run
-from tests.unit.controller_manager import test_gateway as gateway
-from tests.unit.controller_manager import test_ingress as ingress
+from tests.unit.controller_manager.addons import test_gateway as gateway
+from tests.unit.controller_manager.addons import test_ingress as ingress
+from tests.unit.controller_manager.addons.test_load_balancer import SERVICES, LoadBalancerHarness
 from tests.unit.controller_manager.caches import NOW
 from tests.unit.controller_manager.harness import merge
-from tests.unit.controller_manager.test_load_balancer import SERVICES, LoadBalancerHarness
 
 Work = Callable[[], object]
 

@@ -60,7 +60,7 @@ def test_clock_rollback_is_reported_and_certificates_renewed(layout: Layout) -> 
 
 def test_a_clock_that_has_not_been_set_makes_no_certificates(tmp_path: Path) -> None:
     """Those of 1970 would have expired when NTP answers, the CAs among them."""
-    with pytest.raises(settings.CommandError, match="the clock says 1970-01-02: set it first"):
+    with pytest.raises(CommandError, match="the clock says 1970-01-02: set it first"):
         certificates.ensure(WANTED, Layout.of(tmp_path), ManualClock(DAY))
     assert not list(tmp_path.iterdir())
 

@@ -15,6 +15,7 @@ from component_base.flags import FlagSet
 from skiff.__main__ import root
 from skiff.commands.token import parse_duration_flag
 from skiff.ctl.__main__ import root as ctl
+from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader
@@ -128,7 +129,7 @@ def test_stopped_node_shows_only_remote_leaders(
 
 def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
-    with pytest.raises(settings.CommandError, match=r"missing on this host: nft, ip; .* nftables$"):
+    with pytest.raises(CommandError, match=r"missing on this host: nft, ip; .* nftables$"):
         preflight.require_tools(pods=False)
 
 

@@ -17,7 +17,7 @@ from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.membership import pod_network
 from skiff.pki import config_maps, revocation
 from tests.unit.kubeclient.memory_api import MemoryApi
-from tests.unit.skiff.test_bootstrap_objects import Store
+from tests.unit.skiff.node.test_bootstrap_objects import Store
 
 
 @pytest.fixture(autouse=True)

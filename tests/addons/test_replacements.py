@@ -10,8 +10,9 @@ import pytest
 from apimachinery import Obj
 from tests.addons import replacements
 from tests.addons.hosts import Lan, Machine
-from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
+from tests.e2e.cluster import eventually
 from tests.networks.topology import Host
+from tests.support.waiting import TIMEOUT_FACTOR
 
 MISSING = [name for name in replacements.BINARIES if not (replacements.DIRECTORY / name).exists()]
 pytestmark = [

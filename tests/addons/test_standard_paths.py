@@ -8,8 +8,9 @@ import pytest
 
 from apimachinery import Obj
 from tests.addons.hosts import Lan
-from tests.e2e.cluster import ROOT, TIMEOUT_FACTOR, eventually
+from tests.e2e.cluster import ROOT, eventually
 from tests.support import csi_driver
+from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}

@@ -8,7 +8,7 @@ import time
 from dataclasses import replace
 
 from tests.chaos.write_load import Writing
-from tests.integration.high_availability.clients import eventually
+from tests.support.waiting import eventually
 from tools.lab import store
 from tools.lab.cluster import Lab
 from tools.lab.hosts import Host, ip

@@ -18,7 +18,8 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from tests.integration.high_availability.clients import ROOT, eventually
+from tests.integration.high_availability.clients import ROOT
+from tests.support.waiting import eventually
 from tools.lab.hosts import Host
 
 ASK_SECONDS, TIMEOUT_SECONDS = 0.05, 1.0

@@ -20,7 +20,8 @@ from typing import Any
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.chaos.request_probes import FEW, client, failing, longest_gap, read_results, successes_since
 from tests.e2e.cluster import kubectls
-from tests.integration.high_availability.clients import SKIFFCTL, eventually, get
+from tests.integration.high_availability.clients import SKIFFCTL, get
+from tests.support.waiting import eventually
 from tools.lab.cluster import Lab
 from tools.lab.hosts import Host, ip
 

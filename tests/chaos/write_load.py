@@ -10,7 +10,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from tests.chaos import load_balanced_kubectl
-from tests.integration.high_availability.clients import ENOUGH, acknowledged, client, eventually, stored
+from tests.integration.high_availability.clients import ENOUGH, acknowledged, client, stored
+from tests.support.waiting import eventually
 from tools.lab.cluster import Lab
 from tools.lab.hosts import Host
 

@@ -13,14 +13,16 @@ import re
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.support import waiting
+from tests.support.waiting import TIMEOUT_FACTOR
 from tools.lab.hosts import cut_power
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -31,8 +33,10 @@ WITH_IPV6 = len(VERSIONS) == 2
 NODE_IPS = {4: "10.89.77.1/24", 6: "fd89:77::1/64"}
 NODE_IP = NODE_IPS[VERSIONS[0]].partition("/")[0]
 SERVICE_CIDRS, POD_CIDRS = {4: "10.96.0.0/16", 6: "fd00:10:96::/112"}, {4: "10.244.0.0/16", 6: "fd00:10:244::/56"}
-#: How much longer the tests wait than on a machine of today.
-TIMEOUT_FACTOR = int(os.environ.get("SKIFF_TEST_TIMEOUT_FACTOR", "1"))
+#: What a command raises, or the code that reads its output, while a cluster converges.
+TRANSIENT_ERRORS = (AssertionError, subprocess.SubprocessError, OSError, ValueError, KeyError, IndexError)
+#: The settings for conditions that run commands in a real cluster.
+eventually: Callable[..., Any] = partial(waiting.eventually, pause=0.25, retry_on=TRANSIENT_ERRORS)
 log = logging.getLogger(__name__)
 KUBECTL_DIRECTORIES = ("/usr/lib/google-cloud-sdk/bin", "/usr/local/bin", "/usr/bin", "/snap/bin")
 
@@ -195,26 +199,6 @@ class Kubectl:
         """Pods that are not being deleted."""
         items: list[dict[str, Any]] = self.json("get", "pods", "-n", namespace, "-l", selector)["items"]
         return [pod for pod in items if "deletionTimestamp" not in pod["metadata"]]
-
-
-def eventually(condition: Callable[[], Any], what: str, seconds: float = 90, pause: float = 0.25) -> Any:
-    """Waits for the first true result of `condition`; an exception counts as false.
-
-    A second on an idle machine may be half a minute on a slow, busy one, so a time limit below the default needs a
-    reason.
-    """
-    log.info("until %s", what)
-    end = time.monotonic() + seconds * TIMEOUT_FACTOR
-    last: object = None
-    while time.monotonic() < end:
-        try:
-            last = condition()
-            if last:
-                return last
-        except (AssertionError, subprocess.SubprocessError, OSError, ValueError, KeyError, IndexError) as error:
-            last = error
-        time.sleep(pause * TIMEOUT_FACTOR)  # questions keep a slow machine from its work
-    raise AssertionError(f"{what} did not happen within {seconds * TIMEOUT_FACTOR} s; last: {last}")
 
 
 def fetch_responses(kubectl: Kubectl, namespace: str, pod: str, url: str, times: int) -> set[str]:

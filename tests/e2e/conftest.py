@@ -14,8 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, Kubectl, kubectls, need
+from tests.e2e.cluster import Cluster, Kubectl, kubectls, need
 from tests.e2e.virtual_machine import Machine
+from tests.support.waiting import TIMEOUT_FACTOR
 
 _numbers = itertools.count(1)
 #: Tests that take minutes or need the docker engine run only if their suite in tests/suites.toml sets these.

@@ -20,9 +20,10 @@ import yaml
 
 from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.e2e.cloud_host import CloudHost
-from tests.e2e.cluster import ROOT, SKIFF, TIMEOUT_FACTOR, eventually, kubectls
+from tests.e2e.cluster import ROOT, SKIFF, eventually, kubectls
 from tests.networks.topology import Host, Topology
 from tests.support.pebble import Pebble
+from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(900 * TIMEOUT_FACTOR)
 

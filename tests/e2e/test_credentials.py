@@ -13,7 +13,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -25,9 +25,10 @@ from component_base.pki import spki_hash
 from skiff.node.config.settings import Layout
 from skiff.pki import certificates, rotation_record
 from skiff.pki.rotation_record import RotationPhase
-from tests.e2e.cluster import TIMEOUT_FACTOR, kubectls
+from tests.e2e.cluster import kubectls
 from tests.integration.high_availability import clients
 from tests.support.expired_pki import expire
+from tests.support.waiting import TIMEOUT_FACTOR, eventually
 from tools.lab.hosts import SKIFF, Host, Lan, connect, disconnect
 
 pytestmark = pytest.mark.timeout(1200 * TIMEOUT_FACTOR)
@@ -36,13 +37,6 @@ ROTATE = ("certs", "rotate-ca", "--yes", "--grace-period=1s")
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 KEYS = ("ca.key", "kubelet-ca.key", "front-proxy-ca.key", "etcd/ca.key", "sa.key")
 PODS = ("on-cp1", "on-w1")
-
-
-def eventually(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 300 * TIMEOUT_FACTOR
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.5)
 
 
 def node_flags(host: Host) -> str:
@@ -196,7 +190,12 @@ def test_a_lost_admin_kubeconfig_is_denied_and_its_session_terminated(nodes: Nod
     kubelet = (f"--server=https://{nodes.worker.address}:10250", "--insecure-skip-tls-verify")
     assert "Forbidden" in nodes.attempt(lost, *kubelet, "get", "--raw=/pods").stderr
     admins = [host.kubeconfigs / "admin.conf" for host in nodes.control_plane]
-    eventually(lambda: all(nodes.verdicts(admin) == {"accepted"} for admin in admins), "a new admin.conf on each node")
+    eventually(
+        lambda: all(nodes.verdicts(admin) == {"accepted"} for admin in admins),
+        "a new admin.conf on each node",
+        300,
+        pause=0.5,
+    )
 
 
 def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes: Nodes) -> None:
@@ -215,7 +214,12 @@ def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes
         with subprocess.Popen(first.command(SKIFF, *ROTATE)) as command:
             try:
                 state = Layout.of(second.directory)
-                eventually(lambda: rotation_record.local_state(state).written is RotationPhase.SWITCH, "cp2 to switch")
+                eventually(
+                    lambda: rotation_record.local_state(state).written is RotationPhase.SWITCH,
+                    "cp2 to switch",
+                    300,
+                    pause=0.5,
+                )
             finally:
                 command.kill()
         second.lose_power()
@@ -245,7 +249,12 @@ def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes
     assert nodes.containers() == containers
     assert nodes.secret("password", "value") == "swordfish"
     assert "10.96.0.1" in nodes.kubectl("exec", "on-w1", "--", "nslookup", "kubernetes.default.svc.cluster.local")
-    eventually(lambda: "w1" in nodes.attempt(first.kubeconfigs / "admin.conf", "top", "node", "w1").stdout, "metrics")
+    eventually(
+        lambda: "w1" in nodes.attempt(first.kubeconfigs / "admin.conf", "top", "node", "w1").stdout,
+        "metrics",
+        300,
+        pause=0.5,
+    )
 
 
 def test_the_encryption_key_is_rotated_without_the_ca(nodes: Nodes) -> None:
@@ -290,7 +299,12 @@ def test_a_removed_control_plane_node_joins_again(nodes: Nodes) -> None:
     third.lose_power()
     assert "still holds the CA keys" in finish(nodes.first, "node", "remove", "cp3")
     third.skiff(*line.split()[1:], "--no-pods")
-    eventually(lambda: nodes.verdicts(third.kubeconfigs / "kube-proxy.conf") == {"accepted"}, "a new certificate")
+    eventually(
+        lambda: nodes.verdicts(third.kubeconfigs / "kube-proxy.conf") == {"accepted"},
+        "a new certificate",
+        300,
+        pause=0.5,
+    )
     assert nodes.verdicts(stolen) == {"denied"}
 
 
@@ -332,6 +346,6 @@ def test_a_backup_from_before_all_rotations_is_restored(nodes: Nodes) -> None:
     first.skiff("up", "--no-kubeconfig")
     assert nodes.secret("password", "value") == "swordfish"
     assert nodes.verdicts(revoked) == {"denied"}
-    eventually(lambda: bool(nodes.secret("long-lived", "token")), "a new token")
+    eventually(lambda: bool(nodes.secret("long-lived", "token")), "a new token", 300, pause=0.5)
     ca = (first.directory / "pki/ca.crt").read_text()
     assert nodes.verdicts(nodes.with_token("pod.conf", ca, nodes.secret("long-lived", "token"))) == {"accepted"}

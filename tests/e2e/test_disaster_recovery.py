@@ -23,8 +23,9 @@ import yaml
 
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.node.config.settings import Layout
-from tests.e2e.cluster import TIMEOUT_FACTOR, eventually, kubectls
+from tests.e2e.cluster import eventually, kubectls
 from tests.e2e.test_backup import APPLICATION
+from tests.support.waiting import TIMEOUT_FACTOR
 from tools.lab.hosts import COMMAND_TIMEOUT, SKIFF, Host, Lan, connect, disconnect
 
 pytestmark = pytest.mark.timeout(3600)

@@ -21,8 +21,9 @@ from component_base.processes import child_pids
 from kube_proxy.entry import http_proxy_pid
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import hang_detection, launch, liveness
-from tests.e2e.cluster import TIMEOUT_FACTOR, eventually, kubectls
+from tests.e2e.cluster import eventually, kubectls
 from tests.e2e.test_self_healing import web
+from tests.support.waiting import TIMEOUT_FACTOR
 from tests.unit.skiff.node.test_support_bundle import read_bundle
 from tools.lab.hosts import Host, Lan, connect, disconnect
 

@@ -30,10 +30,11 @@ from pyroute2 import netns
 from component_base import processes
 from kubeclient.kubeconfig import KubeConfig
 from skiff.node.supervisor import control_plane_discovery as discovery
-from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, eventually
+from tests.e2e.cluster import Cluster, eventually
 from tests.hostile import attacks
 from tests.hostile.attacks import Address, Attack, client_tls, http1_request
 from tests.hostile.inventory import ANY_PORT, ENDPOINTS, HEALTH_CHECK_NODE_PORT, Endpoint
+from tests.support.waiting import TIMEOUT_FACTOR
 
 CLIENTS = int(os.environ.get("HOSTILE_N") or 0)
 ONE_BY_ONE = bool(CLIENTS) and not os.environ.get("HOSTILE_MIXED")

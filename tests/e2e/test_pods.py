@@ -17,7 +17,8 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import NODE_IP, ROOT, TIMEOUT_FACTOR, Cluster, Kubectl, eventually, is_ready, need
+from tests.e2e.cluster import NODE_IP, ROOT, Cluster, Kubectl, eventually, is_ready, need
+from tests.support.waiting import TIMEOUT_FACTOR
 
 IMAGE = "skiff.local/toolbox:latest"
 FOREVER = "trap 'exit 0' TERM; while :; do sleep 0.2; done"

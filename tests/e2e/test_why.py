@@ -22,7 +22,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, Kubectl, kubectls
+from tests.e2e.cluster import Cluster, Kubectl, kubectls
+from tests.support.waiting import TIMEOUT_FACTOR
 
 log = logging.getLogger(__name__)
 CASES = sorted(Path(__file__).with_name("why").glob("*.yaml"))

@@ -117,7 +117,7 @@ def test_a_killed_import_leaves_no_cluster_and_can_be_repeated(context: cluster_
     for stop in (subprocess.Popen.terminate, subprocess.Popen.kill):
         assert not layout.state.exists()
         with subprocess.Popen(command) as process:
-            eventually(lambda: any(layout.restore_staging.glob("*/state/log/apiserver.log")), 120)
+            eventually(lambda: any(layout.restore_staging.glob("*/state/log/apiserver.log")), seconds=120)
             stop(process)
     assert list(layout.state.iterdir()) == [layout.restore_staging]
     with pytest.raises(CommandError, match=r"an import to .* was interrupted"):

@@ -25,7 +25,8 @@ from pyroute2 import netns
 
 from apimachinery import Obj
 from component_base.hosts import join_host_port
-from tests.e2e.cluster import TIMEOUT_FACTOR, Kubectl, eventually
+from tests.e2e.cluster import Kubectl, eventually
+from tests.support.waiting import TIMEOUT_FACTOR
 
 LARGE = 3_000_000
 GROUP = "networks.skiff.test"

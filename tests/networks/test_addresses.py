@@ -6,10 +6,11 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
+from tests.e2e.cluster import eventually
 from tests.networks.checks import Checks
 from tests.networks.layouts import DUAL_STACK, one_switch, two_interfaces
 from tests.networks.topology import Host, Topology
+from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 

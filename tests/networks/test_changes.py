@@ -8,10 +8,11 @@ import pytest
 from apimachinery.conditions import find_condition
 from contracts.pod_network import CONDITION, WIREGUARD_PORT
 from skiff.node.config.settings import Layout
-from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
+from tests.e2e.cluster import eventually
 from tests.networks import layouts
 from tests.networks.checks import Checks
 from tests.networks.topology import Host, Topology
+from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import SKIFF, TIMEOUT_FACTOR, eventually
+from tests.e2e.cluster import SKIFF, eventually
 from tests.networks import firewall_programs
 from tests.networks.checks import Checks
 from tests.networks.layouts import DUAL_STACK, same_subnet, subnets
 from tests.networks.topology import Host, Topology
+from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 CP, WORKER = "192.168.1.10", "192.168.1.11"

@@ -11,9 +11,10 @@ import pytest
 
 from skiff.node.config.settings import Layout
 from skiff.node.phases.teardown import stop_http_proxy
-from tests.e2e.cluster import TIMEOUT_FACTOR, eventually, need
+from tests.e2e.cluster import eventually, need
 from tests.networks.topology import Topology
 from tests.support.pebble import Pebble
+from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT_FACTOR
 from tests.networks.checks import Checks
 from tests.networks.layouts import LAYOUTS
 from tests.networks.topology import Topology
+from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 

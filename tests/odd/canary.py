@@ -14,6 +14,7 @@ from apimachinery import Obj
 from contracts import routes
 from skiff.node.addons import bootstrap_manifests
 from tests.odd.target_clusters import TargetCluster
+from tests.support.waiting import WaitTimeoutError, eventually
 
 NAMESPACE = "canary"
 NAME = "web"
@@ -41,12 +42,10 @@ def settle_in(place: TargetCluster) -> None:
 
 
 def wait(what: str, condition: Callable[[], Any], seconds: float) -> Any:
-    end = time.monotonic() + seconds
-    while not (found := condition()):
-        if time.monotonic() > end:
-            raise Late(what)
-        time.sleep(PAUSE)
-    return found
+    try:
+        return eventually(condition, what, seconds, pause=PAUSE)
+    except WaitTimeoutError:
+        raise Late(what) from None
 
 
 def _objects() -> list[tuple[str, Obj]]:

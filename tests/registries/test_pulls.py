@@ -17,7 +17,7 @@ from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import open_images
 from cri_shim.images.registry_hosts import RegistryHosts
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.integration.cri_shim.node import Node, until
+from tests.integration.cri_shim.node import Node
 from tests.integration.cri_shim.test_images import busybox_layer, image_status
 from tests.registries.environment import (
     ARCHITECTURE,
@@ -30,6 +30,7 @@ from tests.registries.environment import (
     new_image,
 )
 from tests.registries.reverse_proxy import Handler, Request, Response
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
 LOGIN = {"username": "ada", "password": "secret"}

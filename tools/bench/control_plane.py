@@ -106,7 +106,7 @@ class ControlPlane(ExitStack):
         )
         self.processes["apiserver"] = self.enter_context(self.server)
         with self.server.http() as client:
-            eventually(lambda: client.get("/readyz").is_success, START_SECONDS)
+            eventually(lambda: client.get("/readyz").is_success, seconds=START_SECONDS)
         self.ready_seconds = time.monotonic() - start_time
         self.kubeconfig = self.server.kubeconfig
         self.config = KubeConfig.load(self.kubeconfig())
@@ -121,7 +121,7 @@ class ControlPlane(ExitStack):
             accounts = f"/api/v1/namespaces/{name}/serviceaccounts"
             if "controller_manager" not in self.processes:
                 client.post(accounts, json={"metadata": {"name": "default"}}).raise_for_status()
-            eventually(lambda: client.get(f"{accounts}/default").is_success, START_SECONDS)
+            eventually(lambda: client.get(f"{accounts}/default").is_success, seconds=START_SECONDS)
 
     def start_controllers(self, *flags: str) -> None:
         pki = self._certificates.directory

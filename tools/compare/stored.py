@@ -56,7 +56,7 @@ def _create(api: httpx.Client, collection: str, body: Obj) -> dict[str, str]:
     name = body["metadata"]["name"]
     is_custom = body.get("kind") == "Widget"
     if is_custom:
-        eventually(lambda: api.get(collection).is_success, 60)
+        eventually(lambda: api.get(collection).is_success, seconds=60)
     response = api.post(collection, json=body)
     if response.status_code == 404:
         print(f"not served by this release: {collection}")
@@ -100,7 +100,7 @@ def main(binaries: Path) -> None:
         start_apiserver(Path(directory), etcd.url, *FLAGS, program=[str(binaries / "kube-apiserver")]) as server,
         server.http() as api,
     ):
-        eventually(lambda: api.get("/readyz").is_success, 120)
+        eventually(lambda: api.get("/readyz").is_success, seconds=120)
         records = asyncio.run(_record(api, etcd.url))
     RECORDING.write_text("".join(json.dumps(record, separators=(",", ":")) + "\n" for record in records))
     print(f"recorded {len(records)} objects")

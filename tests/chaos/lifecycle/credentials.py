@@ -6,7 +6,7 @@ import ssl
 from dataclasses import dataclass
 
 from tests.chaos.lifecycle.hosts import Host
-from tests.chaos.lifecycle.workload import ApiWriter, eventually, tls_context
+from tests.chaos.lifecycle.workload import ApiWriter, after_recovery, tls_context
 
 #: Every authenticated client may read it, so a missing role binding is not taken for a revocation.
 PATH = "/api"
@@ -42,4 +42,4 @@ class Credential:
                 raise http.client.HTTPException(f"status {status}")
             return status == 200
 
-        return eventually(f"a response from {host.name} to {self}", attempt)
+        return after_recovery(f"a response from {host.name} to {self}", attempt)

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.chaos.lifecycle.hosts import DIRECTORIES, NETWORK, STATE, Host
-from tests.chaos.lifecycle.workload import PORT, ApiWriter, ViolationError, eventually
+from tests.chaos.lifecycle.workload import PORT, ApiWriter, ViolationError, after_recovery
 
 #: A node that has lost its control plane searches for it within 15 seconds.
 FOLLOW_SECONDS = 25.0
@@ -67,7 +67,7 @@ class RestoredCopy:
             if any(volume["status"]["phase"] == "Bound" for volume in volumes):
                 raise ConnectionError("some are still bound")
 
-        eventually("the copy to release its volumes", check)
+        after_recovery("the copy to release its volumes", check)
 
     def check_reaches_nothing(self, others: Sequence[Host]) -> None:
         """Tries to reach the pods on the original's other hosts."""

@@ -21,6 +21,7 @@ import yaml
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, find_busybox
 from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from tests.chaos.lifecycle.hosts import STATE, Host
+from tests.support.waiting import WaitTimeoutError, eventually
 
 T = TypeVar("T")
 IMAGE = "skiff.local/writer:1"
@@ -54,16 +55,13 @@ class ViolationError(Exception):
     """skiff has broken one of its promises."""
 
 
-def eventually(what: str, attempt: Callable[[], T]) -> T:
+def after_recovery(what: str, attempt: Callable[[], T]) -> T:
     """Retries while `attempt` fails with a connection or HTTP error. Raises ViolationError after the timeout."""
-    deadline = time.monotonic() + RECOVERY_TIMEOUT
-    while True:
-        try:
-            return attempt()
-        except (OSError, http.client.HTTPException) as error:
-            if time.monotonic() > deadline:
-                raise ViolationError(f"timed out waiting for {what}: {error}") from None
-            time.sleep(0.2)
+    errors = OSError, http.client.HTTPException
+    try:
+        return eventually(attempt, what, RECOVERY_TIMEOUT, pause=0.2, accept=lambda _: True, retry_on=errors)
+    except WaitTimeoutError as error:
+        raise ViolationError(str(error)) from None
 
 
 def _request(connection: http.client.HTTPConnection, path: str, body: object = None) -> bytes:
@@ -135,12 +133,14 @@ class ApiWriter:
 
     def stored(self, host: Host) -> set[int]:
         """Returns the numbers of the Secrets that this host serves with the right content."""
-        listed = eventually(f"a list from {host.name}", lambda: self.request(host, f"{SECRETS}?labelSelector=chaos"))
+        listed = after_recovery(
+            f"a list from {host.name}", lambda: self.request(host, f"{SECRETS}?labelSelector=chaos")
+        )
         stored_data = {int(secret["metadata"]["name"]): secret.get("data") for secret in listed["items"]}
         return {number for number, data in stored_data.items() if data == _secret_data(number)}
 
     def verify(self, host: Host) -> None:
-        eventually(f"a write through {host.name}", lambda: self.write(host))
+        after_recovery(f"a write through {host.name}", lambda: self.write(host))
         expected = self.acknowledged.copy()
         stored = self.stored(host)
         if lost := expected - stored:
@@ -224,7 +224,7 @@ class VolumeWriter:
                 raise ConnectionError("it does not write")
             return expected, fetch("/records"), fetch("/payload")
 
-        expected, content, payload = eventually(f"the pod on {host.name}", read)
+        expected, content, payload = after_recovery(f"the pod on {host.name}", read)
         if lost := expected - set(content.decode(errors="replace").split()):
             raise ViolationError(f"the volume on {host.name} lacks {len(lost)} of {len(expected)} fsynced records")
         if hashlib.sha256(payload).hexdigest() != self._events("checksum")[0].split()[0]:
@@ -243,7 +243,7 @@ class VolumeWriter:
             if not names or api.request(server, f"{pods}/{names[0]}:{PORT}/proxy/host") != host.number:
                 raise ConnectionError("another node responds")
 
-        eventually(f"{server.name} to reach the kubelet and the pod on {host.name}", reach)
+        after_recovery(f"{server.name} to reach the kubelet and the pod on {host.name}", reach)
 
     def termination_errors(self, running: bool) -> list[str]:
         """Describes containers that were not stopped gracefully, although their host had power."""

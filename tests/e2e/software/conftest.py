@@ -14,9 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import TIMEOUT_FACTOR, Cluster, Kubectl
+from tests.e2e.cluster import Cluster, Kubectl
 from tests.e2e.software import images
 from tests.e2e.software.trial import Trial
+from tests.support.waiting import TIMEOUT_FACTOR
 
 SOURCES = os.environ.get("SKIFF_TEST_SOFTWARE", "")
 #: What the default suite runs: little, and from Debian and PyPI.

@@ -9,9 +9,10 @@ import sys
 
 import yaml
 
-from tests.e2e.cluster import TIMEOUT_FACTOR, eventually
+from tests.e2e.cluster import eventually
 from tests.e2e.software.images import CONDA, PYTHON, conda, debian, python, run, version
 from tests.e2e.software.trial import Trial
+from tests.support.waiting import TIMEOUT_FACTOR
 
 CLUSTER = """
 apiVersion: kubernetes.dask.org/v1

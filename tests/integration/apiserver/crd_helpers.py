@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import itertools
-import time
 from typing import Any
 
 import httpx
 
 from apimachinery import Obj
+from tests.support.waiting import eventually
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 TIMEOUT_SECONDS = 30.0
@@ -102,22 +102,14 @@ def establish(api: httpx.Client, made: Obj) -> str:
 
 
 def wait_for(api: httpx.Client, name: str, kind: str, state: str = "True") -> Obj:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while time.monotonic() < deadline:
-        crd: Obj = api.get(f"{DEFINITIONS}/{name}").json()
-        if condition(crd, kind) == state:
-            return crd
-        time.sleep(0.02)
-    raise AssertionError(f"{name} did not become {kind}: {crd.get('status')}")
+    def read() -> Obj:
+        return dict(api.get(f"{DEFINITIONS}/{name}").json())
+
+    return eventually(read, f"{name} to be {kind}={state}", accept=lambda crd: condition(crd, kind) == state)
 
 
 def wait_until_gone(api: httpx.Client, path: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while time.monotonic() < deadline:
-        if api.get(path).status_code == 404:
-            return
-        time.sleep(0.02)
-    raise AssertionError(f"{path} is still there: {api.get(path).text}")
+    eventually(lambda: api.get(path).status_code == 404, lambda: f"the deletion of {api.get(path).text}")
 
 
 def collection(group: str, namespace: str, version: str = "v1") -> str:

@@ -12,7 +12,6 @@ import itertools
 import os
 import re
 import sys
-import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -26,6 +25,7 @@ from tests.e2e.cluster import all_kubectls, kubectls, need
 from tests.integration.apiserver.kubectl_sessions import Terminal, sessions
 from tests.integration.components import ApiServer, launch, start_apiserver, start_store
 from tests.integration.ports import free_port
+from tests.support.waiting import eventually
 
 #: Sessions at once; they mostly wait for kubectl to start.
 PLAYERS = 2
@@ -85,10 +85,7 @@ class Stage:
 
 def wait_for(api: httpx.Client, path: str) -> None:
     """Waits until the controllers have created the object."""
-    end = time.monotonic() + TIMEOUT
-    while api.get(path).status_code != 200:
-        assert time.monotonic() < end, f"{path} is not made"
-        time.sleep(0.05)
+    eventually(lambda: api.get(path).status_code == 200, path)
 
 
 @pytest.fixture(scope="module")

@@ -119,13 +119,11 @@ class OperatorHarness:
 
     async def until(self, path: str, true: Callable[[Obj], Any]) -> Obj:
         """Repeats a GET until the condition is true for the response, and returns this response."""
-        end = time.monotonic() + TIMEOUT
-        while True:
-            fetched: Obj = (await self.http.get(path)).json()
-            if true(fetched):
-                return fetched
-            assert time.monotonic() < end, fetched
-            await asyncio.sleep(0.05)
+
+        async def read() -> Any:
+            return (await self.http.get(path)).json()
+
+        return dict(await until(read, path, accept=true))
 
 
 @pytest.fixture

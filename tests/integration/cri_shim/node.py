@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ from cri_shim.images.image_store import open_images
 from cri_shim.settings import NAMESPACE
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
+from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[3]
 RUNTIME = cri.DESCRIPTOR.services_by_name["RuntimeService"]
@@ -260,7 +261,7 @@ class Node:
 
     async def exited(self, container: str) -> cri.ContainerStatus:
         container_status: cri.ContainerStatus = await until(
-            lambda: self.status(container), lambda status: status.state == cri.CONTAINER_EXITED
+            lambda: self.status(container), accept=lambda status: status.state == cri.CONTAINER_EXITED
         )
         return container_status
 
@@ -309,19 +310,6 @@ class Node:
             unmount(point)
 
 
-async def until(read: Callable[[], Any], good: Callable[[Any], bool], seconds: float = 40.0) -> Any:
-    """Waits for the first value that is good; fails with the last value seen."""
-    value: Any = None
-    for _ in range(int(seconds / 0.05)):
-        value = read()
-        if asyncio.iscoroutine(value):
-            value = await value
-        if good(value):
-            return value
-        await asyncio.sleep(0.05)
-    raise AssertionError(f"not reached within {seconds} s; last seen: {value}")
-
-
 def new_directory() -> Path:
     directory = Path(tempfile.mkdtemp(prefix="skcri", dir="/tmp"))
     directory.chmod(0o711)  # pods with users of their own pass through it
@@ -333,7 +321,7 @@ async def running(node: Node) -> AsyncIterator[None]:
     try:
         node.prepare()
         node.start_containerd()
-        await until(node.engine_answers, bool)
+        await until(node.engine_answers)
         await node.load_images()
         node.start_shim()
         await node.ready()

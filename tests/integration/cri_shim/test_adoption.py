@@ -14,7 +14,8 @@ import pytest
 from component_base.rpc import RpcError
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.docker_node import DockerNode
-from tests.integration.cri_shim.node import ROOT, Node, until
+from tests.integration.cri_shim.node import ROOT, Node
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio(loop_scope="session")]
 
@@ -42,14 +43,14 @@ async def test_a_running_container_is_taken_over_with_its_output(shim: Node, num
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sh", "-c", COUNTER]))
-    await until(lambda: len(numbers(shim, pod)), lambda count: count > 5)
+    await until(lambda: len(numbers(shim, pod)), accept=lambda count: count > 5)
     before = await shim.status(container)
     await restart(shim, number)
     after = await shim.status(container)
     assert after.state == cri.CONTAINER_RUNNING
     assert (after.started_at, after.image_ref, after.log_path) == (before.started_at, before.image_ref, before.log_path)
     seen = len(numbers(shim, pod))
-    await until(lambda: len(numbers(shim, pod)), lambda count: count > seen + 20)
+    await until(lambda: len(numbers(shim, pod)), accept=lambda count: count > seen + 20)
     assert is_whole(numbers(shim, pod))
     assert (await shim.exec(container, "echo", "still")).stdout == b"still\n"
     status = (await shim.runtime("PodSandboxStatus", cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox))).status
@@ -64,13 +65,13 @@ async def test_output_survives_shim_downtime(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sh", "-c", COUNTER]))
-    await until(lambda: len(numbers(shim, pod)), lambda count: count > 5)
+    await until(lambda: len(numbers(shim, pod)), accept=lambda count: count > 5)
     await asyncio.to_thread(shim.kill_shim)
     seen = len(numbers(shim, pod))
     await asyncio.sleep(1.0)
     shim.start_shim()
     await shim.ready()
-    await until(lambda: len(numbers(shim, pod)), lambda count: count > seen + 40)
+    await until(lambda: len(numbers(shim, pod)), accept=lambda count: count > seen + 40)
     assert is_whole(numbers(shim, pod))
     assert (await shim.status(container)).state == cri.CONTAINER_RUNNING
     await shim.remove(sandbox)
@@ -82,9 +83,9 @@ async def test_exit_during_shim_downtime_is_detected(shim: Node) -> None:
     container = await shim.run(sandbox, pod, shim.container_config(["sh", "-c", "printf half; sleep 0.7; exit 9"]))
     if not isinstance(shim, DockerNode):
         spool = shim.directory / "shimrun" / "io" / container / "stdout.spool"
-        await until(spool.read_bytes, lambda data: data.endswith(b"half"))
+        await until(spool.read_bytes, accept=lambda data: data.endswith(b"half"))
     await asyncio.to_thread(shim.kill_shim)
-    await until(lambda: shim.has_ended(container), bool)
+    await until(lambda: shim.has_ended(container))
     restarted = time.time_ns()
     shim.start_shim()
     await shim.ready()
@@ -133,14 +134,14 @@ async def test_a_process_half_started_holds_up_no_others(shim: Node) -> None:
     container = await shim.run(sandbox, pod, shim.container_config(["sleep", "1000"]))
     runc.write_text(SLOW_EXEC.format(mark=mark))
     starting = asyncio.create_task(shim.exec(container, "true"))
-    await until(mark.exists, bool)
+    await until(mark.exists)
     await asyncio.to_thread(shim.kill_shim)
     with pytest.raises(RpcError):
         await starting
     shim.start_shim()
     await shim.ready()
     assert (await shim.exec(container, "true")).exit_code == 0
-    await until(lambda: os.listdir(shim.directory / "shimrun" / "exec"), lambda found: not found)
+    await until(lambda: os.listdir(shim.directory / "shimrun" / "exec"), accept=lambda found: not found)
     await shim.remove(sandbox)
     runc.write_text(usual)
 
@@ -155,7 +156,7 @@ async def test_exited_sandbox_is_not_ready(shim: Node) -> None:
     async def state() -> int:
         return int((await shim.runtime("PodSandboxStatus", request)).status.state)
 
-    await until(state, lambda found: found == cri.SANDBOX_NOTREADY)
+    await until(state, accept=lambda found: found == cri.SANDBOX_NOTREADY)
     again = cri.PodSandboxConfig.FromString(pod.SerializeToString())
     again.metadata.attempt = 1
     second = await shim.sandbox(again)
@@ -216,7 +217,7 @@ async def test_partial_sandbox_is_not_ready_and_removable(shim: Node) -> None:
     leases = shim.directory / "ipam" / f"test{shim.subnet}"
     async with asyncio.TaskGroup() as group:
         making = group.create_task(asyncio.wait([group.create_task(_expect_rejection(shim))]))
-        await until(lambda: [each for each in os.listdir(leases) if each.startswith("10.")], bool)
+        await until(lambda: [each for each in os.listdir(leases) if each.startswith("10.")])
         await asyncio.to_thread(shim.kill_shim)
         await making
     conf.write_text(good)
@@ -251,7 +252,7 @@ async def test_a_restart_of_containerd_is_survived(shim: Node) -> None:
     assert (await shim.exited(short)).exit_code == 4
     assert (await shim.status(container)).state == cri.CONTAINER_RUNNING
     seen = len(numbers(shim, pod))
-    await until(lambda: len(numbers(shim, pod)), lambda count: count > seen + 5)
+    await until(lambda: len(numbers(shim, pod)), accept=lambda count: count > seen + 5)
     assert (await shim.exec(container, "true")).exit_code == 0
     await shim.remove(sandbox)
 
@@ -277,7 +278,7 @@ async def test_a_start_that_containerd_dies_in_fails_only_if_nothing_ran(shim: N
     sandbox = await shim.sandbox(pod, "other")
     runc.write_text(SLOW_STEP.format(when=when, step=step, mark=mark))
     starting = asyncio.create_task(shim.run(sandbox, pod, shim.container_config(["sh", "-c", "echo once; sleep 2"])))
-    await until(mark.exists, bool)
+    await until(mark.exists)
     assert shim.containerd is not None
     shim.containerd.kill()
     await asyncio.to_thread(shim.containerd.wait)
@@ -291,7 +292,7 @@ async def test_a_start_that_containerd_dies_in_fails_only_if_nothing_ran(shim: N
         assert (status.exit_code, status.reason, shim.log(pod).count("once")) == (0, "Completed", 1)
     await shim.remove(sandbox)
     runc.write_text(usual)
-    await until(lambda: os.listdir(shim.tasks), lambda found: not found)
+    await until(lambda: os.listdir(shim.tasks), accept=lambda found: not found)
 
 
 async def test_a_start_waits_for_a_containerd_that_is_away(shim: Node) -> None:
@@ -324,7 +325,7 @@ async def test_slow_containerd_shim_neither_kills_pods_nor_hides_exits(shim: Nod
     parents = set(map(parent_of, pids))
     await asyncio.to_thread(shim.kill_shim)
     os.kill(pids[0], signal.SIGKILL)
-    await until(lambda: shim.has_ended(container), bool)
+    await until(lambda: shim.has_ended(container))
     try:
         for parent in parents:
             os.kill(parent, signal.SIGSTOP)

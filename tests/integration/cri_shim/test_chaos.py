@@ -15,8 +15,9 @@ from cri_shim.containerd_client import containerd_service_descriptor
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.conftest import able
-from tests.integration.cri_shim.node import Node, new_directory, running, until
+from tests.integration.cri_shim.node import Node, new_directory, running
 from tests.support.faulty_proxy import FaultyProxy
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.asyncio(loop_scope="session"), pytest.mark.timeout(180)]
 
@@ -53,11 +54,11 @@ async def killer(node: Node, rng: random.Random) -> None:
 async def nothing_left(shim: Node) -> None:
     for item in (await shim.runtime("ListPodSandbox", cri.ListPodSandboxRequest())).items:
         await shim.remove(item.id)
-    await until(shim.containers, lambda found: not found)
+    await until(shim.containers, accept=lambda found: not found)
     for directory in ("netns", "sandboxes", "io"):
         path = shim.directory / "shimrun" / directory
         assert not path.exists() or os.listdir(path) == [], directory
-    await until(lambda: list(shim.directory.glob("shimrun/exec/*")), lambda found: not found)
+    await until(lambda: list(shim.directory.glob("shimrun/exec/*")), accept=lambda found: not found)
     addresses = shim.directory / "ipam" / f"test{shim.subnet}"
     # On a very busy host, no pod may have come as far as to an address.
     assert not addresses.exists() or [name for name in os.listdir(addresses) if name.startswith("10.")] == []
@@ -75,7 +76,7 @@ async def test_nothing_is_left_of_pods_whose_shim_was_killed(shim: Node, seed: i
     await asyncio.to_thread(shim.kill_shim)
     shim.start_shim()
     await shim.ready()
-    await until(shim.strays, lambda found: not found)
+    await until(shim.strays, accept=lambda found: not found)
 
 
 class NodeBehindFaultyProxy(Node):

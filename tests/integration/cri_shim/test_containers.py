@@ -19,7 +19,8 @@ from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from cri_shim.oci.oci_security import MASKED_PATHS, READONLY_PATHS
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.docker_node import DockerNode
-from tests.integration.cri_shim.node import Node, until
+from tests.integration.cri_shim.node import Node
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio(loop_scope="session")]
 
@@ -105,12 +106,12 @@ async def test_stop_signals_then_kills(pod: Pod) -> None:
     polite = await pod.run(pod.node.container_config(["sh", "-c", script], "polite"))
     script = "trap 'echo told' TERM; echo armed; while :; do sleep 0.1; done"
     stubborn = await pod.run(pod.node.container_config(["sh", "-c", script], "no"))
-    await until(lambda: all("armed" in pod.node.log(pod.config, name) for name in ("polite", "no")), bool)
+    await until(lambda: all("armed" in pod.node.log(pod.config, name) for name in ("polite", "no")))
     await pod.node.runtime("StopContainer", cri.StopContainerRequest(container_id=polite, timeout=30))
     patient = asyncio.create_task(
         pod.node.runtime("StopContainer", cri.StopContainerRequest(container_id=stubborn, timeout=30))
     )
-    await until(lambda: "told" in pod.node.log(pod.config, "no"), bool)
+    await until(lambda: "told" in pod.node.log(pod.config, "no"))
     await pod.node.runtime("StopContainer", cri.StopContainerRequest(container_id=stubborn, timeout=1))
     await patient
     assert [text for _, _, text in pod.lines("no")] == ["armed", "told"], "a second signal can mean: leave your work"
@@ -122,10 +123,10 @@ async def test_stop_signals_then_kills(pod: Pod) -> None:
 async def test_rotated_logs_are_reopened(pod: Pod) -> None:
     container = await pod.run(pod.node.container_config(["sh", "-c", "while :; do echo tick; sleep 0.05; done"]))
     path = Path(pod.config.log_directory) / "main.log"
-    await until(lambda: path.stat().st_size if path.exists() else 0, bool)
+    await until(lambda: path.stat().st_size if path.exists() else 0)
     path.rename(path.with_suffix(".old"))
     await pod.node.runtime("ReopenContainerLog", cri.ContainerId(container_id=container))
-    await until(lambda: path.stat().st_size if path.exists() else 0, bool)
+    await until(lambda: path.stat().st_size if path.exists() else 0)
     rotated = path.with_suffix(".old").read_bytes()
     await asyncio.sleep(0.2)
     assert path.with_suffix(".old").read_bytes() == rotated
@@ -323,8 +324,10 @@ async def test_usage_is_reported(pod: Pod) -> None:
         stats: cri.ContainerStats = response.stats
         return stats
 
-    first = await until(usage, lambda stats: stats.cpu.usage_core_nano_seconds.value > 0)
-    await until(usage, lambda stats: stats.cpu.usage_core_nano_seconds.value > first.cpu.usage_core_nano_seconds.value)
+    first = await until(usage, accept=lambda stats: stats.cpu.usage_core_nano_seconds.value > 0)
+    await until(
+        usage, accept=lambda stats: stats.cpu.usage_core_nano_seconds.value > first.cpu.usage_core_nano_seconds.value
+    )
     assert first.memory.working_set_bytes.value > 0
     assert first.attributes.metadata.name == "main"
     listed = await pod.node.runtime("ListContainerStats", cri.ListContainerStatsRequest())
@@ -409,9 +412,9 @@ async def test_container_lifecycle_events(shim: Node) -> None:
         config = shim.pod_config()
         sandbox = await shim.sandbox(config)
         container = await shim.run(sandbox, config, shim.container_config(["true"]))
-        await until(lambda: (container, cri.CONTAINER_STOPPED_EVENT) in seen, bool)
+        await until(lambda: (container, cri.CONTAINER_STOPPED_EVENT) in seen)
         await shim.remove(sandbox)
-        await until(lambda: (sandbox, cri.CONTAINER_DELETED_EVENT) in seen, bool)
+        await until(lambda: (sandbox, cri.CONTAINER_DELETED_EVENT) in seen)
         listening.cancel()
     own = [kind for identity, kind in seen if identity == container]
     assert own == [cri.CONTAINER_CREATED_EVENT, cri.CONTAINER_STARTED_EVENT, cri.CONTAINER_STOPPED_EVENT]

@@ -11,7 +11,8 @@ import pytest
 
 from component_base.rpc import RpcError
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.integration.cri_shim.node import Node, until
+from tests.integration.cri_shim.node import Node
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio(loop_scope="session")]
 
@@ -46,7 +47,7 @@ async def test_a_pod_serves_on_its_own_address(node: Node) -> None:
     assert status.state == cri.SANDBOX_READY
     assert status.network.ip.startswith("10.213.")
     await node.run(sandbox, pod, node.container_config(["web", "8080"]))
-    await until(lambda: reachable(status.network.ip, 8080), bool)
+    await until(lambda: reachable(status.network.ip, 8080))
     assert pod.hostname in await fetch(status.network.ip, 8080, "/cgi-bin/hostname")
     await node.remove(sandbox)
 
@@ -73,7 +74,9 @@ async def test_a_new_pod_is_found_at_an_address_that_another_had(shim: Node) -> 
         neighbour(shim, "replace", f"{network}.{number}", "lladdr", gone, "nud", "stale")
     second = await shim.sandbox(shim.pod_config())
     address = (await pod_status(shim, second)).network.ip
-    await until(lambda: neighbour(shim, "show", address), lambda told: "lladdr" in told and gone not in told, 10)
+    await until(
+        lambda: neighbour(shim, "show", address), seconds=10, accept=lambda told: "lladdr" in told and gone not in told
+    )
     await shim.remove(first)
     await shim.remove(second)
 
@@ -85,7 +88,7 @@ async def test_host_ports_lead_into_the_pod(node: Node) -> None:
     sandbox = await node.sandbox(pod)
     await node.run(sandbox, pod, node.container_config(["web", "8080"]))
     gateway = f"10.213.{node.subnet}.1"
-    await until(lambda: reachable(gateway, port), bool)
+    await until(lambda: reachable(gateway, port))
     assert "toolbox" in await fetch(gateway, port)
     await node.remove(sandbox)
     assert not await reachable(gateway, port)
@@ -111,8 +114,12 @@ async def test_containers_share_network_ipc_and_optionally_pids(node: Node) -> N
         config.linux.security_context.namespace_options.pid = cri.POD
     await node.run(sandbox, pod, first)
     container = await node.run(sandbox, pod, second)
-    await until(lambda: node.exec(container, "cat", "/dev/shm/note"), lambda answer: answer.stdout == b"shared\n")
-    await until(lambda: node.exec(container, "nc", "-w", "1", "127.0.0.1", "81"), lambda answer: answer.exit_code == 0)
+    await until(
+        lambda: node.exec(container, "cat", "/dev/shm/note"), accept=lambda answer: answer.stdout == b"shared\n"
+    )
+    await until(
+        lambda: node.exec(container, "nc", "-w", "1", "127.0.0.1", "81"), accept=lambda answer: answer.exit_code == 0
+    )
     listing = (await node.exec(container, "ps")).stdout.decode()
     assert "/pause" in listing
     assert "httpd" in listing

@@ -25,7 +25,8 @@ from serving.streaming.pipes import ConnectionPipe
 from serving.streaming.spdy_client import SpdyClientSession
 from serving.streaming.spdy_session import SpdyStream
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.integration.cri_shim.node import Node, until
+from tests.integration.cri_shim.node import Node
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio(loop_scope="session")]
 
@@ -67,7 +68,7 @@ async def target(node: Node) -> AsyncIterator[Target]:
     config.stdin = True
     container = await node.run(sandbox, pod, config)
     page = "http://127.0.0.1:8080/"
-    await until(lambda: node.exec(container, "wget", "-qO-", page), lambda answer: answer.exit_code == 0)
+    await until(lambda: node.exec(container, "wget", "-qO-", page), accept=lambda answer: answer.exit_code == 0)
     yield node, sandbox, container, pod
     await node.remove(sandbox)
 
@@ -109,7 +110,7 @@ async def test_exec_gets_eof_after_shim_kill(shim: Node) -> None:
         await asyncio.to_thread(shim.kill_shim)
     shim.start_shim()
     await shim.ready()
-    await until(lambda: shim.exec(container, "pidof", "cat"), lambda found: found.exit_code == 1)
+    await until(lambda: shim.exec(container, "pidof", "cat"), accept=lambda found: found.exit_code == 1)
     await shim.remove(sandbox)
 
 
@@ -264,7 +265,7 @@ async def test_a_terminal_is_resized_and_hung_up(target: Target) -> None:
             seen += await streams["stdout"].read()
         assert b"44 99" in seen
     if not node.own_plugin:
-        await until(lambda: node.exec(container, "ps"), lambda answer: answer.stdout.count(b"sh\n") <= 1)
+        await until(lambda: node.exec(container, "ps"), accept=lambda answer: answer.stdout.count(b"sh\n") <= 1)
 
 
 async def test_attach_reads_and_writes_the_first_process(target: Target) -> None:
@@ -272,7 +273,7 @@ async def test_attach_reads_and_writes_the_first_process(target: Target) -> None
     async with spdy(await attach_url(node, container)) as session:
         streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")}
         assert b"got hello\n" in await said_back(streams, b"hello\n")
-    await until(lambda: node.log(pod), lambda text: "got hello" in text)
+    await until(lambda: node.log(pod), accept=lambda text: "got hello" in text)
     # The container's own input stays open for the next client.
     async with spdy(await attach_url(node, container)) as session:
         streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")}
@@ -290,9 +291,9 @@ async def test_attach_skips_output_already_read_from_log(shim: Node) -> None:
     config = shim.container_config(["sh", "-c", script])
     config.stdin = config.stdin_once = True
     container = await shim.run(sandbox, pod, config)
-    read = await until(lambda: shim.log(pod), lambda text: "one" in text)
+    read = await until(lambda: shim.log(pod), accept=lambda text: "one" in text)
     await shim.exec(container, "touch", "/go")
-    await until(lambda: shim.log(pod), lambda text: "two" in text)
+    await until(lambda: shim.log(pod), accept=lambda text: "two" in text)
     async with spdy(f"{await attach_url(shim, container)}?heard={len(read)}") as session:
         streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")}
         await streams["stdin"].write(b"three\n")
@@ -310,7 +311,7 @@ async def test_silent_websocket_client_gets_early_output(shim: Node) -> None:
     config = shim.container_config(["sh", "-c", "echo early; sleep 1000"])
     config.stdin = config.stdin_once = True
     container = await shim.run(sandbox, pod, config)
-    await until(lambda: shim.log(pod), lambda text: "early" in text)
+    await until(lambda: shim.log(pod), accept=lambda text: "early" in text)
     url = (await attach_url(shim, container)).replace("http", "ws", 1)
     async with connect(url, subprotocols=[V5], proxy=None) as connection:  # type: ignore[list-item]
         assert await connection.recv() == b"\x01early\n"
@@ -354,7 +355,7 @@ async def test_ports_are_forwarded_through_a_websocket_tunnel(shim: Node) -> Non
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["web", "8080"]))
     page = "http://127.0.0.1:8080/"
-    await until(lambda: shim.exec(container, "wget", "-qO-", page), lambda answer: answer.exit_code == 0)
+    await until(lambda: shim.exec(container, "wget", "-qO-", page), accept=lambda answer: answer.exit_code == 0)
     async with tunnelled(await forward_url(shim, sandbox)) as session:
         _, data = await forward(session, 1, 8080)
         await data.write(b"GET / HTTP/1.0\r\n\r\n")

@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import urllib.request
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -255,13 +255,3 @@ async def status(member: MemberProcess) -> Any:
         return await channel.unary(MAINTENANCE, "Status", rpc_pb2.Empty(), timeout=TIMEOUT)
     finally:
         await channel.close()
-
-
-async def until(condition: Callable[[], bool], what: str) -> None:
-    """Waits for the result of other tasks or members."""
-    try:
-        async with asyncio.timeout(TIMEOUT):
-            while not condition():  # noqa: ASYNC110 - the other side gives no sign
-                await asyncio.sleep(0.02)
-    except TimeoutError:
-        raise AssertionError(f"not within {TIMEOUT:g} s: {what}") from None

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.etcd_raft.processes import MemberProcess, until
+from tests.integration.etcd_raft.processes import MemberProcess
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -26,8 +26,8 @@ from tests.integration.etcd_raft.processes import (
     Writers,
     contents,
     status,
-    until,
 )
+from tests.support.waiting import until
 
 ROUNDS = int(os.environ.get("KILL_ROUNDS") or 4)
 

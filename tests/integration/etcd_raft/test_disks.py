@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.etcd_raft.processes import MemberProcess, Writers, contents, until
+from tests.integration.etcd_raft.processes import MemberProcess, Writers, contents
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.root,

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from tests.integration.etcd_raft.processes import MIXED, Credentials, MemberProcess, until
+from tests.integration.etcd_raft.processes import MIXED, Credentials, MemberProcess
 from tests.support.revocations import revocation_list
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed; see make setup"),

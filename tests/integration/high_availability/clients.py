@@ -6,23 +6,16 @@ import json
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 
+from tests.support.waiting import eventually
 from tools.lab.hosts import SKIFF, Host
 
 ROOT = Path(__file__).resolve().parents[3]
 SKIFFCTL = SKIFF.with_name("skiffctl")
 #: How many names each client writes before and after the event.
 ENOUGH = 20
-
-
-def eventually(condition: Callable[[], bool], what: str, seconds: float = 90) -> None:
-    end = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < end, f"{what} did not happen within {seconds} s"
-        time.sleep(0.1)
 
 
 def written_meanwhile(event: Callable[[], None], masters: list[Host], runs_on: Host) -> set[str]:

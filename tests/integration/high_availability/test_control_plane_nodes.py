@@ -19,7 +19,8 @@ import pytest
 
 from component_base.source_version import source_hash
 from skiff.node.membership import node_versions, token_discovery
-from tests.integration.high_availability.clients import cluster_settings, eventually, stored, written_meanwhile
+from tests.integration.high_availability.clients import cluster_settings, stored, written_meanwhile
+from tests.support.waiting import eventually
 from tools.lab.hosts import Host, Lan, connect, disconnect
 
 NAMES = ("m1", "m2", "m3")

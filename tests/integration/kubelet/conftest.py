@@ -12,7 +12,6 @@ import signal
 import subprocess
 import sys
 import tarfile
-import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,6 +26,7 @@ from kubelet.containers.cgroups import CgroupManager
 from kubelet.cri.client import CriClient
 from kubelet.machine_info import read_machine_info
 from kubelet.settings import KubeletSettings
+from tests.support.waiting import eventually, until
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 
 BUSYBOX = "registry.k8s.io/busybox:1.36"
@@ -103,10 +103,8 @@ def _network(directory: Path) -> str:
 
 
 def wait_for(socket: Path, server: subprocess.Popen[bytes], log: Path) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not socket.exists():
-        assert server.poll() is None and time.monotonic() < deadline, log.read_text()  # noqa: PT018 - one reason
-        time.sleep(0.05)
+    eventually(lambda: socket.exists() or server.poll() is not None, lambda: f"{socket}\n{log.read_text()}")
+    assert socket.exists(), log.read_text()
 
 
 @pytest.fixture(scope="session")
@@ -174,13 +172,11 @@ class Kubelet:
     agent: KubeletAgent
 
     async def until(self, condition: Callable[[], bool], seconds: float = TIMEOUT) -> None:
-        try:
-            async with asyncio.timeout(seconds):
-                while not condition():  # noqa: ASYNC110 - the other side gives no sign
-                    await asyncio.sleep(0.02)
-        except TimeoutError:
+        def describe() -> str:
             statuses = {path: body.get("status") for path, body in self.api.objects.items()}
-            raise AssertionError(f"never came true; {statuses}\n{self.events.seen}") from None
+            return f"the kubelet: {statuses}\n{self.events.seen}"
+
+        await until(condition, describe, seconds)
 
 
 @pytest.fixture

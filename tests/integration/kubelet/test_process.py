@@ -21,6 +21,7 @@ from serving.http_server import HttpServer
 from tests.integration.kubelet.conftest import TIMEOUT
 from tests.integration.kubelet.served_api import ServedApi
 from tests.integration.ports import free_ports
+from tests.support.waiting import until
 from tests.unit.kubelet.fake_api import FakeApi
 
 pytestmark = pytest.mark.root
@@ -38,12 +39,7 @@ class Running:
     healthz_port: int
 
     async def until(self, condition: Callable[[], Any], seconds: float = TIMEOUT) -> None:
-        try:
-            async with asyncio.timeout(seconds):
-                while not condition():  # noqa: ASYNC110 - the other side gives no sign
-                    await asyncio.sleep(0.02)
-        except TimeoutError:
-            raise AssertionError(f"never came true; the kubelet said:\n{self.log.read_text()}") from None
+        await until(condition, lambda: f"the kubelet:\n{self.log.read_text()}", seconds)
 
 
 def write_credentials(directory: Path, port: int) -> None:

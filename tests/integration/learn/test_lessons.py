@@ -11,7 +11,6 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -23,6 +22,7 @@ from skiff.learn import exam
 from skiff.learn.environment import LessonEnvironment
 from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, Variant, course
 from skiff.testing import Cluster
+from tests.support.waiting import eventually
 
 #: Kinds without namespaces that lessons and their solutions make, or change.
 OUTSIDE = (
@@ -104,9 +104,9 @@ def test_exam_times_out_and_reports_results(
     assert capsys.readouterr().out.endswith("configmap/old-orders patched\n")
     assert run(["create", "configmap", "more", "--from-literal=a=b"]) == 0
     directory = tmp_path / "skiff" / "exam"
-    wait_for(lambda: directory.joinpath("log").read_text().count('"verb": "create"'))
+    eventually(lambda: directory.joinpath("log").read_text().count('"verb": "create"'))
     os.kill(int(log_keeper(directory)), signal.SIGKILL)  # as when the machine stops
-    wait_for(lambda: not log_keeper(directory))
+    eventually(lambda: not log_keeper(directory))
     state = json.loads((directory / "exam.json").read_text())
     (directory / "exam.json").write_text(json.dumps({**state, "server": "https://elsewhere:6443"}))
     assert run(["learn", "exam", "show", "1"]) == run(["learn", "exam", "end"]) == 1, "other clusters stay as they are"
@@ -114,7 +114,7 @@ def test_exam_times_out_and_reports_results(
     assert run(["learn", "exam"]) == 0
     assert log_keeper(directory)
     write_file(directory / "exam.json", json.dumps({**state, "end": time.time()}).encode(), 0o600)  # it is being read
-    wait_for(lambda: (directory / "report").exists())
+    eventually(lambda: (directory / "report").exists())
     capsys.readouterr()
     assert run(["learn", "exam"]) == 0
     reported = capsys.readouterr().out
@@ -132,14 +132,6 @@ def log_keeper(directory: Path) -> str:
             if (place / "fd/0").readlink() == directory / "log":
                 return place.name
     return ""
-
-
-def wait_for(what: Callable[[], object]) -> None:
-    for _ in range(300):
-        if what():
-            return
-        time.sleep(0.1)
-    pytest.fail("it has not happened within half a minute")
 
 
 def strange(directory: Path, check: str) -> Path:

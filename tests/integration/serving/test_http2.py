@@ -5,7 +5,7 @@ import gc
 import shutil
 import ssl
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from subprocess import PIPE
 from typing import Any
@@ -24,6 +24,7 @@ from kubeclient.connection_pool import ConnectionPool, StreamedResponse
 from kubeclient.http2_connection import Http2ClientConnection, Http2Response
 from serving import http2, http2_cycle
 from serving.http_server import HttpsServer
+from tests.support.waiting import until
 
 STREAMS, PIECE = 5, b"x" * 100_000
 Fields = Sequence[tuple[str, str]]
@@ -117,12 +118,6 @@ class RawClient(asyncio.Protocol):
         """The status, or the code of the reset."""
         one = await self.event(stream, events.ResponseReceived | events.StreamReset)
         return one.error_code if isinstance(one, events.StreamReset) else int(one.headers[0][1])
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(20):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
 
 
 @pytest.fixture

@@ -6,8 +6,7 @@ import socket
 import ssl
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -41,13 +40,6 @@ def started(programs: Path, tmp_path: Path) -> Iterator[Environment]:
     environment.stop()
 
 
-def wait_until(holds: Callable[[], Any]) -> None:
-    until = time.monotonic() + WAIT_SECONDS
-    while not holds():
-        assert time.monotonic() < until
-        time.sleep(0.02)
-
-
 def create(
     client: httpx.Client, path: str, name: str, spec: dict[str, Any] | None = None, **more: Any
 ) -> dict[str, Any]:
@@ -63,11 +55,11 @@ def test_only_namespace_and_gc_controllers_run(started: Environment) -> None:
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}
     create(client, CONFIG_MAPS.format("try"), "owned", ownerReferences=[reference])
     client.delete(f"{CONFIG_MAPS.format('try')}/owner")
-    wait_until(lambda: not client.get(CONFIG_MAPS.format("try")).json()["items"])
+    eventually(lambda: not client.get(CONFIG_MAPS.format("try")).json()["items"])
     assert not client.get("/api/v1/namespaces/try/serviceaccounts").json()["items"]
     assert not client.get("/apis/storage.k8s.io/v1/storageclasses").json()["items"]
     client.delete("/api/v1/namespaces/try")
-    wait_until(lambda: client.get("/api/v1/namespaces/try").status_code == 404)
+    eventually(lambda: client.get("/api/v1/namespaces/try").status_code == 404)
     service = client.get("/api/v1/namespaces/default/services/kubernetes").json()
     assert service["spec"]["clusterIP"] == "10.0.0.1", "from --service-cluster-ip-range"
 
@@ -190,8 +182,8 @@ def test_all_processes_exit_with_test_process(end: str, programs: Path, tmp_path
         if end == "killed":
             tests.kill()
     assert len(pids) == 2
-    wait_until(lambda: not any(is_running(pid) for pid in pids))
-    wait_until(lambda: socket.socket().connect_ex(("127.0.0.1", port)))  # another process has forked the cluster
+    eventually(lambda: not any(is_running(pid) for pid in pids))
+    eventually(lambda: socket.socket().connect_ex(("127.0.0.1", port)))  # another process has forked the cluster
 
 
 def test_several_run_side_by_side(programs: Path, tmp_path: Path) -> None:
@@ -229,11 +221,11 @@ def test_javas_kube_api_test_starts_both_at_once(programs: Path, tmp_path: Path)
         subprocess.Popen([programs / name, *flags.split()])
         for name, flags in (("kube-apiserver", apiserver), ("etcd", etcd))
     ]
-    wait_until(lambda: is_healthy(f"https://127.0.0.1:{port}/readyz"))
+    eventually(lambda: is_healthy(f"https://127.0.0.1:{port}/readyz"))
     for env in begun:
         env.kill()
         env.wait()
-    wait_until(lambda: socket.socket().connect_ex(("127.0.0.1", port)))
+    eventually(lambda: socket.socket().connect_ex(("127.0.0.1", port)))
 
 
 def is_running(pid: int) -> bool:
@@ -256,7 +248,7 @@ def test_controllers_and_nodes_can_be_chosen(programs: Path, tmp_path: Path, mon
     )
     assert created.status_code == 201, created.text
     path = "/apis/apps/v1/namespaces/default/deployments/d"
-    wait_until(lambda: client.get(path).json().get("status", {}).get("readyReplicas") == 2)
+    eventually(lambda: client.get(path).json().get("status", {}).get("readyReplicas") == 2)
     assert len(client.get("/api/v1/nodes").json()["items"]) == 2
     environment.stop()
 
@@ -277,7 +269,7 @@ def test_test_node_survives_restart_alongside_simulated_nodes(
         environment.client.close()
         environment.apiserver.stop()
         environment.start_apiserver()
-        wait_until(lambda: uids().get("node-1", earlier) != earlier)
+        eventually(lambda: uids().get("node-1", earlier) != earlier)
         assert "mine" in uids()
     finally:
         environment.stop()
@@ -289,7 +281,7 @@ def test_pod_simulation_survives_apiserver_restart(
     pods = "/api/v1/namespaces/default/pods"
 
     def status(name: str, phase: str) -> Any:
-        wait_until(lambda: environment.client.get(f"{pods}/{name}").json()["status"]["phase"] == phase)
+        eventually(lambda: environment.client.get(f"{pods}/{name}").json()["status"]["phase"] == phase)
         return environment.client.get(f"{pods}/{name}").json()["status"]
 
     def run(name: str) -> Any:

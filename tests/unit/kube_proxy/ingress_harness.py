@@ -35,7 +35,7 @@ from kube_proxy.views import EndpointSlice
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.rest import WatchEvent
 from tests.integration.ports import free_ports
-from tests.support.waiting import SECONDS
+from tests.support.waiting import SECONDS, until
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 SLICES = "/apis/discovery.k8s.io/v1/endpointslices"
@@ -188,9 +188,7 @@ class Outside:
 
     async def until(self, host: str, name: str) -> None:
         """Waits until this server responds: open connections end with one more response from the old worker."""
-        async with asyncio.timeout(SECONDS):
-            while await self.who(host) != name:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await until(lambda: self.who(host), name, accept=lambda server: server == name)
 
     async def who(self, host: str, path: str = "/") -> str:
         response = await self.get(host, path)

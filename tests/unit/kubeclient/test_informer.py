@@ -1,7 +1,7 @@
 import asyncio
 import json
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from typing import Any
 from unittest.mock import patch
 
@@ -15,6 +15,7 @@ from kubeclient.events import EventRecorder
 from kubeclient.informer import FIRST_DELAY, Informer
 from kubeclient.rest import WatchEvent
 from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 PODS = "/api/v1/namespaces/x/pods"
@@ -53,14 +54,6 @@ async def informer(api: MemoryApi, clock: ManualClock) -> AsyncIterator[Informer
     yield pod_informer
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    for _ in range(200):
-        if condition():
-            return
-        await asyncio.sleep(0)
-    raise AssertionError("it did not happen")
 
 
 async def test_cache_holds_listed_and_watched_objects(api: MemoryApi, informer: Informer[Pod]) -> None:

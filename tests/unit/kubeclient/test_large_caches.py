@@ -16,9 +16,10 @@ from kubeclient.plan_executor import PlanExecutor
 from kubeclient.reconcile_plan import EMPTY_PLAN, Plan
 from kubeclient.rest import WatchEvent
 from tests.support.manual_clock import ManualClock
+from tests.support.waiting import until
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.kubeclient.test_controller_runner import settle
-from tests.unit.kubeclient.test_informer import PODS, body, until
+from tests.unit.kubeclient.test_informer import PODS, body
 
 MANY = 1000
 

@@ -6,7 +6,7 @@ import asyncio
 import json
 import socket
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +28,7 @@ from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from skiff_pb.podresources import v1_pb2 as told
 from tests.support.device_plugin import DevicePlugin
 from tests.support.full_disk import no_space_for
+from tests.support.waiting import until
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
 
@@ -61,15 +62,10 @@ class DevicePluginHarness:
     async def plugin(self, *devices: str, **more: Any) -> DevicePlugin:
         created = DevicePlugin(self.directory, GPU, devices, **more)
         self.plugins.append(created)
-        await self.until(lambda: (self.directory / "kubelet.sock").exists())
+        await until(lambda: (self.directory / "kubelet.sock").exists())
         await created.start()
-        await self.until(lambda: self.devices.plugins.by_resource[GPU].disconnected_at is None)
+        await until(lambda: self.devices.plugins.by_resource[GPU].disconnected_at is None)
         return created
-
-    async def until(self, condition: Callable[[], Any]) -> None:
-        async with asyncio.timeout(10):
-            while not condition():  # noqa: ASYNC110 - the other side gives no sign
-                await asyncio.sleep(0.01)
 
     def ids(self, pod: Pod, container: str = "a") -> list[str]:
         return [name for device in self.devices.container_devices(pod.uid, container) for name in device.ids]

@@ -163,20 +163,20 @@ def page(context: BrowserContext) -> Iterator[Page]:
     assert not problems
 
 
-def _open_session(page: Page, shop: Shop, token: str, place: str) -> None:
+def _open_session(page: Page, shop: Shop, token: str, route: str) -> None:
     """Opens a page with the cookie and key of a session, which is faster than the login form."""
     key, cookie = sessions.create_session(token)
     page.context.add_cookies([{"name": sessions.COOKIE, "value": cookie, "url": f"{shop.server.url}/ui/"}])
     page.add_init_script(f"localStorage.setItem('{sessions.KEY_HEADER.decode()}', '{key}')")
-    page.goto(f"/ui/{place}")
+    page.goto(f"/ui/{route}")
     page.locator("nav").wait_for()
 
 
-def log_in(page: Page, shop: Shop, account: str, place: str = "") -> None:
-    _open_session(page, shop, shop.token(account), place)
+def log_in(page: Page, shop: Shop, account: str, route: str = "") -> None:
+    _open_session(page, shop, shop.token(account), route)
 
 
-def log_in_as_admin(page: Page, shop: Shop, name: str, place: str) -> None:
+def log_in_as_admin(page: Page, shop: Shop, name: str, route: str) -> None:
     token = shop.admin_token(name)
     caught_up(shop.api)
-    _open_session(page, shop, token, place)
+    _open_session(page, shop, token, route)

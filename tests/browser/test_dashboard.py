@@ -26,14 +26,14 @@ def test_namespace_viewer_sees_only_that_namespace(page: Page, shop: Shop) -> No
     expect(page.get_by_role("heading", name="Namespace shop")).to_be_visible()
     page.get_by_role("link", name="Pods", exact=True).click()
     expect(page.get_by_role("link", name="shop-web")).to_be_visible()
-    for place in (
+    for route in (
         "#!/pods?namespace=bank",
         "#!/pods",
         "#!/secrets?namespace=shop",
         "#!/nodes",
         "#!/pods/bank/bank-web",
     ):
-        page.goto(f"/ui/{place}")
+        page.goto(f"/ui/{route}")
         expect(page.get_by_role("alert")).to_contain_text("forbidden")
         expect(page.get_by_text("bank-web", exact=True)).to_have_count(0)
     assert not [url for url in responses if re.search(r"/(secrets|nodes|namespaces/bank)\b", url)]
@@ -171,9 +171,9 @@ def test_dashboard_is_served_at_upstream_service_url(browser: Browser, shop: Sho
     identity: Any = {"origin": shop.server.url, "certPath": certificate, "keyPath": key}
     context = browser.new_context(ignore_https_errors=True, base_url=shop.server.url, client_certificates=[identity])
     page = context.new_page()
-    place = "/api/v1/namespaces/kube-system/services/{}/proxy/#!/overview?namespace=shop"
+    route = "/api/v1/namespaces/kube-system/services/{}/proxy/#!/overview?namespace=shop"
     for name in ("kubernetes-dashboard:", "https:kubernetes-dashboard:"):
-        page.goto(place.format(name))
+        page.goto(route.format(name))
         expect(page.get_by_role("heading", name="Namespace shop")).to_be_visible()
     page.get_by_role("link", name="Applications").click()
     expect(page.get_by_role("link", name="Pod shop-web")).to_be_visible()

@@ -14,20 +14,20 @@ from tools.lab.hosts import Host, ip
 SERVICES = ("apiserver", "etcd", "controller_manager", "scheduler", "kube_proxy")
 
 
-def leader(masters: Sequence[Host]) -> Host:
+def leader(control_planes: Sequence[Host]) -> Host:
     """The leader of the embedded datastore; with an external one, of the controllers."""
-    what = "etcd" if "etcd" in masters[0].pids() else "controller_manager"
-    for host in masters if len(masters) > 1 else ():
+    what = "etcd" if "etcd" in control_planes[0].pids() else "controller_manager"
+    for host in control_planes if len(control_planes) > 1 else ():
         shown = host.skiff("status", check=False).stdout
         if found := re.search(rf"^{what} +(\S+) +(?:members|-)", shown, re.MULTILINE):
-            return next(host for host in masters if host.name == found[1])
-    return masters[0]
+            return next(host for host in control_planes if host.name == found[1])
+    return control_planes[0]
 
 
 def break_all(writing: Writing) -> None:
     lab = writing.lab
     stacked = not lab.etcd_hosts
-    writing.begin("on the master that leads " + ("the store" if stacked else "the controllers"))
+    writing.begin("on the control-plane node that leads " + ("the store" if stacked else "the controllers"))
     writing.measure("nothing happens for a while", leader(lab.control_planes), lambda: time.sleep(5))
     for service in SERVICES:
         struck = leader(lab.control_planes)
@@ -48,19 +48,19 @@ def lose_one(writing: Writing) -> None:
         return struck, [host for host in lab.control_planes if host is not struck]
 
     struck, others = parted()
-    writing.measure("a master stops at once", struck, struck.lose_power, others)
+    writing.measure("a control-plane node stops at once", struck, struck.lose_power, others)
     struck.skiff("up", "--no-kubeconfig")
     writing.settle()
 
     struck, others = parted()
     cable = f"-n {lab.lan.namespace} link set port{struck.number}"
-    writing.measure("a master loses its network", struck, lambda: ip(f"{cable} down"), others)
+    writing.measure("a control-plane node loses its network", struck, lambda: ip(f"{cable} down"), others)
     ip(f"{cable} up")
     writing.settle()
 
     struck, others = parted()
     away = [*others, *lab.etcd_hosts]
-    what = "a master is cut off from the others" + (" and the store" if lab.etcd_hosts else "")
+    what = "a control-plane node is cut off from the others" + (" and the store" if lab.etcd_hosts else "")
     writing.measure(f"{what}, not from clients", struck, lambda: _partition(struck, away), others)
     struck.run("nft", "delete table inet chaos")
     writing.settle()

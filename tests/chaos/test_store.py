@@ -65,7 +65,7 @@ async def test_the_leader_killed_again_and_again_loses_nothing_and_writes_resume
             pauses.append(await load.answered_since(moment, TIMEOUT))
             victim.start(lab.cluster)
             await victim.ready()
-    chronicle = await load.judge(*lab.members)
+    chronicle = await load.verify_history(*lab.members)
     ordered = sorted(pauses)
     print(
         f"{KILLS} kills, {load.acknowledged} acknowledged writes, revision {chronicle.revision}; "
@@ -103,7 +103,7 @@ async def test_partitions_of_every_kind(lab: Lab, reads: tuple[str, ...]) -> Non
         await asyncio.sleep(5.0)
         lab.heal()
         await load.answered_since(now(), TIMEOUT)
-    await load.judge(*lab.members)
+    await load.verify_history(*lab.members)
 
 
 async def test_paused_members_and_cold_start(lab: Lab) -> None:
@@ -122,7 +122,7 @@ async def test_paused_members_and_cold_start(lab: Lab) -> None:
             for member in lab.members:
                 member.start(lab.cluster)
             await load.answered_since(now(), TIMEOUT)
-    await load.judge(*lab.members)
+    await load.verify_history(*lab.members)
 
 
 @pytest.fixture
@@ -162,7 +162,7 @@ async def test_a_full_disk_and_a_failing_one_stop_their_member_only(lab: Lab, sm
         member.environment = {}
         member.start(lab.cluster)
         await member.ready()
-    await load.judge(*lab.members)
+    await load.verify_history(*lab.members)
 
 
 def _fill(file: Path) -> None:
@@ -193,7 +193,7 @@ async def test_wiped_member_is_rejected_and_replaced_under_load(lab: Lab) -> Non
         await new.ready()
         await load.answered_since(now(), TIMEOUT)
     assert load.given_up == 0
-    await load.judge(*lab.members)
+    await load.verify_history(*lab.members)
 
 
 async def test_a_rolling_restart_fails_no_operation(lab: Lab) -> None:
@@ -205,5 +205,5 @@ async def test_a_rolling_restart_fails_no_operation(lab: Lab) -> None:
                 member.start(lab.cluster)
                 await member.ready()
     assert load.given_up == 0
-    chronicle = await load.judge(*lab.members)
+    chronicle = await load.verify_history(*lab.members)
     print(f"15 restarts, {load.acknowledged} acknowledged writes, revision {chronicle.revision}, none given up")

@@ -17,7 +17,7 @@ spec:
     metadata: {labels: {app: worker}}
     spec:
       terminationGracePeriodSeconds: 0
-      volumes: [{name: work, hostPath: {path: FOLDER}}]
+      volumes: [{name: work, hostPath: {path: DIRECTORY}}]
       containers:
       - name: worker
         image: skiff.local/toolbox:latest
@@ -40,7 +40,7 @@ spec:
 def test_hpa_scales_up_and_down(newest: Kubectl, namespace: str, tmp_path: Path) -> None:
     tmp_path.chmod(0o755)
     (tmp_path / "there").touch()
-    newest("apply", "-n", namespace, "-f", "-", input=WORKER.replace("FOLDER", str(tmp_path)))
+    newest("apply", "-n", namespace, "-f", "-", input=WORKER.replace("DIRECTORY", str(tmp_path)))
 
     def size() -> str:
         return newest("get", "deployment", "worker", "-n", namespace, "-o", "jsonpath={.status.readyReplicas}").stdout

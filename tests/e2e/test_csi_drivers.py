@@ -36,7 +36,7 @@ PROGRAMS = {
     "livenessprobe": "livenessprobe",
     "csi-external-health-monitor-controller": "external-health-monitor",
 }
-RIGHTS = (
+RBAC = (
     "external-provisioner/deploy/kubernetes/rbac.yaml",
     "external-attacher/deploy/kubernetes/rbac.yaml",
     "external-resizer/deploy/kubernetes/rbac.yaml",
@@ -72,7 +72,7 @@ def _copy_with_libraries(program: str, directory: Path) -> None:
 def install(cluster: Cluster, kubectl: Kubectl, directory: Path) -> None:
     """As the driver's `deploy.sh` does, which gets the same files from the network."""
     crds = sorted((SNAPSHOTTER / "client/config/crd").glob("snapshot.storage*.yaml"))
-    kubectl("apply", *(f"--filename={file}" for file in (*crds, *(SOURCES / name for name in RIGHTS))))
+    kubectl("apply", *(f"--filename={file}" for file in (*crds, *(SOURCES / name for name in RBAC))))
     controller = (SNAPSHOTTER / "deploy/kubernetes/snapshot-controller/setup-snapshot-controller.yaml").read_text()
     names = ("driverinfo", "plugin", "snapshotclass")
     files = [controller, *((DEPLOY / f"csi-hostpath-{name}.yaml").read_text() for name in names)]

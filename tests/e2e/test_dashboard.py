@@ -71,13 +71,13 @@ def token(cluster: Cluster) -> Iterator[str]:
         assert command.wait(60) == 0
 
 
-def visit(browser: Browser, cluster: Cluster, token: str, place: str, **options: Any) -> Page:
+def visit(browser: Browser, cluster: Cluster, token: str, route: str, **options: Any) -> Page:
     """Logs in."""
     server = KubeConfig.load(cluster.kubeconfig).server
     context = browser.new_context(ignore_https_errors=True, base_url=server, **options)
     context.set_default_timeout(TIMEOUT_MS)
     page = context.new_page()
-    go(page, place)
+    go(page, route)
     page.get_by_label("Token").fill(token)
     page.get_by_role("button", name="Log in").click()
     page.get_by_role("button", name="Account").wait_for()
@@ -91,21 +91,21 @@ def picture(page: Page, name: str) -> None:
         page.screenshot(path=Path(SCREENSHOTS) / f"{name}.png")
 
 
-def go(page: Page, place: str) -> None:
+def go(page: Page, route: str) -> None:
     """Chromium gives up loading when an interface of the node appears or goes, as with each pod."""
     for _ in range(10):
         try:
-            page.goto(f"/ui/#!/{place}")
+            page.goto(f"/ui/#!/{route}")
         except Error as error:
             if "ERR_NETWORK_CHANGED" not in error.message:
                 raise
         else:
             return
-    pytest.fail(f"the network never rests: {place}")
+    pytest.fail(f"the network never rests: {route}")
 
 
-def choose(page: Page, place: str, action: str) -> None:
-    go(page, place)
+def choose(page: Page, route: str, action: str) -> None:
+    go(page, route)
     page.get_by_role("button", name="Actions").click()
     page.get_by_role("menuitem", name=action).click()
 
@@ -196,7 +196,7 @@ def shop(newest: Kubectl) -> Iterator[None]:
 
 
 def check_pages(page: Page) -> None:
-    for name, place, text in (
+    for name, route, text in (
         ("pods", "pods?namespace=shop", "importer"),
         ("deployment", "apps/deployments/shop/payments", "FATAL: environment variable DATABASE_URL"),
         ("graph", "networking.k8s.io/ingresses/shop/shop?tab=graph", "PVC archive: it does not exist"),
@@ -206,7 +206,7 @@ def check_pages(page: Page) -> None:
         ("logs", "pods/shop/importer?tab=logs", "imported order 1005"),
         ("service", "services/shop/storefront", "Endpoints (2)"),
     ):
-        go(page, place)
+        go(page, route)
         expect(page.get_by_role("main")).to_contain_text(text)
         picture(page, name)
 

@@ -255,7 +255,7 @@ class TestControlPlane:
             kept = [flag for flag in argv[1:] if not flag.startswith(("--listen-peer-urls", "--peer-hosts-file"))]
             first.start("split", sys.executable, *kept, *flags)
             for host in (second, first):
-                eventually(lambda host=host: "split cluster" in problems(host), "the split", 60)  # type: ignore[misc]
+                eventually(lambda host=host: "split cluster" in problems(host), "the split", 60)
             first.stop("split")
 
 

@@ -70,7 +70,7 @@ def install_applications(host: Cluster, data: Path) -> None:
     eventually(lambda: kubectl("delete", "pod/db-0"), "the pod of the first release is deleted")
     # The test acts as the scheduler and the kubelets.
     for app, node in (("db", "server"), ("client", "agent")):
-        (pod,) = eventually(lambda app=app: kubectl.pods("default", f"app={app}"), app)  # type: ignore[misc]
+        (pod,) = eventually(lambda app=app: kubectl.pods("default", f"app={app}"), app)
         name = pod["metadata"]["name"]
         binding = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": name}, "target": {"name": node}}
         kubectl("create", "-f-", input=json.dumps(binding))

@@ -50,14 +50,14 @@ def outsider(cluster: Cluster) -> Iterator[Worker]:
 
 
 @pytest.fixture(scope="module")
-def invitation(outsider: Worker) -> list[str]:
-    return outsider.invitation()
+def token_flags(outsider: Worker) -> list[str]:
+    return outsider.join_flags()
 
 
 @pytest.fixture(scope="module")
-def worker(outsider: Worker, invitation: list[str]) -> Worker:
+def worker(outsider: Worker, token_flags: list[str]) -> Worker:
     node = (f"--node-name={outsider.name}", f"--node-ip={outsider.address}", f"--registry-mirror={MIRROR}")
-    outsider.join(*invitation, *node, "--extra-config=kubelet.max-pods=77")
+    outsider.join(*token_flags, *node, "--extra-config=kubelet.max-pods=77")
     return outsider
 
 
@@ -149,9 +149,9 @@ def node_is_ready(kubectl: Kubectl, name: str) -> bool:
     ],
 )
 def test_invalid_join_token_is_rejected(
-    outsider: Worker, invitation: list[str], flags: dict[str, str], sentence: str
+    outsider: Worker, token_flags: list[str], flags: dict[str, str], sentence: str
 ) -> None:
-    join_flags = {**dict(zip(invitation[::2], invitation[1::2], strict=True)), "--node-name": "other", **flags}
+    join_flags = {**dict(zip(token_flags[::2], token_flags[1::2], strict=True)), "--node-name": "other", **flags}
     rejected = outsider.join(
         *(f"{flag}={value}" for flag, value in join_flags.items()), f"--node-ip={outsider.address}", check=False
     )
@@ -385,7 +385,7 @@ def test_pods_of_a_lost_worker_come_back_elsewhere_and_it_rejoins_even_after_a_y
     expire_certificate(worker)
     rejected = worker.join(check=False)
     assert "the certificate of this node has expired; run `skiff token create --node-name " in rejected.stderr
-    assert f"node {worker.name} already exists" in worker.join(*worker.invitation(), check=False).stderr
+    assert f"node {worker.name} already exists" in worker.join(*worker.join_flags(), check=False).stderr
     worker.join(*worker.cluster.skiff("token", "create", f"--node-name={worker.name}").stdout.split()[2:])
     assert node_is_ready(newest, worker.name)
 

@@ -1,7 +1,7 @@
 """Prometheus finds all services where kube-prometheus' ServiceMonitors look, and what its rules and dashboards query.
 
-`kube_prometheus.txt` has the metrics and labels in the queries of its files. KUBE_PROMETHEUS=FOLDER reads those of the
-directory `manifests` of a newer release instead, and prints what the text file should have.
+`kube_prometheus.txt` has the metrics and labels in the queries of its files. KUBE_PROMETHEUS=DIRECTORY reads those of
+the directory `manifests` of a newer release instead, and prints what the text file should have.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ NOT_THERE = {
     # Upstream's apiserver is a client of its own.
     "rest_client_requests_total apiserver",
 }
-RIGHTS = """
+RBAC = """
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: prometheus-k8s}
@@ -121,7 +121,7 @@ def scraped(cluster: Cluster, newest: Kubectl, token: str) -> dict[str, set[str]
 
 
 def test_every_kube_prometheus_query_has_metrics(cluster: Cluster, newest: Kubectl, namespace: str) -> None:
-    newest("apply", "-f", "-", input=RIGHTS)
+    newest("apply", "-f", "-", input=RBAC)
     newest("apply", f"--namespace={namespace}", "-f", "-", input=BUSY)
     newest("create", "serviceaccount", "prometheus", f"--namespace={namespace}")
     account = f"--serviceaccount={namespace}:prometheus"

@@ -27,7 +27,7 @@ def worker(cluster: Cluster) -> Iterator[Worker]:
     node.disconnect()
     node.connect()
     try:
-        node.join(*node.invitation(), f"--node-name={node.name}", f"--node-ip={node.address}")
+        node.join(*node.join_flags(), f"--node-name={node.name}", f"--node-ip={node.address}")
         yield node
     finally:
         node.remove()

@@ -1,4 +1,4 @@
-"""`make test SUITE=upgrade FROM=FOLDER`: a cluster of the version installed in FOLDER changes to this one in use."""
+"""`make test SUITE=upgrade FROM=DIRECTORY`: upgrades a busy cluster from the version installed in DIRECTORY."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ import pytest
 
 from tests.e2e.cluster import NODE_IP, ROOT, Cluster, eventually
 
-#: The folder of the environment's programs.
+#: The directory of the environment's programs.
 PROGRAMS = Path(os.environ.get("SKIFF_TEST_WHEEL", ""))
 
 

@@ -1,7 +1,7 @@
 """`make test SUITE=vm`: the cluster of these tests on a whole Debian with systemd, AppArmor and cgroups of version 2.
 
-kubectl runs on this host and all else inside, since programs are 10 to 15 times slower in an emulated machine. PATIENCE
-says how much longer the tests wait for it.
+kubectl runs on this host and all else inside, since programs are 10 to 15 times slower in an emulated machine.
+SKIFF_TEST_TIMEOUT_FACTOR says how much longer the tests wait for it.
 """
 
 from __future__ import annotations

@@ -72,7 +72,7 @@ class Worker:
     def join(self, *flags: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         return self.node.skiff("join", *flags, check=check)
 
-    def invitation(self) -> list[str]:
+    def join_flags(self) -> list[str]:
         """The flags that `skiff token create` prints."""
         line = self.cluster.skiff("token", "create", "--ttl=10m").stdout
         found = re.fullmatch(r"skiff join (--server \S+) (--token \S+) (--ca-hash \S+)\n", line)

@@ -1,7 +1,7 @@
 """Real parts for tests: a store and an apiserver as processes of their own, and ways to talk to them.
 
-    store = start_store(folder)
-    server = start_apiserver(folder, store.url)
+    store = start_store(directory)
+    server = start_apiserver(directory, store.url)
     with server.http() as client: client.get("/api/v1/namespaces")
 
 The datastore is Debian's etcd where installed, else (or with SKIFF_TEST_STORE=ours) ours. Everything listens on free

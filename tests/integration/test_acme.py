@@ -20,16 +20,16 @@ from tests.e2e.cluster import need
 from tests.support.pebble import Pebble
 from tests.unit.kube_proxy import conftest
 from tests.unit.kube_proxy.automatic_https import AcmeHarness
-from tests.unit.kube_proxy.ingress_harness import WEB, Outside, Server
+from tests.unit.kube_proxy.ingress_harness import WEB, ProxyHarness, Server
 from tests.unit.kube_proxy.tenants import Tenants, nginx
 
-outside = conftest.outside
+harness = conftest.harness
 
 
 @pytest.fixture
-def pebble(tmp_path: Path, outside: Outside) -> Iterator[Pebble]:
+def pebble(tmp_path: Path, harness: ProxyHarness) -> Iterator[Pebble]:
     need(all(map(shutil.which, ("pebble", "haproxy"))), "pebble or haproxy is missing; `make setup` installs them")
-    with Pebble(tmp_path, http_port=outside.http) as running:
+    with Pebble(tmp_path, http_port=harness.http) as running:
         yield running
 
 
@@ -40,22 +40,22 @@ async def order(server: str, ca: str) -> Issued | Failed:
 
 
 @pytest.mark.long
-async def test_issuance_and_renewal(outside: Outside, pebble: Pebble, monkeypatch: pytest.MonkeyPatch) -> None:
-    tenants = Tenants(outside)
+async def test_issuance_and_renewal(harness: ProxyHarness, pebble: Pebble, monkeypatch: pytest.MonkeyPatch) -> None:
+    tenants = Tenants(harness)
     tenants.now = SystemClock().now()
     tenants.restart()
     wait_until_served = self_check.wait_until_served
 
     async def serve(challenge: AcmeHost, *_: object) -> str:
         await tenants.sync()
-        return await wait_until_served(challenge, [f"127.0.0.1:{outside.http}"], SystemClock())
+        return await wait_until_served(challenge, [f"127.0.0.1:{harness.http}"], SystemClock())
 
     async def serial() -> str:
         await acme.run()
         assert any("CertificateIssued" in event for event in acme.events[-2:]), acme.events
         await tenants.sync()
         context = ssl.create_default_context(cafile=pebble.root_file)
-        _, writer = await asyncio.open_connection("127.0.0.1", outside.https, ssl=context, server_hostname="shop.test")
+        _, writer = await asyncio.open_connection("127.0.0.1", harness.https, ssl=context, server_hostname="shop.test")
         number = writer.get_extra_info("peercert")["serialNumber"]
         writer.close()
         return number
@@ -73,13 +73,13 @@ async def test_issuance_and_renewal(outside: Outside, pebble: Pebble, monkeypatc
 
 
 @pytest.mark.long
-async def test_failures_say_what_to_do(outside: Outside, pebble: Pebble, monkeypatch: pytest.MonkeyPatch) -> None:
-    outside.publish(WEB)
-    await outside.proxy.sync()
+async def test_failures_say_what_to_do(harness: ProxyHarness, pebble: Pebble, monkeypatch: pytest.MonkeyPatch) -> None:
+    harness.publish(WEB)
+    await harness.proxy.sync()
     assert "--acme-ca-file" in str(await order(pebble.directory_url, ""))
     assert "validation failed" in str(await order(pebble.directory_url, pebble.ca_file.read_text()))
     monkeypatch.setattr(self_check, "WAIT_SECONDS", 0.4)
-    assert await self_check.wait_until_served(AcmeHost("a.test", "a.b"), [f"127.0.0.1:{outside.http}"], SystemClock())
+    assert await self_check.wait_until_served(AcmeHost("a.test", "a.b"), [f"127.0.0.1:{harness.http}"], SystemClock())
 
 
 async def test_retry_after_is_passed_on() -> None:

@@ -34,19 +34,19 @@ def main() -> int:
     parser.add_argument("--n", type=int, default=2000, help="objects, in batches of --size")
     parser.add_argument("--size", type=int, default=BATCH)
     parser.add_argument("--seed", type=int, default=1, help="of the first batch; the next one has the next number")
-    parser.add_argument("--on", choices=("played", "nodes"), default="played")
+    parser.add_argument("--on", choices=("simulated", "nodes"), default="simulated")
     parser.add_argument("--no-shrink", action="store_true", help="only report")
     chosen = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # which removes the cluster
     known: set[str] = set()
-    if chosen.on == "played":
+    if chosen.on == "simulated":
         asyncio.run(in_memory(chosen.n, chosen.seed, known))
     with (target_clusters.real if chosen.on == "nodes" else target_clusters.simulated_cluster)() as new:
         seeds = iter(range(chosen.seed, chosen.seed + -(-chosen.n // chosen.size)))
         for seed in seeds:
-            with new() as place:
-                hunt = Hunt(place)
-                usual = canary.sing(place)["forgotten"]
+            with new() as target:
+                hunt = Hunt(target)
+                usual = canary.sing(target)["forgotten"]
                 say(f"the canary alone: {usual} s")
                 while (outcome := one_batch(hunt, seed, chosen, usual, known, new)).is_bearable:
                     seed = next(seeds, 0)
@@ -58,7 +58,7 @@ def main() -> int:
 
 
 async def in_memory(count: int, seed: int, known: set[str]) -> None:
-    tally = memory.Tally()
+    tally = memory.Counts()
     async for signature, lines in memory.hunt(batch(seed, count, runs=True), seed, memory.Nobody(), tally):
         if signature not in known:
             known.add(signature)
@@ -79,7 +79,7 @@ def one_batch(hunt: Hunt, seed: int, chosen: Any, usual: float, known: set[str],
             continue
         known.add(signature)
         say(f"FAULT with seed {seed}: {signature}\n{lines[:5000]}")
-        if chosen.on == "played" and not chosen.no_shrink:
+        if chosen.on == "simulated" and not chosen.no_shrink:
             explain(odds, signature, new)
     return outcome
 
@@ -90,8 +90,8 @@ def batch(seed: int, size: int, runs: bool) -> Iterator[Odd]:
 
 def explain(odds: Sequence[Odd], signature: str, new: Callable[[], Any]) -> None:
     def breaks(some: Sequence[Odd]) -> bool:
-        with new() as place:
-            reproduced = signature in Hunt(place).batch(some, timeout=30.0).faults
+        with new() as target:
+            reproduced = signature in Hunt(target).batch(some, timeout=30.0).faults
         say(f"  {len(some)} objects: {'again' if reproduced else 'not'}")
         return reproduced
 

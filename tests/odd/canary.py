@@ -30,15 +30,15 @@ class Late(Exception):
     """A step has not happened in time."""
 
 
-def settle_in(place: TargetCluster) -> None:
+def settle_in(target: TargetCluster) -> None:
     """The namespace, and what `skiff up` does for Ingresses."""
     for path, obj in [
         ("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}),
         *bootstrap_manifests.load_section("ingress"),
     ]:
-        place.admin.need("POST", path, obj)
-    place.admin.need("POST", bootstrap_manifests.INGRESS_CLASSES, bootstrap_manifests.ingress_class([]))
-    wait("account", lambda: place.admin("GET", f"{_ROOT}/serviceaccounts/default")[0] == 200, TIMEOUT)
+        target.admin.need("POST", path, obj)
+    target.admin.need("POST", bootstrap_manifests.INGRESS_CLASSES, bootstrap_manifests.ingress_class([]))
+    wait("account", lambda: target.admin("GET", f"{_ROOT}/serviceaccounts/default")[0] == 200, TIMEOUT)
 
 
 def wait(what: str, condition: Callable[[], Any], seconds: float) -> Any:
@@ -88,7 +88,7 @@ def _objects() -> list[tuple[str, Obj]]:
     ]
 
 
-def sing(place: TargetCluster, timeout: float = TIMEOUT) -> dict[str, float]:
+def sing(target: TargetCluster, timeout: float = TIMEOUT) -> dict[str, float]:
     """Seconds until each step has happened since the beginning. Raises Late."""
     started, steps = time.monotonic(), {}
     objects = _objects()
@@ -99,50 +99,50 @@ def sing(place: TargetCluster, timeout: float = TIMEOUT) -> dict[str, float]:
         return result
 
     for path, obj in objects:
-        code, response = place.admin("POST", path, obj)
+        code, response = target.admin("POST", path, obj)
         if code != 201:
             raise Late(f"{path}: {code} {response.get('message')}")
     step("created", lambda: True)
-    step("available", lambda: _get(place, objects[1]).get("status", {}).get("availableReplicas") == 2)
-    address = _get(place, objects[2])["spec"]["clusterIP"]
-    step("endpoints", lambda: _endpoints(place) == 2)
-    step("name", lambda: address in _query(place, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
+    step("available", lambda: _get(target, objects[1]).get("status", {}).get("availableReplicas") == 2)
+    address = _get(target, objects[2])["spec"]["clusterIP"]
+    step("endpoints", lambda: _endpoints(target) == 2)
+    step("name", lambda: address in _query(target, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
     step(
         "published",
-        lambda: place.admin("GET", f"/api/v1/namespaces/{routes.NAMESPACE}/secrets/{NAMESPACE}.{NAME}")[0] == 200,
+        lambda: target.admin("GET", f"/api/v1/namespaces/{routes.NAMESPACE}/secrets/{NAMESPACE}.{NAME}")[0] == 200,
     )
-    if place.front:
+    if target.front:
         step("service", lambda: _page(f"http://{address}/") == "canary\n")
-        step("ingress", lambda: _page(f"{place.front}/", "canary.example") == "canary\n")
+        step("ingress", lambda: _page(f"{target.front}/", "canary.example") == "canary\n")
     for path, _ in objects:
-        place.admin.need("DELETE", f"{path}/{NAME}")
-    step("deleted", lambda: not any(_get(place, obj) for obj in objects) and not _pods(place))
-    step("volume gone", lambda: not _volumes(place))
-    step("forgotten", lambda: not _query(place, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
+        target.admin.need("DELETE", f"{path}/{NAME}")
+    step("deleted", lambda: not any(_get(target, obj) for obj in objects) and not _pods(target))
+    step("volume gone", lambda: not _volumes(target))
+    step("forgotten", lambda: not _query(target, f"{NAME}.{NAMESPACE}.svc.cluster.local."))
     return steps
 
 
-def state(place: TargetCluster) -> str:
+def state(target: TargetCluster) -> str:
     """For a report: the canary's objects and events."""
     lines = []
     for what in ("pods", "persistentvolumeclaims", "events"):
-        for item in place.admin.need("GET", f"{_ROOT}/{what}")["items"] or []:
+        for item in target.admin.need("GET", f"{_ROOT}/{what}")["items"] or []:
             lines.append(f"{what} {item['metadata']['name']} {item.get('message') or item.get('status')}"[:600])
     return "\n".join(lines)
 
 
-def _get(place: TargetCluster, one: tuple[str, Obj]) -> Obj:
-    code, found = place.admin("GET", f"{one[0]}/{NAME}")
+def _get(target: TargetCluster, one: tuple[str, Obj]) -> Obj:
+    code, found = target.admin("GET", f"{one[0]}/{NAME}")
     return found if code == 200 else {}
 
 
-def _pods(place: TargetCluster) -> list[Obj]:
-    items: list[Obj] = place.admin.need("GET", f"{_ROOT}/pods")["items"] or []
+def _pods(target: TargetCluster) -> list[Obj]:
+    items: list[Obj] = target.admin.need("GET", f"{_ROOT}/pods")["items"] or []
     return items
 
 
-def _volumes(place: TargetCluster) -> list[Obj]:
-    volumes = place.admin.need("GET", "/api/v1/persistentvolumes")["items"] or []
+def _volumes(target: TargetCluster) -> list[Obj]:
+    volumes = target.admin.need("GET", "/api/v1/persistentvolumes")["items"] or []
     return [
         volume
         for volume in volumes
@@ -152,15 +152,15 @@ def _volumes(place: TargetCluster) -> list[Obj]:
     ]
 
 
-def _endpoints(place: TargetCluster) -> int:
-    slices = place.admin.need("GET", f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices")["items"] or []
+def _endpoints(target: TargetCluster) -> int:
+    slices = target.admin.need("GET", f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices")["items"] or []
     return sum(bool(endpoint["conditions"].get("ready")) for piece in slices for endpoint in piece["endpoints"] or [])
 
 
-def _query(place: TargetCluster, name: str) -> set[str]:
+def _query(target: TargetCluster, name: str) -> set[str]:
     question = dns.message.make_query(name, "A")
     try:
-        response = dns.query.udp(question, place.dns[0], timeout=5, port=place.dns[1])
+        response = dns.query.udp(question, target.dns[0], timeout=5, port=target.dns[1])
     except dns.exception.Timeout:
         return set()
     return {str(item) for found in response.answer for item in found}

@@ -23,7 +23,7 @@ NAMESPACES = ("odd-0", "odd-1", "odd-2")
 AT_ONCE = 8
 #: How often changes that the apiserver refuses are taken back.
 TRIES = 5
-#: How much time passes on played nodes while the odd objects are there.
+#: How much time passes on simulated nodes while the odd objects are there.
 WHILE_SECONDS = 300.0
 CLEAN_SECONDS = 120.0
 #: Writes a second, measured for so long, while the odd objects are there and nobody changes them.
@@ -50,11 +50,11 @@ class Outcome:
 class Hunt:
     """`say` shows progress."""
 
-    def __init__(self, place: TargetCluster, say: Callable[[str], None] = lambda text: None) -> None:
-        self.place = place
+    def __init__(self, target: TargetCluster, say: Callable[[str], None] = lambda text: None) -> None:
+        self.target = target
         self._say = say
-        canary.settle_in(place)
-        admin = place.admin
+        canary.settle_in(target)
+        admin = target.admin
         admin.need("POST", "/api/v1/namespaces", {"metadata": {"name": "people"}})
         self._user, self._chief = self._account("user"), self._account("chief")
         role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
@@ -67,22 +67,22 @@ class Hunt:
 
     def _account(self, name: str) -> Api:
         """Its permissions come from RBAC alone."""
-        place = "/api/v1/namespaces/people/serviceaccounts"
-        self.place.admin.need("POST", place, {"metadata": {"name": name}})
-        created = self.place.admin.need("POST", f"{place}/{name}/token", {"spec": {"expirationSeconds": 10**8}})
-        return self.place.admin.account(created["status"]["token"])
+        target = "/api/v1/namespaces/people/serviceaccounts"
+        self.target.admin.need("POST", target, {"metadata": {"name": name}})
+        created = self.target.admin.need("POST", f"{target}/{name}/token", {"spec": {"expirationSeconds": 10**8}})
+        return self.target.admin.account(created["status"]["token"])
 
     def batch(self, odds: Sequence[Odd], timeout: float = canary.TIMEOUT) -> Outcome:
         """Afterwards the cluster is as before."""
         outcome = Outcome()
-        self.place.news()
+        self.target.news()
         for name, work in (
             ("rooms", self._open),
             ("make", lambda: self._make(odds, outcome)),
             ("tie", self._tie),
-            ("rest", lambda: self.place.rest(WHILE_SECONDS)),
+            ("rest", lambda: self.target.rest(WHILE_SECONDS)),
             ("quiet", self._listen),
-            ("canary", lambda: outcome.steps.update(canary.sing(self.place, timeout))),
+            ("canary", lambda: outcome.steps.update(canary.sing(self.target, timeout))),
             ("clean", self._clean),
         ):
             started = time.monotonic()
@@ -92,12 +92,12 @@ class Hunt:
             except canary.Late as error:
                 late = f"not within {time.monotonic() - started:.0f} s: {error}"
                 outcome.faults[f"{name}: {error}".splitlines()[0][:120]] = (
-                    f"{late}\n{canary.state(self.place)}" if name == "canary" else late
+                    f"{late}\n{canary.state(self.target)}" if name == "canary" else late
                 )
             except (TimeoutError, httpx.HTTPError, RuntimeError, OSError) as error:
                 outcome.faults[f"{name}: {type(error).__name__}"] = str(error)
             outcome.seconds[name] = round(time.monotonic() - started, 1)
-        for signature, lines in logs.faults(self.place.news()):
+        for signature, lines in logs.faults(self.target.news()):
             outcome.faults.setdefault(signature, lines)
         return outcome
 
@@ -111,7 +111,7 @@ class Hunt:
 
     def _revision(self) -> int:
         """The datastore revision, which counts all writes."""
-        return int(self.place.admin.need("GET", "/api/v1/namespaces?limit=1")["metadata"]["resourceVersion"])
+        return int(self.target.admin.need("GET", "/api/v1/namespaces?limit=1")["metadata"]["resourceVersion"])
 
     def _restless(self) -> list[str]:
         """The objects that are written again and again, and who writes them."""
@@ -126,7 +126,7 @@ class Hunt:
 
     def _versions(self) -> Iterator[tuple[str, str]]:
         for info in (resource for resource in KINDS if resource.kind not in ("Event", "Lease")):
-            for item in self.place.admin("GET", info.path(""))[1].get("items") or ():
+            for item in self.target.admin("GET", info.path(""))[1].get("items") or ():
                 meta = item["metadata"]
                 last = (meta.get("managedFields") or [{}])[-1].get("manager", "")
                 yield f"{info.path('')} {meta.get('namespace', '')}/{meta['name']} by {last}", meta["resourceVersion"]
@@ -138,16 +138,16 @@ class Hunt:
         # Without a limit, a Deployment may rightly have two billion pods.
         quota = {"metadata": {"name": "all"}, "spec": {"hard": {"pods": "40", "count/jobs.batch": "200"}}}
         for name in NAMESPACES:
-            labels = {"pod-security.kubernetes.io/enforce": "baseline"} if self.place.front else {}
-            self.place.admin.need("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+            labels = {"pod-security.kubernetes.io/enforce": "baseline"} if self.target.front else {}
+            self.target.admin.need("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
             permissions = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{name}/rolebindings"
-            self.place.admin.need("POST", permissions, binding)
-            self.place.admin.need("POST", f"/api/v1/namespaces/{name}/resourcequotas", quota)
+            self.target.admin.need("POST", permissions, binding)
+            self.target.admin.need("POST", f"/api/v1/namespaces/{name}/resourcequotas", quota)
             account = f"/api/v1/namespaces/{name}/serviceaccounts/default"
             canary.wait(account, partial(self._is_there, account), canary.TIMEOUT)
 
     def _is_there(self, path: str) -> bool:
-        return self.place.admin("GET", path)[0] == 200
+        return self.target.admin("GET", path)[0] == 200
 
     def _make(self, odds: Sequence[Odd], found: Outcome) -> None:
         self._made: list[tuple[Odd, str, Api, Obj]] = []
@@ -233,19 +233,19 @@ class Hunt:
             if code >= 300 and code != 404:
                 raise canary.Late(f"DELETE {odd.info.kind}: {code} {response.get('message', '')[:150]}")
         for name in NAMESPACES:
-            self.place.admin.need("DELETE", f"/api/v1/namespaces/{name}")
+            self.target.admin.need("DELETE", f"/api/v1/namespaces/{name}")
         end = time.monotonic() + CLEAN_SECONDS
         while left := [one for name in NAMESPACES if (one := self._left(name))]:
             if time.monotonic() > end:
                 raise canary.Late(f"namespaces end; left: {' '.join(left)}")
-            self.place.rest(60.0)
+            self.target.rest(60.0)
             self._free(free)
         for odd, path, who, obj in self._made:
             if not odd.info.namespaced and who("GET", f"{path}/{obj['metadata']['name']}")[0] != 404:
                 who("PATCH", f"{path}/{obj['metadata']['name']}", free, MERGE)
 
     def _left(self, namespace: str) -> str:
-        code, found = self.place.admin("GET", f"/api/v1/namespaces/{namespace}")
+        code, found = self.target.admin("GET", f"/api/v1/namespaces/{namespace}")
         if code == 404:
             return ""
         conditions = found["status"].get("conditions") or ()
@@ -258,9 +258,9 @@ class Hunt:
         for namespace in NAMESPACES:
             for odd, path, _, obj in [*self._made]:
                 if odd.info.namespaced and path.startswith(odd.info.path(namespace)):
-                    self.place.admin("PATCH", f"{path}/{obj['metadata']['name']}", free, MERGE)
-            for pod in self.place.admin("GET", f"/api/v1/namespaces/{namespace}/pods")[1].get("items") or ():
+                    self.target.admin("PATCH", f"{path}/{obj['metadata']['name']}", free, MERGE)
+            for pod in self.target.admin("GET", f"/api/v1/namespaces/{namespace}/pods")[1].get("items") or ():
                 path = f"/api/v1/namespaces/{namespace}/pods/{pod['metadata']['name']}"
                 if pod["metadata"].get("finalizers"):
-                    self.place.admin("PATCH", path, free, MERGE)
-                self.place.admin("DELETE", path, {"gracePeriodSeconds": 1})
+                    self.target.admin("PATCH", path, free, MERGE)
+                self.target.admin("DELETE", path, {"gracePeriodSeconds": 1})

@@ -194,13 +194,13 @@ class Services:
 
 
 @dataclass
-class Tally:
+class Counts:
     sent: int = 0
     stored: int = 0
     decided: int = 0
 
 
-async def hunt(odds: Iterable[Odd], seed: int, client: Any, tally: Tally) -> AsyncIterator[tuple[str, str]]:
+async def hunt(odds: Iterable[Odd], seed: int, client: Any, tally: Counts) -> AsyncIterator[tuple[str, str]]:
     """Faults with their signatures, each as soon as it is seen."""
     clock, rng = SystemClock(), random.Random(seed)
     services, faults = Services(client, clock), ErrorCollector()

@@ -153,7 +153,7 @@ def changed(rng: random.Random, odd: Odd) -> Odd:
     node = type_of(odd.info.group, odd.info.version, odd.info.kind)
     assert node is not None
     for _ in range(rng.randint(1, MOST_CHANGES)):
-        locations = list(places(odd.object(), node, ()))
+        locations = list(nested_values(odd.object(), node, ()))
         # Few places are at the top or in metadata, so some changes are made there on purpose.
         path, holder, type_here = rng.choice(locations[:3] if rng.random() < 0.25 else locations)
         if (change := _change(rng, path, holder, type_here)) and not _is_meant(odd.info, change[0]):
@@ -165,7 +165,7 @@ def _is_meant(info: ResourceInfo, path: Path) -> bool:
     return path in (("apiVersion",), ("kind",), ("metadata",)) or (info.kind in STEERING and bool(MEANT & set(path)))
 
 
-def places(value: Any, node: SchemaNode, path: Path) -> Iterator[tuple[Path, Any, SchemaNode]]:
+def nested_values(value: Any, node: SchemaNode, path: Path) -> Iterator[tuple[Path, Any, SchemaNode]]:
     """All objects, lists and maps in the value."""
     inside: list[tuple[str | int, Any, SchemaNode]] = []
     if isinstance(node, ObjectNode) and isinstance(value, dict):
@@ -178,7 +178,7 @@ def places(value: Any, node: SchemaNode, path: Path) -> Iterator[tuple[Path, Any
         return
     yield path, value, node
     for step, item, type_here in inside:
-        yield from places(item, type_here, (*path, step))
+        yield from nested_values(item, type_here, (*path, step))
 
 
 def _change(rng: random.Random, path: Path, holder: Any, node: SchemaNode) -> tuple[Path, Any] | None:

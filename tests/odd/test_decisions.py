@@ -12,7 +12,7 @@ COUNT, SEED = 400, 5
 
 async def test_storable_objects_crash_no_component() -> None:
     odds = islice(objects.endless(random.Random(SEED), True), COUNT)
-    tally = memory.Tally()
+    tally = memory.Counts()
     faults = {signature: lines async for signature, lines in memory.hunt(odds, SEED, memory.Nobody(), tally)}
     assert not faults, "\n\n".join(faults.values())
     assert tally.stored > COUNT * 0.8

@@ -10,8 +10,8 @@ COUNT, SEED = 60, 2
 
 
 def test_application_works_alongside_odd_objects() -> None:
-    with target_clusters.simulated_cluster() as new, new() as place:
-        outcome = Hunt(place).batch(list(batch(SEED, COUNT, runs=False)))
+    with target_clusters.simulated_cluster() as new, new() as target:
+        outcome = Hunt(target).batch(list(batch(SEED, COUNT, runs=False)))
     assert not outcome.faults, "\n\n".join(f"{name}\n{lines}" for name, lines in outcome.faults.items())
     assert outcome.accepted > COUNT * 0.8
     assert outcome.steps

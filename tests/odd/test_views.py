@@ -70,7 +70,7 @@ def emptied(info: ResourceInfo) -> Iterator[Odd]:
         base["spec"]["template"] = _SMALL
     yield Odd(info, base)
     seen = set()
-    for path, _, type_here in list(objects.places(base, node, ())):
+    for path, _, type_here in list(objects.nested_values(base, node, ())):
         if isinstance(type_here, ObjectNode) and type_here.name not in seen:
             seen.add(type_here.name)
             for field in type_here.fields.values():

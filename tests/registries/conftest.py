@@ -12,7 +12,7 @@ import pytest_asyncio
 from component_base.pki import CertificateAuthority, CertificateUsage
 from tests.integration.cri_shim.node import Node, new_directory, running
 from tests.integration.cri_shim.registry import Registry, started_registry
-from tests.registries.environment import ADDRESS, HOST, OTHER_HOST, SUBDOMAIN, Scene, new_image
+from tests.registries.environment import ADDRESS, HOST, OTHER_HOST, SUBDOMAIN, PullEnvironment, new_image
 from tests.registries.reverse_proxy import Request, serve
 
 RUNTIMES = ("shim", "containerd")
@@ -60,14 +60,14 @@ async def registry(pki: Path) -> AsyncIterator[Registry]:
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session", params=RUNTIMES)
 async def node(request: pytest.FixtureRequest, registry: Registry) -> AsyncIterator[Node]:
-    created = Node(new_directory(), own_plugin=request.param == "containerd", subnet=80)
+    created = Node(new_directory(), containerd_cri=request.param == "containerd", subnet=80)
     async with running(created):
         yield created
 
 
 @pytest_asyncio.fixture(loop_scope="session")
-async def scene(node: Node, registry: Registry, pki: Path) -> AsyncIterator[Scene]:
-    with Scene(node, registry, pki) as created:
+async def env(node: Node, registry: Registry, pki: Path) -> AsyncIterator[PullEnvironment]:
+    with PullEnvironment(node, registry, pki) as created:
         await created.publish(new_image())
         yield created
 

@@ -35,7 +35,7 @@ def index_of(*entries: Mapping[str, Any]) -> bytes:
     return encode_json({"schemaVersion": 2, "mediaType": INDEX_TYPE, "manifests": entries})
 
 
-class Scene(ExitStack):
+class PullEnvironment(ExitStack):
     def __init__(self, node: Node, registry: Registry, pki: Path) -> None:
         super().__init__()
         self.node = node

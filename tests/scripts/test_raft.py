@@ -58,7 +58,7 @@ def _payload(kind: EntryKind, data: bytes) -> str:
     return f"{change.kind.name}={change.member_id}"
 
 
-class Story:
+class ScriptRunner:
     """Runs commands and collects the lines that they print."""
 
     def __init__(self) -> None:
@@ -176,14 +176,14 @@ def blocks(text: str) -> Iterator[tuple[str, list[str], list[str]]]:
 
 @pytest.mark.parametrize("path", sorted(DIRECTORY.glob("*.txt")), ids=lambda path: path.stem)
 def test_script(path: Path) -> None:
-    story, rendered = Story(), []
+    scenario, rendered = ScriptRunner(), []
     for comment, commands, expected in blocks(path.read_text()):
-        story.lines = []
+        scenario.lines = []
         for command in commands:
-            story.run(command)
+            scenario.run(command)
         if not REWRITE:
-            assert story.lines == expected, f"{path.name}: after {commands}"
+            assert scenario.lines == expected, f"{path.name}: after {commands}"
         body = [comment] if comment else []
-        rendered.append("\n".join([*body, *commands, *([DASHES, *story.lines] if commands else [])]))
+        rendered.append("\n".join([*body, *commands, *([DASHES, *scenario.lines] if commands else [])]))
     if REWRITE:
         path.write_text("\n\n".join(rendered) + "\n")

@@ -140,7 +140,7 @@ class Nemesis:
         reply: rpc_pb2.MemberAddResponse = await self._line.call(host, "Cluster", rpc, request)
         return reply
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         """Repairs everything; no further faults follow."""
         self.is_over = True
         stack = self.stack

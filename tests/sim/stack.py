@@ -183,7 +183,7 @@ class Stack:
 
     # The verdict
 
-    def judge(self) -> None:
+    def verify_history(self) -> None:
         self.raise_problem()
         serializable.check(self.operations, self.chronicle, self.lease_ended)
         watching.check(self.watches, self.chronicle, self.compactions)

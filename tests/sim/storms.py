@@ -47,7 +47,7 @@ class Storm:
         stack = self.stack
         cost, credentials._SCRYPT_COST = credentials._SCRYPT_COST, CHEAP  # type: ignore[misc]
         try:
-            stack.run(self._story())
+            stack.run(self._scenario())
             stack.raise_problem()
         except BaseException:
             sys.stderr.write("\n".join([f"seed {self.seed}, {stack.weather}", *stack.trace[-80:], ""]))
@@ -56,7 +56,7 @@ class Storm:
             credentials._SCRYPT_COST = cost  # type: ignore[misc]
         return stack
 
-    async def _story(self) -> None:
+    async def _scenario(self) -> None:
         stack = self.stack
         weather, stack.weather = stack.weather, Conditions()
         for host in stack.hosts.values():
@@ -80,10 +80,10 @@ class Storm:
                 self._begin(Reader(f"r{host.member}", stack, host), "worker")
         strikes = stack.loop.create_task(self.nemesis.run())
         await asyncio.sleep(STORM_SECONDS)
-        self.nemesis.mend()
+        self.nemesis.repair()
         await self._settle()
         await strikes
-        stack.judge()
+        stack.verify_history()
         if any(change.key == FORBIDDEN for changes in stack.chronicle.changes for change in changes):
             raise Violation("somebody has written what nobody may")
 

@@ -30,7 +30,7 @@ from tools.compare.servers import BINARIES, SCENARIO_BINARIES, start_both, stop_
 
 #: The modules in `cases/`, each with the number of cases it makes in one round; a round makes some 200 requests.
 SUBJECTS = {"objects": 2, "patches": 3, "reading": 1, "definitions": 1, "access": 1, "verbs": 4, "documents": 2}
-SUBJECTS |= {"formats": 0, "fuller": 0, "gates": 0, "subresources": 0, "turns": 0}  # only with --only
+SUBJECTS |= {"formats": 0, "fuller": 0, "gates": 0, "subresources": 0, "writers": 0}  # only with --only
 #: Default counts. From this many requests on, a run covers every combination of kind and verb.
 FULL_RUN, DEFAULT_SCENARIOS = 10_000, 500
 #: The number of the first additional case for missing combinations: the same in each run, whatever came before.

@@ -154,8 +154,8 @@ def conda(root: Path, *packages: str) -> Path:
         pytest.skip("this host has no micromamba")
     debian(root, "ca-certificates")
     log.info("packages of conda-forge: %s", " ".join(packages))
-    place = (f"--prefix={root}/opt/conda", "--relocate-prefix=/opt/conda", "--channel=conda-forge")
-    run("micromamba", "create", "--yes", "--quiet", *place, *packages)
+    destination = (f"--prefix={root}/opt/conda", "--relocate-prefix=/opt/conda", "--channel=conda-forge")
+    run("micromamba", "create", "--yes", "--quiet", *destination, *packages)
     return root
 
 
@@ -164,11 +164,11 @@ def run(*command: str | Path, stdin: IO[bytes] | None = None) -> None:
     assert done.returncode == 0, f"{command[0]}: {done.stdout[-2000:]}{done.stderr[-2000:]}"
 
 
-def copy_with_libraries(program: str | Path, root: Path, place: str = "") -> None:
-    """`place`: where the program is to be in the image, if elsewhere than here."""
+def copy_with_libraries(program: str | Path, root: Path, destination: str = "") -> None:
+    """`destination`: where the program is to be in the image, if elsewhere than here."""
     listing = subprocess.run(["ldd", program], check=False, capture_output=True, text=True).stdout
     loaders = map(str, Path("/lib64").glob("ld-linux*"))  # `ldd` names none for some programs that have one
-    needed: dict[str | Path, str | Path] = {program: place or program}
+    needed: dict[str | Path, str | Path] = {program: destination or program}
     needed.update((path, path) for path in (*loaders, *re.findall(r"(/\S+) \(0x", listing)))
     for path, target in needed.items():
         goal = root / str(target).lstrip("/")

@@ -158,13 +158,13 @@ def test_minio(trial: Trial) -> None:
     chart = trial.sources / "minio/helm/minio"
     values = yaml.safe_load((chart / "values.yaml").read_text())
     server, client = (f"{values[key]['repository']}:{values[key]['tag']}" for key in ("image", "mcImage"))
-    trial.built("docker.io/library/minio:program", "minio/bin/minio", place="usr/bin")
+    trial.built("docker.io/library/minio:program", "minio/bin/minio", destination="usr/bin")
     script = trial.directory / "entry/usr/bin/docker-entrypoint.sh"
     script.parent.mkdir(parents=True)
     script.write_text('#!/bin/sh\nexec "$@"\n')
     script.chmod(0o755)
     trial.image(server, trial.directory / "entry", base="docker.io/library/minio:program")
-    trial.built(client, "minio-client/bin/mc", place="usr/bin")
+    trial.built(client, "minio-client/bin/mc", destination="usr/bin")
     trial.changed.append("the size: 4 servers with 1 GiB each for 16 with 500")
     size = ("--set=replicas=4", "--set=persistence.size=1Gi", "--set=resources.requests.memory=256Mi")
     buckets = ("--set=buckets[0].name=photos", "--set=buckets[0].policy=none", "--set=buckets[0].purge=false")
@@ -222,8 +222,8 @@ def test_nats(trial: Trial) -> None:
     trial.changed.append("no reloader and no nats-box, whose binaries were unavailable")
     three = ("--set=config.cluster.enabled=true", "--set=config.jetstream.enabled=true")
     trial.helm("install", "nats", str(chart), *three, "--set=reloader.enabled=false", "--set=natsBox.enabled=false")
-    place = ("-n", trial.namespace)
-    trial.kubectl("run", "client", *place, "--image=nats-client", "--image-pull-policy=IfNotPresent")
+    in_namespace = ("-n", trial.namespace)
+    trial.kubectl("run", "client", *in_namespace, "--image=nats-client", "--image-pull-policy=IfNotPresent")
     trial.rollout("statefulset/nats")
     trial.wait("condition=Ready", "pod/client")
 
@@ -231,9 +231,9 @@ def test_nats(trial: Trial) -> None:
         return trial.inside("client", "python3", "/client.py", word)
 
     leader = eventually(lambda: client_says("write"), "the stream is made")
-    trial.kubectl("delete", "pod", *place, leader, "--wait=false")
+    trial.kubectl("delete", "pod", *in_namespace, leader, "--wait=false")
     eventually(lambda: client_says("read") == "two coffees", "the others have the message")
     trial.rollout("statefulset/nats")
-    trial.kubectl("delete", "pod", *place, "-l", "app.kubernetes.io/name=nats")
+    trial.kubectl("delete", "pod", *in_namespace, "-l", "app.kubernetes.io/name=nats")
     eventually(lambda: client_says("read") == "two coffees", "it was on the volumes")
     trial.helm("uninstall", "nats", "--wait")

@@ -43,8 +43,10 @@ def test_prometheus(trial: Trial) -> None:
     trial.program = f"Prometheus {version('prometheus', root)}"
     trial.image("docker.io/library/prometheus:latest", root, lines=[CONDA])
     examples = trial.sources / "prometheus/documentation/examples"
-    place = ("-n", trial.namespace)
-    trial.apply((examples / "rbac-setup.yml").read_text().replace("namespace: default", f"namespace: {place[1]}"))
+    in_namespace = ("-n", trial.namespace)
+    trial.apply(
+        (examples / "rbac-setup.yml").read_text().replace("namespace: default", f"namespace: {in_namespace[1]}")
+    )
     configuration = yaml.safe_load((examples / "prometheus-kubernetes.yml").read_text())
     configuration["global"] = {"scrape_interval": "5s"}
     trial.changed.append("`keep_dropped_targets`, which is newer than this version; the file with the kubelet CA")
@@ -72,7 +74,7 @@ def test_prometheus(trial: Trial) -> None:
             lambda: expected <= {series["job"] for series in ask("up == 1")}, "apiserver, nodes and pods are scraped"
         )
         eventually(lambda: ask(memory), "it knows its own memory")
-        trial.kubectl("delete", "pod", *place, "-l", "app=prometheus")
+        trial.kubectl("delete", "pod", *in_namespace, "-l", "app=prometheus")
 
 
 GUIDES = """
@@ -113,7 +115,7 @@ def test_prometheus_operator(trial: Trial) -> None:
     operator = (source / "example/rbac/prometheus-operator/prometheus-operator-deployment.yaml").read_text()
     for name, program in (("prometheus-operator", "operator"), ("prometheus-config-reloader",) * 2):
         image = re.findall(rf"quay\.io/\S+/{name}:\S+", operator)[0]
-        trial.built(image, f"prometheus-operator/bin/{program}", place="bin")
+        trial.built(image, f"prometheus-operator/bin/{program}", destination="bin")
     trial.changed.append("the versions of Prometheus and Alertmanager")
     trial.apply(*sorted((source / "example/prometheus-operator-crd").glob("*.yaml")))
     objects: list[Object] = []
@@ -128,7 +130,7 @@ def test_prometheus_operator(trial: Trial) -> None:
                 "imagePullPolicy": "IfNotPresent",
             }
     trial.apply(*objects)
-    place = ("-n", trial.namespace)
+    in_namespace = ("-n", trial.namespace)
 
     def ready(kind: str, count: int) -> None:
         what = f"{kind}/example"
@@ -150,15 +152,17 @@ def test_prometheus_operator(trial: Trial) -> None:
     ready("alertmanager", 3)
     works()
     lost = ("prometheus-example-1", "alertmanager-example-2")
-    trial.kubectl("delete", "pod", *place, *lost, "--wait=false")
-    trial.kubectl("delete", "pod", *place, "-l", "app.kubernetes.io/name=prometheus-operator", "--wait=false")
-    trial.kubectl("patch", "prometheus/example", *place, "--type=merge", '-p={"spec":{"replicas":3}}')
+    trial.kubectl("delete", "pod", *in_namespace, *lost, "--wait=false")
+    trial.kubectl("delete", "pod", *in_namespace, "-l", "app.kubernetes.io/name=prometheus-operator", "--wait=false")
+    trial.kubectl("patch", "prometheus/example", *in_namespace, "--type=merge", '-p={"spec":{"replicas":3}}')
     ready("prometheus", 3)
     works()
     monitor = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/monitoring.md").read_text(), re.DOTALL)[0]
     trial.apply(monitor)
     everything = {"serviceMonitorSelector": {"matchLabels": None}, "serviceMonitorNamespaceSelector": {}}
-    trial.kubectl("patch", "prometheus/example", *place, "--type=merge", f"-p={json.dumps({'spec': everything})}")
+    trial.kubectl(
+        "patch", "prometheus/example", *in_namespace, "--type=merge", f"-p={json.dumps({'spec': everything})}"
+    )
     path = "v1/query?query=count(up{job=~'kube-(scheduler|controller-manager|proxy)'}==1)".replace("==", "%3D%3D")
     eventually(lambda: get("prometheus-example-1", 9090, path)["data"]["result"][0]["value"][1] == "3", "the control "
         "plane is watched", 180)  # fmt: skip
@@ -176,13 +180,13 @@ def test_kube_state_metrics(trial: Trial) -> None:
     container["env"].append({"name": "KUBE_FEATURE_WatchListClient", "value": "false"})
     trial.changed.append("lists as its own version of client-go asks for them; it was built with a newer one")
     image = container["image"]
-    trial.built(image, "kube-state-metrics/bin/kube-state-metrics", place="")
+    trial.built(image, "kube-state-metrics/bin/kube-state-metrics", destination="")
     trial.apply(*objects)
-    place = ("-n", "kube-system")
+    in_namespace = ("-n", "kube-system")
 
     def pods() -> list[int]:
         """How many pods each shard tells of."""
-        address = trial.kubectl("get", "pods", *place, "-l", "app.kubernetes.io/name=kube-state-metrics",
+        address = trial.kubectl("get", "pods", *in_namespace, "-l", "app.kubernetes.io/name=kube-state-metrics",
             "-o=jsonpath={.items[*].status.podIP}").stdout.split()  # fmt: skip
         texts = [trial.kubectl.cluster.run("curl", "-s", f"http://{ip}:8080/metrics").stdout for ip in address]
         return [text.count("\nkube_pod_info{") for text in texts]
@@ -193,9 +197,9 @@ def test_kube_state_metrics(trial: Trial) -> None:
 
     trial.rollout("statefulset/kube-state-metrics", namespace="kube-system")
     eventually(lambda: complete(2), "two shards know all pods")
-    trial.kubectl("scale", *place, "statefulset/kube-state-metrics", "--replicas=3")
+    trial.kubectl("scale", *in_namespace, "statefulset/kube-state-metrics", "--replicas=3")
     eventually(lambda: complete(3), "three shards know all pods")
-    trial.kubectl("delete", "pod", *place, "kube-state-metrics-1")
+    trial.kubectl("delete", "pod", *in_namespace, "kube-state-metrics-1")
     eventually(lambda: complete(3), "three shards know all pods again")
 
 

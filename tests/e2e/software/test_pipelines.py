@@ -64,7 +64,7 @@ def test_tekton(trial: Trial) -> None:
     for name in ("controller", "webhook", "events", "resolvers", "entrypoint", "nop", "workingdirinit"):
         # `nop` takes the place of sidecars that are to end: their own commands must not be in its image.
         base = "scratch" if name == "nop" else ubuntu
-        trial.built(f"ko.local/{name}:1", f"pipeline/bin/{name}", place="ko-app", base=base)
+        trial.built(f"ko.local/{name}:1", f"pipeline/bin/{name}", destination="ko-app", base=base)
     order = ("100-namespace", "300-crds", ".", "resolvers")
     files = [file for directory in order for file in sorted((source / "config" / directory).glob("*.yaml"))]
     text = "\n---\n".join(file.read_text() for file in files)
@@ -109,7 +109,7 @@ def test_kueue(trial: Trial) -> None:
     trial.changed += ["the image is not pulled `Always`", "a hundredth of the CPU for Jobs and queue"]
     manifest = trial.kubectl("kustomize", str(source / "config/default")).stdout
     manifest = manifest.replace("imagePullPolicy: Always", "imagePullPolicy: IfNotPresent")
-    trial.built(re.findall(r"image: (\S+/kueue:\S+)", manifest)[0], "kueue/bin/manager", "USER 65532", place="")
+    trial.built(re.findall(r"image: (\S+/kueue:\S+)", manifest)[0], "kueue/bin/manager", "USER 65532", destination="")
     job = next(documents(source / "examples/getting-started/quick-start-job.yaml"))
     container = job["spec"]["template"]["spec"]["containers"][0]
     (empty := trial.directory / "empty").mkdir()

@@ -178,7 +178,7 @@ def test_jupyterhub(trial: Trial) -> None:
     tools = debian(trial.directory / "tools", "iptables")
     (tools / "usr/sbin/iptables").symlink_to("iptables-nft")
     trial.image(image("singleuser", "networkTools"), tools)
-    trial.built(image("prePuller", "hook"), "zero-to-jupyterhub-k8s/bin/image-awaiter", place="")
+    trial.built(image("prePuller", "hook"), "zero-to-jupyterhub-k8s/bin/image-awaiter", destination="")
     trial.built(image("scheduling", "userScheduler"), "kubernetes/bin/kube-scheduler")
     pause = 'ENTRYPOINT ["sleep", "infinity"]'
     trial.image(

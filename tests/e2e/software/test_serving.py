@@ -59,7 +59,9 @@ def install(trial: Trial) -> None:
         files = sorted((trial.sources / project / directory).rglob("*.yaml"))
         text = "\n---\n".join(file.read_text() for file in files)
         for program in sorted(set(re.findall(rf"ko://knative.dev/{project}/cmd/([a-z]+)", text))):
-            trial.built(f"ko.local/{project}/{program}:1", f"{project}/bin/{program}", "USER 65532", place="ko-app")
+            trial.built(
+                f"ko.local/{project}/{program}:1", f"{project}/bin/{program}", "USER 65532", destination="ko-app"
+            )
         objects += documents(re.sub(r"ko://knative.dev/([a-z-]+)/cmd/([a-z]+)", r"ko.local/\1/\2:1", text))
     for manifest in objects:
         if manifest["kind"] == "ConfigMap":

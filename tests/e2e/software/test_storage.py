@@ -35,4 +35,4 @@ def test_local_path_provisioner(trial: Trial) -> None:
     trial.kubectl("delete", "pod", "-n", "local-path-storage", "-l", "app=local-path-provisioner", "--wait=false")
     trial.kubectl("delete", "-n", trial.namespace, "pod/volume-test", "pvc/local-path-pvc", "--grace-period=1")
     trial.wait("delete", f"pv/{volume}")
-    eventually(lambda: not directory.exists(), "the folder is gone")
+    eventually(lambda: not directory.exists(), "the directory is gone")

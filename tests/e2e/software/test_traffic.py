@@ -196,22 +196,22 @@ def test_sealed_secrets(trial: Trial) -> None:
     trial.built(f"docker.io/{image['repository']}:{image['tag']}", "sealed-secrets/bin/controller",
         "ENV PATH=/usr/local/bin:/usr/bin:/bin")  # fmt: skip
     trial.helm("install", "sealed-secrets", str(chart), "--set=fullnameOverride=sealed-secrets-controller", "--wait")
-    place = ("-n", trial.namespace)
+    in_namespace = ("-n", trial.namespace)
 
     def opens(name: str) -> bool:
         secret = ("secret", "generic", name, "--from-literal=password=known", "--dry-run=client", "-o=yaml")
-        plain = trial.kubectl("create", *place, *secret).stdout
+        plain = trial.kubectl("create", *in_namespace, *secret).stdout
         seal = (trial.sources / "sealed-secrets/bin/kubeseal", f"--controller-namespace={trial.namespace}", "-o=yaml")
         sealed = trial.kubectl.cluster.run(*seal, input=plain).stdout
         assert "known" not in sealed
-        trial.kubectl("apply", *place, "-f", "-", input=sealed)
+        trial.kubectl("apply", *in_namespace, "-f", "-", input=sealed)
         return bool(
             eventually(lambda: trial.field(f"secret/{name}", ".data.password") == "a25vd24=", f"{name} is open")
         )
 
     assert opens("first")
-    trial.kubectl("delete", "pod", *place, "-l", "app.kubernetes.io/name=sealed-secrets")
+    trial.kubectl("delete", "pod", *in_namespace, "-l", "app.kubernetes.io/name=sealed-secrets")
     eventually(lambda: opens("second"), "another is opened, too")
-    trial.kubectl("delete", "sealedsecret/first", *place)
+    trial.kubectl("delete", "sealedsecret/first", *in_namespace)
     trial.wait("delete", "secret/first")
     trial.helm("uninstall", "sealed-secrets", "--wait")

@@ -38,11 +38,11 @@ class Trial:
         image: str,
         program: str,
         *lines: str,
-        place: str = "usr/local/bin",
+        destination: str = "usr/local/bin",
         base: str = "skiff.local/toolbox:latest",
     ) -> None:
         """An image with one program of `sources`: `REPOSITORY/bin/NAME`."""
-        name = f"{place}/{Path(program).name}"
+        name = f"{destination}/{Path(program).name}"
         root = self.directory / f"image-{program.replace('/', '-')}"
         copy_with_libraries(self.sources / program, root, name)
         self.image(image, root, base=base, lines=[f'ENTRYPOINT ["/{name}"]', *lines])
@@ -53,9 +53,9 @@ class Trial:
         program = self.sources / "helm/bin/helm"
         if words[0] == "install":
             self.afterwards.append(lambda: self.helm("uninstall", words[1], "--ignore-not-found", check=False))
-        place = (f"--namespace={self.namespace}",)
+        flags = (f"--namespace={self.namespace}",)
         return self.kubectl.cluster.run(
-            program if program.exists() else "helm", *words, *place, check=check, timeout=300
+            program if program.exists() else "helm", *words, *flags, check=check, timeout=300
         ).stdout
 
     def apply(self, *what: str | Path | Object, remove: bool = True) -> None:
@@ -69,25 +69,25 @@ class Trial:
         admin = yaml.safe_load(self.kubectl.cluster.kubeconfig.read_text())
         admin["contexts"][0]["context"]["namespace"] = self.namespace
         Path(own := f"{self.directory}.kubeconfig").write_text(yaml.safe_dump(admin))
-        place = (f"--kubeconfig={own}", "-f", "-")
+        flags = (f"--kubeconfig={own}", "-f", "-")
         if remove:
             end = ("--ignore-not-found", "--timeout=60s")
-            self.afterwards.append(lambda: self.kubectl("delete", *place, *end, input=text, check=False))
-        self.kubectl("apply", "--server-side", *place, input=text)
+            self.afterwards.append(lambda: self.kubectl("delete", *flags, *end, input=text, check=False))
+        self.kubectl("apply", "--server-side", *flags, input=text)
 
     def editor(self, name: str) -> str:
         """The token of a new ServiceAccount that may edit this namespace."""
-        place = ("-n", self.namespace)
-        self.kubectl("create", "serviceaccount", name, *place)
+        flags = ("-n", self.namespace)
+        self.kubectl("create", "serviceaccount", name, *flags)
         account = f"--serviceaccount={self.namespace}:{name}"
-        self.kubectl("create", "rolebinding", name, "--clusterrole=edit", account, *place)
-        return self.kubectl("create", "token", name, *place).stdout.strip()
+        self.kubectl("create", "rolebinding", name, "--clusterrole=edit", account, *flags)
+        return self.kubectl("create", "token", name, *flags).stdout.strip()
 
     def rollout(self, *workloads: str, namespace: str = "", seconds: int = 120) -> None:
         for workload in workloads:
             log.info("until %s is there", workload)
-            place = ("-n", namespace or self.namespace)
-            self.kubectl("rollout", "status", *place, workload, f"--timeout={seconds}s", timeout=seconds + 30)
+            flags = ("-n", namespace or self.namespace)
+            self.kubectl("rollout", "status", *flags, workload, f"--timeout={seconds}s", timeout=seconds + 30)
 
     def wait(self, condition: str, *what: str, seconds: int = 120) -> None:
         log.info("until %s of %s", condition, " ".join(what))

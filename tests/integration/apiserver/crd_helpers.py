@@ -11,7 +11,6 @@ from apimachinery import Obj
 from tests.support.waiting import eventually
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-TIMEOUT_SECONDS = 30.0
 MERGE = {"content-type": "application/merge-patch+json"}
 APPLY = {"content-type": "application/apply-patch+yaml"}
 _groups = itertools.count(1)

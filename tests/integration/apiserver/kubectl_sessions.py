@@ -39,16 +39,16 @@ class Step:
     seen: list[str] = field(default_factory=list)
     unseen: list[str] = field(default_factory=list)
 
-    def judge(self, code: int, output: str) -> str:
+    def mismatch(self, code: int, output: str) -> str:
         """What is wrong with the output; "" if nothing is."""
         if (code == 0) != self.succeeds:
             return f"it ended with {code}"
-        text, place = " ".join(output.split()), 0
+        text, position = " ".join(output.split()), 0
         for expected in self.seen:
-            found = text.find(" ".join(expected.split()), place)
+            found = text.find(" ".join(expected.split()), position)
             if found < 0:
                 return f"this is not to be seen (here): {expected}"
-            place = found
+            position = found
         for unwanted in self.unseen:
             if " ".join(unwanted.split()) in text:
                 return f"this is to be seen: {unwanted}"
@@ -115,7 +115,7 @@ class Terminal:
                 continue
             code, output = self.run(list(step.words))
             step.seen = [expected.replace("$NS", self.namespace) for expected in step.seen]
-            if wrong := step.judge(code, output):
+            if wrong := step.mismatch(code, output):
                 raise AssertionError(f"{path.name}: {step.line}\n{wrong}\n{output}")
 
 

@@ -51,14 +51,14 @@ def token_of(api: httpx.Client, namespace: str, account: str = "default", **spec
 
 
 def test_no_credentials_are_anonymous_and_invalid_ones_rejected(server: ApiServer) -> None:
-    with server.anonymous() as stranger:
-        response = stranger.get("/")
+    with server.anonymous() as anonymous:
+        response = anonymous.get("/")
         assert response.status_code == 403
         assert response.json()["message"] == 'forbidden: User "system:anonymous" cannot get path "/"'
-        assert stranger.get("/healthz").text == "ok"
-        about = stranger.get("/version").json()
+        assert anonymous.get("/healthz").text == "ok"
+        about = anonymous.get("/version").json()
         assert about["emulationMinor"] == about["minor"] == str(int(about["minCompatibilityMinor"]) + 1)
-        response = stranger.get("/version", headers=bearer("wrong"))
+        response = anonymous.get("/version", headers=bearer("wrong"))
         assert (response.status_code, response.json()["message"]) == (401, "Unauthorized")
 
 

@@ -162,9 +162,9 @@ def test_denial_is_logged_with_reason(audit_log: Log) -> None:
 
 
 def test_failed_authentication_logs_single_event_without_user(audit_log: Log) -> None:
-    with audit_log.server.anonymous() as stranger:
+    with audit_log.server.anonymous() as anonymous:
         headers = marked("stranger", authorization="Bearer of-nothing")
-        assert stranger.get("/api/v1/namespaces/default/secrets", headers=headers).status_code == 401
+        assert anonymous.get("/api/v1/namespaces/default/secrets", headers=headers).status_code == 401
     (event,) = audit_log.of("stranger")
     assert event["user"] == {}
     assert (event["stage"], event["responseStatus"]["code"]) == ("ResponseStarted", 401)

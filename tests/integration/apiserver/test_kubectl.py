@@ -28,7 +28,7 @@ from tests.integration.ports import free_port
 from tests.support.waiting import eventually
 
 #: Sessions at once; they mostly wait for kubectl to start.
-PLAYERS = 2
+PARALLEL_SESSIONS = 2
 TIMEOUT = 60.0
 
 
@@ -59,7 +59,7 @@ class Stage:
 
     server: ApiServer
     directory: Path
-    pool: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(PLAYERS))
+    pool: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(PARALLEL_SESSIONS))
     #: A session runs only once at a time, since some of its objects are cluster-wide.
     turns: dict[Path, Lock] = field(default_factory=lambda: {session: Lock() for session in sessions()})
     kubeconfig: Path = field(init=False)
@@ -104,7 +104,7 @@ def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
 
 
 @pytest.fixture(scope="module")
-def played(stage: Stage, request: pytest.FixtureRequest) -> Iterator[dict[tuple[Path, Path], Future[None]]]:
+def session_results(stage: Stage, request: pytest.FixtureRequest) -> Iterator[dict[tuple[Path, Path], Future[None]]]:
     """Starts all sessions that pytest has selected at the same time."""
     names = {item.name for item in request.session.items}
     chosen = [play for play in PLAYS if f"test_a_session[{name(play)}]" in names]
@@ -121,5 +121,5 @@ def test_there_is_a_kubectl() -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("play", PLAYS, ids=name)
-def test_a_session(play: tuple[Path, Path], played: dict[tuple[Path, Path], Future[None]]) -> None:
-    played[play].result()
+def test_a_session(play: tuple[Path, Path], session_results: dict[tuple[Path, Path], Future[None]]) -> None:
+    session_results[play].result()

@@ -48,7 +48,7 @@ def test_the_official_client_works(server: ApiServer, namespace: str) -> None:
 
 
 def test_plain_paths(server: ApiServer) -> None:
-    with server.http() as http, server.anonymous() as stranger:
+    with server.http() as http, server.anonymous() as anonymous:
         assert http.get("/healthz").text == "ok"
         verbose = http.get("/readyz", params={"verbose": ""}).text
         assert "[+]etcd ok\n" in verbose
@@ -63,10 +63,10 @@ def test_plain_paths(server: ApiServer) -> None:
         assert http.post("/metrics").status_code == 405
         assert "<pre>" in http.get("/logs/").text
         assert {http.get(f"/logs/{name}").status_code for name in ("%2e%2e/etc/passwd", "a%00b")} == {404}
-        assert stranger.get("/readyz").status_code == 200
-        assert stranger.get("/version").status_code == 200
-        rejected = stranger.get("/")
+        assert anonymous.get("/readyz").status_code == 200
+        assert anonymous.get("/version").status_code == 200
+        rejected = anonymous.get("/")
         assert rejected.status_code == 403
         assert rejected.json()["message"] == 'forbidden: User "system:anonymous" cannot get path "/"'
-        wrong = stranger.get("/", headers={"authorization": "Bearer wrong"})
+        wrong = anonymous.get("/", headers={"authorization": "Bearer wrong"})
         assert (wrong.status_code, wrong.json()["message"]) == (401, "Unauthorized")

@@ -104,8 +104,8 @@ async def test_unreachable_or_untrusted_webhook(client: WebhookClient) -> None:
     assert text == (
         f'Post "https://127.0.0.1:{port}/?timeout=10s": dial tcp 127.0.0.1:{port}: connect: connection refused'
     )
-    with HttpsServer(echo) as server, HttpsServer(echo) as stranger:
-        text = await fails(client, {"url": server.url, "caBundle": bundle(stranger)})
+    with HttpsServer(echo) as server, HttpsServer(echo) as untrusted:
+        text = await fails(client, {"url": server.url, "caBundle": bundle(untrusted)})
         assert text.endswith("tls: failed to verify certificate: x509: certificate signed by unknown authority")
     assert await fails(client, {"url": "http://127.0.0.1/"}) == (
         'Post "http://127.0.0.1/?timeout=10s": the URL of a webhook must be https://host[:port]/path'

@@ -32,7 +32,7 @@ def able() -> bool:
 def chosen(runtime: str, subnet: int) -> Node:
     if runtime == "docker":
         return DockerNode(new_directory(), subnet=subnet)
-    return Node(new_directory(), own_plugin=runtime == "containerd", subnet=subnet)
+    return Node(new_directory(), containerd_cri=runtime == "containerd", subnet=subnet)
 
 
 @pytest_asyncio.fixture(

@@ -15,7 +15,7 @@ from tests.integration.cri_shim.node import Node
 
 class DockerNode(Node):
     def __init__(self, directory: Path, *, subnet: int) -> None:
-        super().__init__(directory, own_plugin=False, subnet=subnet)
+        super().__init__(directory, containerd_cri=False, subnet=subnet)
         self.docker_socket = directory / "docker.sock"
         self.tasks = directory / "run" / "containerd" / "daemon" / "io.containerd.runtime.v2.task" / "moby"
 

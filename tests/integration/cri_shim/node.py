@@ -35,19 +35,19 @@ IMAGES = cri.DESCRIPTOR.services_by_name["ImageService"]
 class Node:
     """Directories, processes and a CRI client."""
 
-    def __init__(self, directory: Path, *, own_plugin: bool, subnet: int) -> None:
+    def __init__(self, directory: Path, *, containerd_cri: bool, subnet: int) -> None:
         self.directory = directory
-        self.own_plugin = own_plugin
+        self.containerd_cri = containerd_cri
         self.subnet = subnet
         self.bridge = f"skt{subnet}"
         self.containerd_socket = directory / "containerd.sock"
-        self.socket = self.containerd_socket if own_plugin else directory / "cri.sock"
+        self.socket = self.containerd_socket if containerd_cri else directory / "cri.sock"
         self.containerd: subprocess.Popen[bytes] | None = None
         self.shim: subprocess.Popen[bytes] | None = None
         self._channel: Http2Channel | None = None
         self.pods = 0
         self.registry_hosts = directory / "certs.d"
-        #: containerd's folders of running containers.
+        #: containerd's directories of running containers.
         self.tasks = directory / "run" / "io.containerd.runtime.v2.task" / "k8s.io"
 
     def prepare(self) -> None:
@@ -77,7 +77,7 @@ class Node:
             str(self.directory / "root"),
             str(self.directory / "run"),
             str(self.containerd_socket),
-            self.own_plugin,
+            self.containerd_cri,
             cni_conf_dir=str(conf),
             registry_hosts_dir=str(self.registry_hosts),
         )
@@ -98,7 +98,7 @@ class Node:
     async def load_images(self) -> None:
         async with open_images(f"unix://{self.containerd_socket}") as images:
             await images.load_toolbox()
-            if self.own_plugin:
+            if self.containerd_cri:
                 await images.load_pause()
 
     def shim_command(self) -> list[str]:
@@ -118,7 +118,7 @@ class Node:
         ]
 
     def start_shim(self) -> None:
-        if self.own_plugin:
+        if self.containerd_cri:
             return
         with open(self.directory / "shim.log", "ab") as log:
             self.shim = subprocess.Popen(self.shim_command(), stdout=log, stderr=log, cwd=ROOT)

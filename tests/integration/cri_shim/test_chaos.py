@@ -87,7 +87,7 @@ class NodeBehindFaultyProxy(Node):
 async def test_faulty_containerd_responses_leak_nothing() -> None:
     if not able():
         pytest.skip("needs root, containerd, runc and busybox")
-    node, rng = NodeBehindFaultyProxy(new_directory(), own_plugin=False, subnet=76), random.Random(1)
+    node, rng = NodeBehindFaultyProxy(new_directory(), containerd_cri=False, subnet=76), random.Random(1)
     services = [containerd_service_descriptor(name) for name in pb.DESCRIPTOR.services_by_name]
     peer = FaultyProxy(services, node.containerd_socket, node.directory / "strange.sock", seed=1)
     await peer.start()

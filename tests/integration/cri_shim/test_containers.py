@@ -77,12 +77,12 @@ async def test_nothing_is_lost_of_much_output(pod: Pod) -> None:
     container = await pod.run(pod.node.container_config(["seq", "1", "200000"]))
     await pod.node.exited(container)
     lines = [text for _, _, text in pod.lines()]
-    if pod.node.own_plugin:
+    if pod.node.containerd_cri:
         # Under load, containerd's plugin may lose the end of a container's output when it exits.
         lines = lines[:-1]
     assert lines == [str(number) for number in range(1, len(lines) + 1)]
     retained_lines = await pod.node.kept_lines(container) if isinstance(pod.node, DockerNode) else None
-    assert pod.node.own_plugin or len(lines) == (200_000 if retained_lines is None else retained_lines)
+    assert pod.node.containerd_cri or len(lines) == (200_000 if retained_lines is None else retained_lines)
 
 
 async def test_missing_executable_is_start_error(pod: Pod) -> None:

@@ -23,7 +23,7 @@ class RestrictedNode(Node):
 @pytest.mark.not_on_docker("the flag does not apply to Docker")
 @pytest.mark.asyncio(loop_scope="session")
 async def test_neither_created_nor_from_the_image() -> None:
-    node = RestrictedNode(new_directory(), own_plugin=False, subnet=91)
+    node = RestrictedNode(new_directory(), containerd_cri=False, subnet=91)
     async with running(node):
         pod = node.pod_config()
         sandbox = await node.sandbox(pod)

@@ -508,7 +508,7 @@ async def test_image_disk_usage_is_reported(node: Node) -> None:
     response = await node.image("ImageFsInfo", cri.Empty())
     filesystem = response.image_filesystems[0]
     # containerd's plugin measures only every ten seconds.
-    assert node.own_plugin or filesystem.used_bytes.value > 1_000_000
+    assert node.containerd_cri or filesystem.used_bytes.value > 1_000_000
     assert Path(filesystem.fs_id.mountpoint).is_relative_to(node.directory / "root")
 
 

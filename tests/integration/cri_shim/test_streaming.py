@@ -264,7 +264,7 @@ async def test_a_terminal_is_resized_and_hung_up(target: Target) -> None:
         while b"my42mark" not in seen:
             seen += await streams["stdout"].read()
         assert b"44 99" in seen
-    if not node.own_plugin:
+    if not node.containerd_cri:
         await until(lambda: node.exec(container, "ps"), accept=lambda answer: answer.stdout.count(b"sh\n") <= 1)
 
 

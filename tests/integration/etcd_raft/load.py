@@ -34,8 +34,8 @@ now = SystemClock().monotonic
 
 
 class Load:
-    """Use with `async with`: the clients work in the meantime. `members` may grow and shrink; `judge` needs one that
-    runs.
+    """Use with `async with`: the clients work in the meantime. `members` may grow and shrink; `verify_history` needs
+    one that runs.
     """
 
     def __init__(
@@ -98,7 +98,7 @@ class Load:
             operation.response = await client.channel.unary(service, rpc, request, timeout=3.0)
         except RpcError as problem:
             operation.error = problem.message
-            await client.turn(self.members)
+            await client.switch_member(self.members)
         else:
             operation.end = now()
             if rpc in ("Put", "Txn"):
@@ -154,7 +154,7 @@ class Load:
                 try:
                     granted = await client.channel.unary(LEASE, "LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=2), 3.0)
                 except RpcError:
-                    await client.turn(self.members)
+                    await client.switch_member(self.members)
                     await asyncio.sleep(0.1)
                     continue
                 key = b"lease/%d" % self.rng.randrange(4)
@@ -186,7 +186,7 @@ class Load:
                 with contextlib.suppress(RpcError):
                     await self._read(client, record)
                 start = _next(record)
-                await client.turn(self.members)
+                await client.switch_member(self.members)
                 await asyncio.sleep(0.1)
 
     async def _read(self, client: _Client, record: WatchRecord) -> None:
@@ -213,7 +213,7 @@ class Load:
 
     # The verdict
 
-    async def judge(self, *members: MemberProcess) -> CommitLog:
+    async def verify_history(self, *members: MemberProcess) -> CommitLog:
         """Each of the named members must have the whole history; raises Violation if it is not what the clients saw."""
         chronicle = CommitLog()
         for member in members:
@@ -225,11 +225,11 @@ class Load:
 
 
 class _Client:
-    """A name and a channel to one member; `turn` changes to the next member."""
+    """A name and a channel to one member; `switch_member` changes to the next member."""
 
     def __init__(self, name: str, members: Sequence[MemberProcess], number: int) -> None:
         self.name = name
-        self._turn = number
+        self._member_index = number
         self.channel = members[number % len(members)].channel()
 
     async def __aenter__(self) -> _Client:
@@ -238,10 +238,10 @@ class _Client:
     async def __aexit__(self, *_: object) -> None:
         await self.channel.close()
 
-    async def turn(self, members: Sequence[MemberProcess]) -> None:
-        self._turn += 1
+    async def switch_member(self, members: Sequence[MemberProcess]) -> None:
+        self._member_index += 1
         await self.channel.close()
-        self.channel = members[self._turn % len(members)].channel()
+        self.channel = members[self._member_index % len(members)].channel()
 
 
 async def _once(request: Any) -> AsyncIterator[Any]:

@@ -112,13 +112,13 @@ async def test_large_values_leave_the_heap_and_survive_a_kill(one: MemberProcess
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("place", ["wal_before_sync", "wal_after_sync"])
-async def test_a_crash_around_the_sync_is_survived(one: MemberProcess, place: str) -> None:
+@pytest.mark.parametrize("failpoint", ["wal_before_sync", "wal_after_sync"])
+async def test_a_crash_around_the_sync_is_survived(one: MemberProcess, failpoint: str) -> None:
     one.start()
     await one.ready()
     one.etcdctl("put", "a", "1")
     assert one.stop() == 0
-    one.environment = {"SKIFF_FAILPOINTS": f"{place}=crash"}
+    one.environment = {"SKIFF_FAILPOINTS": f"{failpoint}=crash"}
     one.start()
     assert one.ended() == 137
     one.environment = {}

@@ -29,7 +29,7 @@ F_ADD_SEALS, F_SEAL_WRITE = 1033, 8
 
 
 class LoopDisk:
-    """An ext4 file system on a loop device, mounted at `folder`."""
+    """An ext4 file system on a loop device, mounted at `directory`."""
 
     def __init__(self, directory: Path, content: LoopDisk | None = None) -> None:
         self.directory = directory

@@ -57,7 +57,7 @@ async def test_history_is_valid_after_kills_pause_and_cold_start(three: list[Mem
             member.start(cluster_of(three))
         await load.answered_since(now(), TIMEOUT)
         await load.has_written(100, TIMEOUT)
-    await load.judge(*three)
+    await load.verify_history(*three)
     assert any(operation.response is None for operation in load.operations)
 
 
@@ -85,4 +85,4 @@ async def test_a_rolling_restart_and_a_replaced_member_fail_no_operation(three: 
         await new.ready()
         await load.answered_since(now(), TIMEOUT)
     assert load.given_up == 0
-    await load.judge(*three)
+    await load.verify_history(*three)

@@ -18,11 +18,11 @@ SKIFFCTL = SKIFF.with_name("skiffctl")
 ENOUGH = 20
 
 
-def written_meanwhile(event: Callable[[], None], masters: list[Host], runs_on: Host) -> set[str]:
-    """Returns all acknowledged names. There is one client for each of `masters`, its first server; it writes before,
-    during and after the event.
+def written_meanwhile(event: Callable[[], None], control_planes: list[Host], runs_on: Host) -> set[str]:
+    """Returns all acknowledged names. There is one client for each of `control_planes`, its first server; it writes
+    before, during and after the event.
     """
-    writers = [client(host, runs_on) for host in masters]
+    writers = [client(host, runs_on) for host in control_planes]
     try:
         eventually(lambda: all(len(written(log)) >= ENOUGH for _, log in writers), "writes before")
         event()

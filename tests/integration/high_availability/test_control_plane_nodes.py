@@ -29,9 +29,9 @@ pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")
-def masters() -> Iterator[list[Host]]:
+def control_planes() -> Iterator[list[Host]]:
     if os.geteuid() != 0 or shutil.which("nft") is None:
-        pytest.skip("masters need root and nftables")
+        pytest.skip("control-plane nodes need root and nftables")
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
     lan = Lan("skiff-masters", "10.89.91")  # this machine is not connected to it
     hosts = [Host(name, number, directory / name, lan) for number, name in enumerate(NAMES, 1)]
@@ -50,41 +50,43 @@ def masters() -> Iterator[list[Host]]:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def test_nodes_discover_all_control_plane_nodes(masters: list[Host]) -> None:
-    known = {f"https://{host.address}:6443" for host in masters}
-    for host in masters:
+def test_nodes_discover_all_control_plane_nodes(control_planes: list[Host]) -> None:
+    known = {f"https://{host.address}:6443" for host in control_planes}
+    for host in control_planes:
         file = host.kubeconfigs / "apiservers"
         eventually(lambda file=file: set(file.read_text().split()) == known, f"the whole list on {host.name}")  # type: ignore[misc]
 
 
-def test_join_writes_the_users_kubeconfig(masters: list[Host]) -> None:
-    for host in masters[1:]:
+def test_join_writes_the_users_kubeconfig(control_planes: list[Host]) -> None:
+    for host in control_planes[1:]:
         assert f"server: https://{host.address}:6443" in host.user_kubeconfig.read_text()
 
 
-def test_a_new_token_is_signed_without_a_controller_manager(masters: list[Host]) -> None:
-    pids = [host.pids()["controller_manager"] for host in masters]
+def test_a_new_token_is_signed_without_a_controller_manager(control_planes: list[Host]) -> None:
+    pids = [host.pids()["controller_manager"] for host in control_planes]
     try:
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
-        token = masters[0].skiff("token", "create").stdout.split()[5]
-        url = f"https://{masters[0].address}:6443/api/v1/namespaces/kube-public/configmaps/cluster-info"
+        token = control_planes[0].skiff("token", "create").stdout.split()[5]
+        url = f"https://{control_planes[0].address}:6443/api/v1/namespaces/kube-public/configmaps/cluster-info"
         assert token_discovery.is_signed_by_token(
-            json.loads(masters[0].run("curl", "-sk", "--noproxy", "*", url)), token
+            json.loads(control_planes[0].run("curl", "-sk", "--noproxy", "*", url)), token
         )
     finally:
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
 
 
-def test_each_notes_its_version_for_workers_that_are_upgraded_later(masters: list[Host]) -> None:
-    noted = {key: value for key, value in cluster_settings(masters[0]).items() if key.startswith(node_versions.PREFIX)}
+def test_each_notes_its_version_for_workers_that_are_upgraded_later(control_planes: list[Host]) -> None:
+    noted = {
+        key: value for key, value in cluster_settings(control_planes[0]).items() if key.startswith(node_versions.PREFIX)
+    }
     assert noted == {f"{node_versions.PREFIX}{name}": source_hash() for name in NAMES}
 
 
-def test_scheduled_backups_do_not_disrupt_components(masters: list[Host]) -> None:
+def test_scheduled_backups_do_not_disrupt_components(control_planes: list[Host]) -> None:
     """The supervisor restarts with the schedule, as the same process."""
-    second = masters[1]
+    second = control_planes[1]
     before = (second.directory / "run" / "supervisor.pid").read_text(), second.pids()
     files = second.directory / "backups"
     assert "the last 2 are kept" in second.skiff("backup", "--every=6h", "--keep=2", str(files)).stdout
@@ -93,8 +95,8 @@ def test_scheduled_backups_do_not_disrupt_components(masters: list[Host]) -> Non
     assert ((second.directory / "run" / "supervisor.pid").read_text(), second.pids()) == before
 
 
-def test_the_first_node_never_creates_a_second_cluster_and_join_replaces_its_member(masters: list[Host]) -> None:
-    first, second, _ = masters
+def test_the_first_node_never_creates_a_second_cluster_and_join_replaces_its_member(control_planes: list[Host]) -> None:
+    first, second, _ = control_planes
     before = cluster_settings(second)
     first.skiff("down")
     shutil.rmtree(first.directory / "etcd")
@@ -109,27 +111,29 @@ def test_the_first_node_never_creates_a_second_cluster_and_join_replaces_its_mem
     assert first.pids() == pids, "an active member is left alone"
 
 
-def test_cluster_recovers_after_all_ips_change(masters: list[Host]) -> None:
+def test_cluster_recovers_after_all_ips_change(control_planes: list[Host]) -> None:
     """Each finds nobody where the others were."""
-    before = cluster_settings(masters[0])
+    before = cluster_settings(control_planes[0])
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda host: host.skiff("down"), masters))
-        first = masters[0]
-        masters[:] = [host.change_address(host.number + 40) for host in masters]
-        reported = masters[0].skiff("doctor", check=False).stdout
+        list(pool.map(lambda host: host.skiff("down"), control_planes))
+        first = control_planes[0]
+        control_planes[:] = [host.change_address(host.number + 40) for host in control_planes]
+        reported = control_planes[0].skiff("doctor", check=False).stdout
         assert f"this host no longer has {first.address}, which the cluster uses" in reported
-        assert f"`skiff up` changes it to {masters[0].address}" in reported
-        list(pool.map(lambda host: host.skiff("up", "--no-kubeconfig"), masters))
-    for host in masters:  # only the tunnel endpoints change
+        assert f"`skiff up` changes it to {control_planes[0].address}" in reported
+        list(pool.map(lambda host: host.skiff("up", "--no-kubeconfig"), control_planes))
+    for host in control_planes:  # only the tunnel endpoints change
         key = f"peer.{host.name}"
         before[key] = re.sub('"address":"[^"]+"', f'"address":"{host.address}"', before[key])
-    assert cluster_settings(masters[0]) == before
-    eventually(lambda: masters[0].skiff("status", check=False).returncode == 0, "all members at their new addresses")
-    test_nodes_discover_all_control_plane_nodes(masters)
+    assert cluster_settings(control_planes[0]) == before
+    eventually(
+        lambda: control_planes[0].skiff("status", check=False).returncode == 0, "all members at their new addresses"
+    )
+    test_nodes_discover_all_control_plane_nodes(control_planes)
 
 
-def test_control_plane_node_loss_keeps_writes(masters: list[Host]) -> None:
-    first, second, third = masters
+def test_control_plane_node_loss_keeps_writes(control_planes: list[Host]) -> None:
+    first, second, third = control_planes
     acknowledged = written_meanwhile(first.lose_power, [first, second], second)
     for host in (second, third):
         assert acknowledged <= stored(host), f"{host.name} lacks writes"
@@ -141,8 +145,8 @@ def test_control_plane_node_loss_keeps_writes(masters: list[Host]) -> None:
 
 
 @pytest.mark.long
-def test_control_plane_nodes_change_ip_and_leave(masters: list[Host]) -> None:
-    first, second, third = masters
+def test_control_plane_nodes_change_ip_and_leave(control_planes: list[Host]) -> None:
+    first, second, third = control_planes
     rejected = third.skiff("down", "--purge", "--yes", check=False)  # m1 is off.
     assert "would lose etcd quorum" in rejected.stderr
     first.change_address(91)

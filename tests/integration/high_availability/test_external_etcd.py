@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 @pytest.mark.long
 def test_node_and_external_etcd_member_loss_keeps_writes() -> None:
     if os.geteuid() != 0 or shutil.which("nft") is None or shutil.which("haproxy") is None:
-        pytest.skip("masters need root, nftables and HAProxy")
+        pytest.skip("control-plane nodes need root, nftables and HAProxy")
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
     lab = Lab(get_installation("full", workers="0"), directory, Lan("skiff-outside", "10.89.92"))
     try:

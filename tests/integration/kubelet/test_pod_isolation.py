@@ -50,8 +50,10 @@ async def test_private_image_requires_credentials(kubelet: Kubelet) -> None:
         # The image has no program; the test only checks how far the container gets.
         owner = pod("owner", "IfNotPresent", imagePullSecrets=[{"name": "pull"}])
         await kubelet.until(lambda: has_image(api.status(owner)))
-        stranger, quiet = pod("stranger", "IfNotPresent"), pod("quiet", "Never")
-        await kubelet.until(lambda: waiting(kubelet, stranger).get("reason") in ("ErrImagePull", "ImagePullBackOff"))
+        unauthorized, quiet = pod("stranger", "IfNotPresent"), pod("quiet", "Never")
+        await kubelet.until(
+            lambda: waiting(kubelet, unauthorized).get("reason") in ("ErrImagePull", "ImagePullBackOff")
+        )
         await kubelet.until(lambda: waiting(kubelet, quiet).get("reason") == "ErrImageNeverPull")
         # What the node itself may pull is for all its pods.
         (kubelet.agent.settings.root / "config.json").write_text(auths)

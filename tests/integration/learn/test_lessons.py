@@ -25,7 +25,7 @@ from skiff.testing import Cluster
 from tests.support.waiting import eventually
 
 #: Kinds without namespaces that lessons and their solutions make, or change.
-OUTSIDE = (
+CLUSTER_SCOPED = (
     "nodes",
     "pv",
     "storageclass",
@@ -37,9 +37,9 @@ OUTSIDE = (
 )
 
 
-def outside(cluster: Cluster) -> set[str]:
+def cluster_scoped(cluster: Cluster) -> set[str]:
     """What is in no namespace, and how nodes are marked."""
-    all_objects = [item for kind in (*OUTSIDE, "namespaces") for item in cluster.list(kind)]
+    all_objects = [item for kind in (*CLUSTER_SCOPED, "namespaces") for item in cluster.list(kind)]
     marks = [[item["metadata"].get("labels"), item["spec"]] if item["kind"] == "Node" else "" for item in all_objects]
     texts = [json.dumps(mark, sort_keys=True) for mark in marks]
     return {f"{one['kind']} {one['metadata']['name']} {text}" for one, text in zip(all_objects, texts, strict=True)}
@@ -64,10 +64,10 @@ def test_a_lesson(cluster: Cluster, name: str) -> None:
     cluster.simulate_pods(cpu="1m", memory="1Mi")  # without it, there would be no metrics
     if "gateway-api" in lesson_env.lesson.needs:
         lesson_env.learner_client.install_gateway_api()
-    before = outside(cluster)
+    before = cluster_scoped(cluster)
     lesson_env.self_test(cluster)
     cluster.wait_until_idle()
-    assert outside(cluster) == before
+    assert cluster_scoped(cluster) == before
 
 
 @pytest.fixture(autouse=True)
@@ -94,7 +94,7 @@ def test_exam_times_out_and_reports_results(
     cluster: Cluster, capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exam, "TASKS", 4)  # a short one, which has the task `never-gone` with this seed
-    before = outside(cluster)
+    before = cluster_scoped(cluster)
     assert run(["learn", "exam", "--seed=10"]) == 0
     number = next(line.split()[0] for line in capsys.readouterr().out.splitlines() if "deleted, but" in line)
     assert run(["learn", "exam", "show", number]) == 0
@@ -105,14 +105,14 @@ def test_exam_times_out_and_reports_results(
     assert run(["create", "configmap", "more", "--from-literal=a=b"]) == 0
     directory = tmp_path / "skiff" / "exam"
     eventually(lambda: directory.joinpath("log").read_text().count('"verb": "create"'))
-    os.kill(int(log_keeper(directory)), signal.SIGKILL)  # as when the machine stops
-    eventually(lambda: not log_keeper(directory))
+    os.kill(int(log_writer_pid(directory)), signal.SIGKILL)  # as when the machine stops
+    eventually(lambda: not log_writer_pid(directory))
     state = json.loads((directory / "exam.json").read_text())
     (directory / "exam.json").write_text(json.dumps({**state, "server": "https://elsewhere:6443"}))
     assert run(["learn", "exam", "show", "1"]) == run(["learn", "exam", "end"]) == 1, "other clusters stay as they are"
     (directory / "exam.json").write_text(json.dumps(state))
     assert run(["learn", "exam"]) == 0
-    assert log_keeper(directory)
+    assert log_writer_pid(directory)
     write_file(directory / "exam.json", json.dumps({**state, "end": time.time()}).encode(), 0o600)  # it is being read
     eventually(lambda: (directory / "report").exists())
     capsys.readouterr()
@@ -122,15 +122,15 @@ def test_exam_times_out_and_reports_results(
     assert "patch configmaps: rejected (422)" in reported
     assert "configmap/more: created" in reported
     assert not directory.exists()
-    assert outside(cluster) == before
+    assert cluster_scoped(cluster) == before
 
 
-def log_keeper(directory: Path) -> str:
+def log_writer_pid(directory: Path) -> str:
     """The id of the process that has the log open."""
-    for place in Path("/proc").glob("[0-9]*"):
+    for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended, or is another user's
-            if (place / "fd/0").readlink() == directory / "log":
-                return place.name
+            if (process / "fd/0").readlink() == directory / "log":
+                return process.name
     return ""
 
 
@@ -167,18 +167,18 @@ def test_lesson_preserves_existing_objects(cluster: Cluster, name: str) -> None:
     quick = {"metadata": {"name": "quick"}, "provisioner": "example.com/quick"}
     cluster.apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", **quick})
     cluster.wait_until_idle()
-    before = outside(cluster)
+    before = cluster_scoped(cluster)
     run(["learn", "start", name])
     assert run(["learn", "quit"]) == 0
-    assert outside(cluster) == before
+    assert cluster_scoped(cluster) == before
 
 
 def test_nodes_are_freed_although_the_learner_has_deleted_the_namespace(cluster: Cluster) -> None:
-    before = outside(cluster)
+    before = cluster_scoped(cluster)
     assert run(["learn", "start", "reserved"]) == 0
     assert run(["delete", "namespace", "learn-reserved"]) == 0
     assert run(["learn", "quit"]) == 0
-    assert outside(cluster) == before
+    assert cluster_scoped(cluster) == before
 
 
 def test_denied_namespace_creation_keeps_current_namespace(cluster: Cluster) -> None:

@@ -37,7 +37,7 @@ def test_clients_that_have_given_up_cost_no_handshake(run: Callable[..., None], 
         def _on_handshake(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
             greeted.append(server_name)
 
-    async def story() -> None:
+    async def scenario() -> None:
         server, tls = Counting(APP, "127.0.0.1", 0, *files), tls_contexts.insecure_context()
         await server.start()
         for _ in range(20):  # the server gets no turn meanwhile
@@ -46,14 +46,14 @@ def test_clients_that_have_given_up_cost_no_handshake(run: Callable[..., None], 
         assert await status("127.0.0.1", server.port, ssl=tls, server_hostname="waits") == b"200"
         await server.stop()
 
-    run(story())
+    run(scenario())
     assert greeted == ["waits"]
 
 
 def test_a_client_waits_while_the_server_can_open_no_file(
     run: Callable[..., None], caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         server, limits = HttpServer(APP, "127.0.0.1", 0), resource.getrlimit(resource.RLIMIT_NOFILE)
         await server.start()
         client = socket.create_connection(("127.0.0.1", server.port))
@@ -67,4 +67,4 @@ def test_a_client_waits_while_the_server_can_open_no_file(
         with pytest.raises(ConnectionRefusedError):
             await status("127.0.0.1", server.port)
 
-    run(story())
+    run(scenario())

@@ -46,7 +46,7 @@ class App:
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> CertificateAuthority:
+def root_ca(tmp_path: Path) -> CertificateAuthority:
     ca = CertificateAuthority.create("test")
     (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
     write_server_pair(ca, tmp_path)
@@ -54,8 +54,8 @@ def authority(tmp_path: Path) -> CertificateAuthority:
     return ca
 
 
-def write_server_pair(authority: CertificateAuthority, directory: Path, name: str = "localhost") -> None:
-    pair = authority.issue(name, dns=("localhost",), ips=("127.0.0.1",), usages=CertificateUsage.SERVER)
+def write_server_pair(root_ca: CertificateAuthority, directory: Path, name: str = "localhost") -> None:
+    pair = root_ca.issue(name, dns=("localhost",), ips=("127.0.0.1",), usages=CertificateUsage.SERVER)
     pair.write(directory / "server.crt", directory / "server.key")
 
 
@@ -65,7 +65,7 @@ def clock() -> ManualClock:
 
 
 @pytest.fixture
-async def server(tmp_path: Path, authority: CertificateAuthority, clock: ManualClock) -> AsyncIterator[HttpsServer]:
+async def server(tmp_path: Path, root_ca: CertificateAuthority, clock: ManualClock) -> AsyncIterator[HttpsServer]:
     files = tmp_path / "server.crt", tmp_path / "server.key", [tmp_path / "ca.crt"]
     host = HttpsServer(App(), "127.0.0.1", 0, *files, clock=clock, hsts="max-age=9; preload")
     await host.start()
@@ -117,7 +117,7 @@ async def test_untrusted_certificate_fails_handshake(server: HttpsServer, tmp_pa
 
 @pytest.mark.parametrize("obstacle", ["none", "newer Python", "wrong pointer"])
 async def test_any_certificate_falls_back_to_strict_verification(
-    authority: CertificateAuthority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, obstacle: str
+    root_ca: CertificateAuthority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, obstacle: str
 ) -> None:
     if obstacle == "newer Python":
         monkeypatch.setattr("serving.unverified_client_certs.NEWEST_PYTHON", (3, 10))
@@ -138,7 +138,7 @@ async def test_any_certificate_falls_back_to_strict_verification(
     await server.stop(0)
 
 
-def test_clients_learn_which_authorities_are_accepted(authority: CertificateAuthority, tmp_path: Path) -> None:
+def test_clients_learn_which_authorities_are_accepted(root_ca: CertificateAuthority, tmp_path: Path) -> None:
     others = [CertificateAuthority.create(name) for name in ("first", "second")]
     for one, file in zip(others, files := [tmp_path / "1.crt", tmp_path / "2.crt"], strict=True):
         file.write_bytes(one.certificate_pem)
@@ -194,7 +194,7 @@ async def test_unhandled_upgrade_gets_plain_response(server: HttpsServer, tmp_pa
 
 
 async def test_a_new_certificate_is_served_within_ten_seconds(
-    server: HttpsServer, authority: CertificateAuthority, clock: ManualClock, tmp_path: Path
+    server: HttpsServer, root_ca: CertificateAuthority, clock: ManualClock, tmp_path: Path
 ) -> None:
     async def subject() -> Any:
         _, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=client_context(tmp_path))
@@ -203,7 +203,7 @@ async def test_a_new_certificate_is_served_within_ten_seconds(
         return certificate["subject"]
 
     before = await subject()
-    write_server_pair(authority, tmp_path, "renewed")
+    write_server_pair(root_ca, tmp_path, "renewed")
     clock.advance(10.0)
     assert before != await subject()
     (tmp_path / "server.crt").write_text("broken")
@@ -211,10 +211,10 @@ async def test_a_new_certificate_is_served_within_ten_seconds(
     assert "renewed" in str(await subject()), "a broken file must not stop the service"
 
 
-async def test_sni_selects_certificate(authority: CertificateAuthority, tmp_path: Path) -> None:
+async def test_sni_selects_certificate(root_ca: CertificateAuthority, tmp_path: Path) -> None:
     def pair(name: str) -> tuple[Path, Path]:
         files = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
-        authority.issue(name, dns=("k8s.example.com", "any.example.com"), usages=CertificateUsage.SERVER).write(*files)
+        root_ca.issue(name, dns=("k8s.example.com", "any.example.com"), usages=CertificateUsage.SERVER).write(*files)
         return files
 
     named = options.certificates_by_name(
@@ -245,7 +245,7 @@ async def test_sni_selects_certificate(authority: CertificateAuthority, tmp_path
             options.parse_sni_cert_key(wrong)
 
 
-async def test_versions_and_suites_of_tls_as_flags_allow_them(tmp_path: Path, authority: CertificateAuthority) -> None:
+async def test_versions_and_suites_of_tls_as_flags_allow_them(tmp_path: Path, root_ca: CertificateAuthority) -> None:
     async def spoken(*flags: str, at_most: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2) -> str:
         known = FlagSet("program", "")
         component_flags.add_flags(known)

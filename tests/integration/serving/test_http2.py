@@ -333,15 +333,15 @@ async def test_a_client_that_is_sent_away_keeps_its_watches(site: Site, client: 
     await until(lambda: len(site.state.connections) == len(site.state.tasks) == 1)
 
 
-@pytest.mark.parametrize("patience", [0.05, None], ids=["timed out", "cancelled"])
+@pytest.mark.parametrize("read_seconds", [0.05, None], ids=["timed out", "cancelled"])
 async def test_a_silent_connection_is_not_tried_again(
-    site: Site, client: ConnectionPool, patience: float | None
+    site: Site, client: ConnectionPool, read_seconds: float | None
 ) -> None:
     await (await get(client, "/watch")).chunk()
     next(iter(site.state.connections)).data_received = lambda data: None
-    with pytest.raises(httpx.ReadTimeout if patience else TimeoutError):
-        async with asyncio.timeout(20 if patience else 0.05):
-            await get(client, "/", patience)
+    with pytest.raises(httpx.ReadTimeout if read_seconds else TimeoutError):
+        async with asyncio.timeout(20 if read_seconds else 0.05):
+            await get(client, "/", read_seconds)
     assert await (await get(client)).body() == b"ok"
 
 

@@ -1,9 +1,9 @@
 """Runs the test suites of Go projects that start envtest: on the programs of `skiff envtest`, and also on upstream's.
 
-    make test SUITE=envtest SOURCES=FOLDER [UPSTREAM=FOLDER] [ONLY=PATTERN] [TURNS=2]
+    make test SUITE=envtest SOURCES=DIRECTORY [UPSTREAM=DIRECTORY] [ONLY=PATTERN] [ROUNDS=2]
 
-SOURCES is a project with a `go.mod`, or has several as subfolders. Go must find their dependencies (in `vendor`, its
-cache or its proxy), and their own preparations, such as `make manifests`, must be done. A suite is a package whose
+SOURCES is a project with a `go.mod`, or has several as subdirectories. Go must find their dependencies (in `vendor`,
+its cache or its proxy), and their own preparations, such as `make manifests`, must be done. A suite is a package whose
 tests depend on controller-runtime's envtest. Prints a table, and each spec that has not passed everywhere.
 """
 
@@ -23,7 +23,7 @@ from typing import NamedTuple
 from xml.etree import ElementTree
 
 ENVTEST, GINKGO = "sigs.k8s.io/controller-runtime/pkg/envtest", "github.com/onsi/ginkgo/v2"
-#: For each package, and each test program (`PACKAGE.test`): its folder, path, and which of the two it depends on.
+#: For each package, and each test program (`PACKAGE.test`): its directory, path, and which of the two it depends on.
 _LIST = "{{.Dir}} {{.ImportPath}}{{range .Deps}}{{if or (eq . `%s`) (eq . `%s`)}} {{.}}{{end}}{{end}}"
 _RESULT = re.compile(r"^ *--- (PASS|FAIL): (\S+)", re.MULTILINE)
 #: Nobody waits longer for a suite.
@@ -78,38 +78,38 @@ def run(suite: Suite, programs: Path, log: Path) -> Run:
     return Run(seconds, {name for name, passed in results if passed} - failed, failed)
 
 
-def compare(suite: Suite, sides: dict[str, Path], turns: int) -> bool:
+def compare(suite: Suite, sides: dict[str, Path], rounds: int) -> bool:
     """Prints the suite's row, and what has not passed everywhere. Returns whether the sides differ."""
     runs: dict[str, list[Run]] = {side: [] for side in sides}
-    for _ in range(turns):  # in alternation, so that a busy moment of the machine meets both
+    for _ in range(rounds):  # in alternation, so that a busy moment of the machine meets both
         for side, programs in sides.items():
             runs[side].append(run(suite, programs, Path(f"{suite.program}.{side}.log")))
     names = set[str]().union(*(result.passed | result.failed for side_runs in runs.values() for result in side_runs))
     times = {name: [sum(name in result.passed for result in runs[side]) for side in sides] for name in sorted(names)}
     cells = [f"{suite.name} | {len(names)}"]
     for at, found in enumerate(runs.values()):
-        cells.append(f"{sum(counts[at] == turns for counts in times.values())}")
+        cells.append(f"{sum(counts[at] == rounds for counts in times.values())}")
         cells.append(f"{statistics.median(result.seconds for result in found):.1f}")
     print(f"| {' | '.join(cells)} |", flush=True)
     for name, counts in times.items():
-        if min(counts) < turns:
-            print(f"  passed {' and '.join(map(str, counts))} of {turns} times: {name}", file=sys.stderr)
+        if min(counts) < rounds:
+            print(f"  passed {' and '.join(map(str, counts))} of {rounds} times: {name}", file=sys.stderr)
     return any(len(set(counts)) > 1 for counts in times.values())
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sources", type=Path)
-    parser.add_argument("--upstream", type=Path, help="a folder with upstream's etcd, kube-apiserver and kubectl")
+    parser.add_argument("--upstream", type=Path, help="a directory with upstream's etcd, kube-apiserver and kubectl")
     parser.add_argument("--only", default="", help="a pattern of suites, such as `kueue .*scheduler`")
-    parser.add_argument("--turns", type=int, default=1, help="how often each suite runs on each side")
+    parser.add_argument("--rounds", type=int, default=1, help="how often each suite runs on each side")
     args = parser.parse_args()
     printed = subprocess.check_output([sys.executable, "-m", "skiff", "envtest"], text=True)
     sides = {"skiff": Path(printed.strip())} | ({"upstream": args.upstream.resolve()} if args.upstream else {})
     print("| suite | tests |", " | ".join(f"{side}: passed | seconds" for side in sides), "|")
     print("|---|---|" + "---|---|" * len(sides))
     selected_suites = suites(args.sources.resolve(), args.only, Path("build", "envtest").resolve())
-    return int(any([compare(suite, sides, args.turns) for suite in selected_suites]))
+    return int(any([compare(suite, sides, args.rounds) for suite in selected_suites]))
 
 
 if __name__ == "__main__":

@@ -22,7 +22,6 @@ from tests.integration.simcluster.test_service_accounts import RBAC
 from tests.support.waiting import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/{}/configmaps"
-WAIT_SECONDS = 60.0
 
 
 @pytest.fixture(scope="module")

@@ -36,10 +36,10 @@ events.MAX_CACHE_ENTRIES = request_head_cache.MAX_CACHED_HEADS = clocks.MAX_TRAC
 watch_cache.WINDOW_MINIMUM = 0
 
 
-async def main(folder):
+async def main(directory):
     loop = asyncio.get_running_loop()
     clock = ClusterClock(loop)
-    plane = ControlPlane(folder, clock)
+    plane = ControlPlane(directory, clock)
     await plane.start()
     client = plane.client("system:simcluster")
     await make_namespace(client, "bench")
@@ -56,10 +56,10 @@ async def main(folder):
         print(sys.getallocatedblocks(), flush=True)
 
 
-with tempfile.TemporaryDirectory() as folder:
+with tempfile.TemporaryDirectory() as directory:
     loop = ForkableEventLoop()
     asyncio.set_event_loop(loop)
-    loop.run_until_complete(main(Path(folder)))
+    loop.run_until_complete(main(Path(directory)))
     os._exit(0)  # without waiting for tasks that run for ever
 """
 #: The count goes up and down by some 500 blocks, and settles in six rounds. A block for each object must stand out.

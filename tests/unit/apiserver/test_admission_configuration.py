@@ -18,7 +18,7 @@ from tests.unit.apiserver.test_admission import admit, expect_rejection, pod, re
 from tests.unit.apiserver.test_optional_admission_plugins import annotate, objects, only
 
 __all__ = ["objects"]
-PLACES = "PodNodeSelector"
+NODE_SELECTOR = "PodNodeSelector"
 TOLERATIONS = "PodTolerationRestriction"
 RATE_LIMIT = "EventRateLimit"
 
@@ -44,20 +44,20 @@ class TestPodNodeSelector:
         return dict(created["spec"]["nodeSelector"])
 
     async def test_namespaces_without_annotation_get_the_default(self, objects: MemoryObjects, tmp_path: Path) -> None:
-        chain = configured(objects, tmp_path, PLACES, SELECTORS)
+        chain = configured(objects, tmp_path, NODE_SELECTOR, SELECTORS)
         assert await self.placed(chain, disk="ssd") == {"zone": "a", "disk": "ssd"}
         annotate(objects, node_selector="")
         assert await self.placed(chain, disk="ssd") == {"disk": "ssd"}
 
     async def test_a_namespace_may_use_its_labels_only(self, objects: MemoryObjects, tmp_path: Path) -> None:
-        chain = configured(objects, tmp_path, PLACES, SELECTORS)
+        chain = configured(objects, tmp_path, NODE_SELECTOR, SELECTORS)
         for selector in ({"disk": "hdd"}, {"gpu": "yes"}):
             error = await expect_rejection(chain, request("pods", pod(nodeSelector=selector)))
             assert "conflict with its namespace whitelist" in error.message
 
     async def test_a_file_may_be_the_plugins_own(self, objects: MemoryObjects, tmp_path: Path) -> None:
         (file := tmp_path / "old.json").write_text(json.dumps(SELECTORS))
-        assert await self.placed(only(objects, PLACES, file=file)) == {"zone": "a"}
+        assert await self.placed(only(objects, NODE_SELECTOR, file=file)) == {"zone": "a"}
 
 
 class TestPodTolerationRestriction:
@@ -75,8 +75,8 @@ class TestPodTolerationRestriction:
 @pytest.mark.parametrize(
     ("name", "configuration", "complaint"),
     [
-        (PLACES, {"podNodeSelectorPluginConfig": {"web": "zone"}}, r"invalid selector: \[zone\]"),
-        (PLACES, {"web": "zone=a"}, "podNodeSelectorPluginConfig is missing"),
+        (NODE_SELECTOR, {"podNodeSelectorPluginConfig": {"web": "zone"}}, r"invalid selector: \[zone\]"),
+        (NODE_SELECTOR, {"web": "zone=a"}, "podNodeSelectorPluginConfig is missing"),
         (TOLERATIONS, typed(TOLERATIONS, default=[{"key": "a", "operator": "Like"}]), r"default\[0\].operator"),
         (RATE_LIMIT, typed(RATE_LIMIT, limits=[]), "limits: .* length >= 1"),
         (RATE_LIMIT, typed(RATE_LIMIT, limits=[{"type": "User", "qps": 0, "burst": 1}]), r"limits\[0\].qps: .* >= 1"),

@@ -35,7 +35,7 @@ from kinds.apiregistration.api_service import LOCAL_AVAILABLE_CONDITION
 from serving.client_certificates import RequestHeaderConfig
 from tests.support.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
-from tests.unit.apiserver.test_crd_updates import turns
+from tests.unit.apiserver.test_crd_updates import run_ready_tasks
 
 GROUP = "apiregistration.k8s.io"
 
@@ -162,7 +162,7 @@ async def test_late_seen_apiservice_without_resources_is_deleted() -> None:
     await keeping.complete.wait()
     late = {"labels": {registration.AUTOMANAGED_LABEL: registration.ALWAYS}}
     objects.put("apiservices", "v1.g.example", "", GROUP, metadata=late, spec={"group": "g.example", "version": "v1"})
-    await turns()
+    await run_ready_tasks()
     running.cancel()
     assert objects.list(registration.APISERVICES) == []
 
@@ -259,7 +259,7 @@ async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None
     )
     for group in ("hangs.example", "g.example"):
         stored(objects, api_service(group))
-        await turns()
+        await run_ready_tasks()
     running.cancel()
     assert [service["spec"]["group"] for service in objects.list(registration.APISERVICES) if service["status"]] == [
         "g.example"
@@ -277,8 +277,8 @@ async def test_local_apiservice_status_is_retried(
     )
     with monkeypatch.context() as outage:
         outage.setattr(objects, "update_raw", AsyncMock(side_effect=errors.internal("the store does not answer")))
-        await turns()
-    await turns()
+        await run_ready_tasks()
+    await run_ready_tasks()
     running.cancel()
     (found,) = objects.list(registration.APISERVICES)
     assert found["status"]["conditions"][0].items() >= LOCAL_AVAILABLE_CONDITION.items()
@@ -290,7 +290,7 @@ async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> 
     running = asyncio.ensure_future(discovery.run())
     for group in ("hangs.example", "g.example"):
         stored(objects, {**api_service(group), "status": {"conditions": [PASSED]}})
-        await turns()
+        await run_ready_tasks()
     running.cancel()
     assert (discovery.version("g.example", "v1") or {})["freshness"] == "Current"
 
@@ -300,11 +300,11 @@ async def test_failed_discovery_is_retried_soon() -> None:
     stored(objects, {**api_service(), "status": {"conditions": [PASSED]}})
     discovery = RemoteDiscovery(APIServiceIndex(objects), transport, clock)
     running = asyncio.ensure_future(discovery.run())
-    await turns()
+    await run_ready_tasks()
     assert (discovery.version("g.example", "v1") or {})["freshness"] == STALE
     transport.answer = b"{}"
     clock.advance(1)
-    await turns()
+    await run_ready_tasks()
     running.cancel()
     assert (discovery.version("g.example", "v1") or {})["freshness"] == "Current"
 

@@ -86,27 +86,27 @@ def clock(objects: MemoryObjects) -> ManualClock:
     return objects.clock
 
 
-def between(authority: CertificateAuthority, name: str, clock: Clock, may_issue: bool = True) -> CertificateAuthority:
+def between(root_ca: CertificateAuthority, name: str, clock: Clock, may_issue: bool = True) -> CertificateAuthority:
     """An authority whose certificate another authority has signed, or one that only looks like that."""
     key = ec.generate_private_key(ec.SECP256R1())
     if not may_issue:
-        signed = authority.sign(key.public_key(), subject_name(name))
+        signed = root_ca.sign(key.public_key(), subject_name(name))
         return CertificateAuthority(x509.load_pem_x509_certificate(signed), key, clock)
     now = datetime.datetime.fromtimestamp(clock.now(), datetime.UTC)
     usage = dict.fromkeys(inspect.signature(x509.KeyUsage).parameters, False) | {"key_cert_sign": True}
-    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.certificate.public_key())  # type: ignore[arg-type]
-    builder = x509.CertificateBuilder(authority.certificate.subject, x509.Name.from_rfc4514_string(f"CN={name}"))
+    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(root_ca.certificate.public_key())  # type: ignore[arg-type]
+    builder = x509.CertificateBuilder(root_ca.certificate.subject, x509.Name.from_rfc4514_string(f"CN={name}"))
     builder = builder.public_key(key.public_key()).serial_number(7)
     builder = builder.not_valid_before(now).not_valid_after(now + datetime.timedelta(days=90))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(x509.KeyUsage(**usage), critical=True).add_extension(issuer, critical=False)
     builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-    return CertificateAuthority(builder.sign(authority._key, hashes.SHA256()), key, clock)
+    return CertificateAuthority(builder.sign(root_ca._key, hashes.SHA256()), key, clock)
 
 
 class TestCertificates:
     @pytest.fixture
-    def authority(self, clock: ManualClock) -> CertificateAuthority:
+    def root_ca(self, clock: ManualClock) -> CertificateAuthority:
         return CertificateAuthority.create("ca", clock=clock)
 
     @pytest.fixture
@@ -116,13 +116,13 @@ class TestCertificates:
     @pytest.fixture
     def chain(
         self,
-        authority: CertificateAuthority,
+        root_ca: CertificateAuthority,
         proxies: CertificateAuthority,
         tmp_path: Path,
         objects: MemoryObjects,
         clock: ManualClock,
     ) -> RequestAuthenticator:
-        (tmp_path / "ca.crt").write_bytes(authority.certificate_pem)
+        (tmp_path / "ca.crt").write_bytes(root_ca.certificate_pem)
         (tmp_path / "proxy.crt").write_bytes(proxies.certificate_pem)
         values = values_of(
             f"--client-ca-file={tmp_path / 'ca.crt'}",
@@ -131,25 +131,25 @@ class TestCertificates:
         )
         return authn.build(values, objects, clock)
 
-    async def test_names_user_and_groups(self, chain: RequestAuthenticator, authority: CertificateAuthority) -> None:
-        pair = authority.issue("jane", ["dev", "ops"])
+    async def test_names_user_and_groups(self, chain: RequestAuthenticator, root_ca: CertificateAuthority) -> None:
+        pair = root_ca.issue("jane", ["dev", "ops"])
         user = await chain.authenticate(Credentials({}, der(pair.certificate)))
         assert user is not None
         assert (user.name, user.groups) == ("jane", ("dev", "ops", "system:authenticated"))
         assert user.extra["authentication.kubernetes.io/credential-id"][0].startswith("X509SHA256=")
 
     async def test_expired_certificate_is_rejected_on_open_connection(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority, clock: ManualClock
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority, clock: ManualClock
     ) -> None:
-        credentials = Credentials({}, der(authority.issue("jane", days=1).certificate))
+        credentials = Credentials({}, der(root_ca.issue("jane", days=1).certificate))
         assert await chain.authenticate(credentials)
         clock.advance(2 * 86400)
         assert (await expect_rejection(chain, credentials)).code == 401
 
     async def test_certificate_verification_is_cached_for_thousand_nodes(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        nodes = [der(authority.issue(f"system:node:n{number}", ["system:nodes"]).certificate) for number in range(1000)]
+        nodes = [der(root_ca.issue(f"system:node:n{number}", ["system:nodes"]).certificate) for number in range(1000)]
         monkeypatch.setattr(certificate_chains, "build_chain", searches := Mock(wraps=certificate_chains.build_chain))
         for certificate in nodes * 2:
             user = await chain.authenticate(Credentials({}, certificate))
@@ -158,9 +158,9 @@ class TestCertificates:
         assert searches.call_count == 1000
 
     async def test_authorities_can_be_exchanged(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority, tmp_path: Path, clock: ManualClock
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority, tmp_path: Path, clock: ManualClock
     ) -> None:
-        old = Credentials({}, der(authority.issue("jane").certificate))
+        old = Credentials({}, der(root_ca.issue("jane").certificate))
         other = CertificateAuthority.create("ca2", clock=clock)
         new = Credentials({}, der(other.issue("joe").certificate))
         assert (await expect_rejection(chain, new)).code == 401
@@ -176,18 +176,18 @@ class TestCertificates:
         assert await chain.authenticate(new) != ANONYMOUS
 
     async def test_a_subject_is_read_once(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(client_certificates, "common_name", read := Mock(wraps=common_name))
-        nodes = {name: der(authority.issue(name).certificate) for name in ("one", "other")}
+        nodes = {name: der(root_ca.issue(name).certificate) for name in ("one", "other")}
         for name in [*nodes] * 3:
             assert (await chain.authenticate(Credentials({}, nodes[name])) or ANONYMOUS).name == name
         assert read.call_count == 2
 
     async def test_a_server_certificate_is_none_of_a_client(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority
     ) -> None:
-        pair = authority.issue("kubelet", usages=CertificateUsage.SERVER)
+        pair = root_ca.issue("kubelet", usages=CertificateUsage.SERVER)
         assert (await expect_rejection(chain, Credentials({}, der(pair.certificate)))).code == 401
 
     async def test_a_proxy_vouches_for_others(self, chain: RequestAuthenticator, proxies: CertificateAuthority) -> None:
@@ -219,17 +219,17 @@ class TestCertificates:
             assert (await expect_rejection(chain, Credentials({}, der(pair.certificate)))).code == 401
 
     async def test_an_ordinary_client_cannot_use_a_proxys_headers(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority
     ) -> None:
-        certificate = der(authority.issue("front-proxy-client").certificate)
+        certificate = der(root_ca.issue("front-proxy-client").certificate)
         user = await chain.authenticate(Credentials({"x-remote-user": "admin"}, certificate))
         assert user is not None
         assert user.name == "front-proxy-client"
 
     async def test_intermediate_ca(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority, clock: ManualClock
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority, clock: ManualClock
     ) -> None:
-        team = between(authority, "team", clock)
+        team = between(root_ca, "team", clock)
         leaf, came_with_it = der(team.issue("jane", ["dev"]).certificate), (der(team.certificate_pem),)
         assert (await expect_rejection(chain, Credentials({}, leaf))).code == 401
         for others in (came_with_it, ()):  # a resumed session has no certificate
@@ -242,9 +242,9 @@ class TestCertificates:
         )
 
     async def test_leaf_certificate_cannot_issue(
-        self, chain: RequestAuthenticator, authority: CertificateAuthority, clock: ManualClock
+        self, chain: RequestAuthenticator, root_ca: CertificateAuthority, clock: ManualClock
     ) -> None:
-        joe = between(authority, "joe", clock, may_issue=False)
+        joe = between(root_ca, "joe", clock, may_issue=False)
         leaf = der(joe.issue("admin", ["system:masters"]).certificate)
         certificate = Credentials({}, leaf, client_chain=(der(joe.certificate_pem),))
         assert (await expect_rejection(chain, certificate)).code == 401

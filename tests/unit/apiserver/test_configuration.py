@@ -13,18 +13,18 @@ async def test_a_manifest_that_is_removed_and_written_again_is_never_missed(tmp_
     async def use(content: bytes) -> None:
         used.append(content)
 
-    async def turns() -> None:
+    async def run_ready_tasks() -> None:
         for _ in range(50):
             await asyncio.sleep(0)
 
     file.write_text("a")
     following = asyncio.ensure_future(ReloadableFile("flag", str(tmp_path), "test", clock).run(use))
-    await turns()
+    await run_ready_tasks()
     file.unlink()
-    await turns()
+    await run_ready_tasks()
     file.write_text("b")
-    await turns()
+    await run_ready_tasks()
     clock.advance(DEBOUNCE_SECONDS)
-    await turns()
+    await run_ready_tasks()
     assert used == [b'{"policy.yaml":"b"}']
     following.cancel()

@@ -54,7 +54,7 @@ def thing(name: str, **metadata: Any) -> Obj:
     return {"kind": "Thing", "apiVersion": "example.com/v1", "metadata": {"name": name, "uid": name, **metadata}}
 
 
-async def turns() -> None:
+async def run_ready_tasks() -> None:
     """Lets all tasks go on until they wait for the test."""
     for _ in range(100):
         await asyncio.sleep(0)
@@ -136,9 +136,9 @@ class Server:
         return found
 
     async def wait(self, seconds: float) -> None:
-        await turns()
+        await run_ready_tasks()
         self.clock.advance(seconds)
-        await turns()
+        await run_ready_tasks()
 
 
 @pytest.fixture
@@ -148,7 +148,7 @@ async def emptying() -> AsyncIterator[Server]:
     keeping = asyncio.ensure_future(server.keeper.run())
     server.store.put(THINGS + "held", thing("held", finalizers=["example.com/hold"]))
     server.store.put(DEFINITION, definition(**LEAVING))
-    await turns()
+    await run_ready_tasks()
     assert "deletionTimestamp" in (server.store.read(THINGS + "held") or {})["metadata"]
     yield server
     keeping.cancel()
@@ -192,13 +192,13 @@ async def test_old_crd_webhook_does_not_stop_new_cache() -> None:
     server = Server()
     server.store.put(THINGS + "a", thing("a"))
     server.store.put(DEFINITION, definition(conversion="Webhook"))
-    await turns()
+    await run_ready_tasks()
     server.store.put(DEFINITION, definition(conversion="Webhook", generation=2))
-    await turns()
+    await run_ready_tasks()
     (hanging, mended), cache = server.calls, server.feed.cache(server.things("v2"))
     mended.set_result(None)
     hanging.set_exception(errors.internal("context deadline exceeded"))
-    await turns()
+    await run_ready_tasks()
     assert server.feed.cache(server.things("v2")) is cache
 
 
@@ -210,7 +210,7 @@ async def test_old_datastore_read_failure_fails_no_request(monkeypatch: pytest.M
     with monkeypatch.context() as patch:
         patch.setattr(server.store, "range", silent)
         server.store.put(DEFINITION, definition())
-        await turns()
+        await run_ready_tasks()
     server.store.put(THINGS + "a", thing("a"))
     await server.feed.wait_until_loaded(server.things())
     assert list(server.feed.cache(server.things()).entries) == ["a"]
@@ -277,10 +277,10 @@ async def test_kind_is_cached_after_datastore_rollback(monkeypatch: pytest.Monke
     store.put(THINGS + "a", thing("a"))
     backup = dict(store.kvs), store.newest
     store.put(DEFINITION, None)
-    await turns()
+    await run_ready_tasks()
     store.kvs, store.newest = backup
     await server.feed._load()
-    await turns()
+    await run_ready_tasks()
     await server.feed.wait_until_loaded(server.things())
     assert list(server.feed.cache(server.things()).entries) == ["a"]
 
@@ -293,10 +293,10 @@ async def test_a_kind_that_is_found_when_everything_is_read_again_loses_no_chang
     await server.feed._load()
     store.is_watched = True
     store.answers.clear()
-    await turns()
+    await run_ready_tasks()
     store.put(THINGS + "a", thing("a"))
     store.answers.set()
-    await turns()
+    await run_ready_tasks()
     await server.feed.wait_until_loaded(server.things())
     assert list(server.feed.cache(server.things()).entries) == ["a"]
 
@@ -331,10 +331,10 @@ async def test_changes_are_not_kept_for_a_second_reading_that_has_failed(monkeyp
     server = Server()
     server.store._write(f"{THINGS}a".encode(), UNREADABLE + b"no key")
     server.store.put(DEFINITION, definition())
-    await turns()
+    await run_ready_tasks()
     monkeypatch.setattr(server.store, "range", AsyncMock(side_effect=RpcError(Code.UNAVAILABLE, "leader changed")))
     server.feed.relist_undecryptable()
-    await turns()
+    await run_ready_tasks()
     server.store.put(THINGS + "a", None)
     server.store.put(THINGS + "b", thing("b"))
     assert server.feed.cache(server.things())._pending == []

@@ -25,12 +25,12 @@ NOW = 1_800_000_000.0
 
 
 @pytest.fixture
-def authority() -> CertificateAuthority:
+def root_ca() -> CertificateAuthority:
     return CertificateAuthority.create("test", clock=ManualClock(NOW))
 
 
-def test_certificate_subject_and_usage(authority: CertificateAuthority) -> None:
-    pair = authority.issue(
+def test_certificate_subject_and_usage(root_ca: CertificateAuthority) -> None:
+    pair = root_ca.issue(
         "ann",
         ("admins", "devs"),
         ("localhost",),
@@ -38,7 +38,7 @@ def test_certificate_subject_and_usage(authority: CertificateAuthority) -> None:
         CertificateUsage.SERVER | CertificateUsage.CLIENT,
     )
     cert = x509.load_pem_x509_certificate(pair.certificate)
-    cert.verify_directly_issued_by(authority.certificate)
+    cert.verify_directly_issued_by(root_ca.certificate)
     assert cert.subject.rfc4514_string() == "CN=ann,O=devs,O=admins"
     names = cert.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["localhost"]
@@ -62,16 +62,16 @@ def test_new_ca_and_certificates_tolerate_clock_rollback() -> None:
         assert x509.load_pem_x509_certificate(created).not_valid_before_utc.timestamp() <= NOW - 86400
 
 
-def test_ca_round_trip(authority: CertificateAuthority, tmp_path: Path) -> None:
-    authority.key_pair().write(tmp_path / "ca.crt", tmp_path / "ca.key")
+def test_ca_round_trip(root_ca: CertificateAuthority, tmp_path: Path) -> None:
+    root_ca.key_pair().write(tmp_path / "ca.crt", tmp_path / "ca.key")
     again = CertificateAuthority.load(tmp_path / "ca.crt", tmp_path / "ca.key")
-    x509.load_pem_x509_certificate(again.issue("ann").certificate).verify_directly_issued_by(authority.certificate)
-    assert spki_hash(again.certificate_pem) == spki_hash(authority.certificate_pem)
+    x509.load_pem_x509_certificate(again.issue("ann").certificate).verify_directly_issued_by(root_ca.certificate)
+    assert spki_hash(again.certificate_pem) == spki_hash(root_ca.certificate_pem)
     assert spki_hash(again.certificate_pem).startswith("sha256:")
 
 
-def test_keys_are_for_their_owner_only(authority: CertificateAuthority, tmp_path: Path) -> None:
-    authority.key_pair().write(tmp_path / "a" / "ca.crt", tmp_path / "a" / "ca.key")
+def test_keys_are_for_their_owner_only(root_ca: CertificateAuthority, tmp_path: Path) -> None:
+    root_ca.key_pair().write(tmp_path / "a" / "ca.crt", tmp_path / "a" / "ca.key")
     assert stat.S_IMODE((tmp_path / "a" / "ca.key").stat().st_mode) == 0o600
     assert stat.S_IMODE((tmp_path / "a" / "ca.crt").stat().st_mode) == 0o644
     assert sorted(p.name for p in (tmp_path / "a").iterdir()) == ["ca.crt", "ca.key"]
@@ -106,13 +106,13 @@ def test_invalid_certificate_is_reported(tmp_path: Path) -> None:
         CertificateAuthority.load(tmp_path / "ca.crt", tmp_path / "ca.key")
 
 
-def test_a_foreign_key_is_signed(authority: CertificateAuthority) -> None:
+def test_a_foreign_key_is_signed(root_ca: CertificateAuthority) -> None:
     _, public = generate_signing_key_pair()
     assert public.startswith(b"-----BEGIN PUBLIC KEY-----")
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
     key = load_pem_public_key(public)
-    pem = authority.sign(key, subject_name("ann"), days=1)  # type: ignore[arg-type]
+    pem = root_ca.sign(key, subject_name("ann"), days=1)  # type: ignore[arg-type]
     cert = x509.load_pem_x509_certificate(pem)
     life = cert.not_valid_after_utc - datetime.datetime.fromtimestamp(NOW, datetime.UTC)
     assert life == datetime.timedelta(days=1)

@@ -54,7 +54,7 @@ class AttachHarness(ControllerHarness):
         volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]
         self.put(PODS, pod(name, node=node, phase=phase, spec={"volumes": volumes}))
 
-    def turn(self) -> None:
+    def reconcile_all(self) -> None:
         for _ in range(20):
             keys, self.asked[:] = list(dict.fromkeys(self.asked)), []
             if not keys:
@@ -76,7 +76,7 @@ class AttachHarness(ControllerHarness):
         """Does the work of the driver's sidecar."""
         for attachment in list(self.all(ATTACHMENTS).values()):
             self.put(ATTACHMENTS, {**attachment, "status": status or {"attached": True}})
-        self.turn()
+        self.reconcile_all()
 
     def listed(self, node: str) -> list[str]:
         return [volume["name"] for volume in self.status(NODES, node).get("volumesAttached") or ()]
@@ -85,7 +85,7 @@ class AttachHarness(ControllerHarness):
 def test_a_volume_follows_its_pod() -> None:
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     assert (world.attachments, world.listed("a")) == ({"a": ""}, [])
     world.attach()
     assert world.listed("a") == [UNIQUE]
@@ -93,12 +93,12 @@ def test_a_volume_follows_its_pod() -> None:
     world.node("a", volumesInUse=[UNIQUE], volumesAttached=[{"name": UNIQUE}])
     world.drop(PODS, "one")
     world.pod("two", "b")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": "True"}, "the node still has it mounted"
     text = "Volume is already exclusively attached to one node and can't be attached to another"
     assert ("FailedAttachVolume", f'Multi-Attach error for volume "pv" {text}') in world.events
     world.node("a", volumesAttached=[{"name": UNIQUE}])
-    world.turn()
+    world.reconcile_all()
     assert (world.attachments, world.listed("a")) == ({"b": ""}, [])
 
 
@@ -106,7 +106,7 @@ def test_a_node_that_begins_to_use_a_volume_again_keeps_it() -> None:
     """As when a StatefulSet's pod comes back to its node: the caches may be behind, and it is mounted there by now."""
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     world.attach()
     world.drop(PODS, "one")
     late = world.controller.reconcile("a", NOW)
@@ -118,15 +118,15 @@ def test_a_node_that_begins_to_use_a_volume_again_keeps_it() -> None:
 def test_a_mounted_volume_stays_attached_although_its_object_is_deleted() -> None:
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     world.attach()
     world.node("a", volumesInUse=[UNIQUE], volumesAttached=[{"name": UNIQUE}])
     world.drop(PODS, "one")
     world.drop(VOLUMES, "pv")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": "True"}
     world.node("a")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {}
 
 
@@ -139,7 +139,7 @@ def test_two_nodes_never_get_a_volume_that_only_one_may_have() -> None:
         world.carry_out(plan)
     assert world.attachments == {"a": ""}
     world.drop(PODS, "one")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"b": ""}
 
 
@@ -148,7 +148,7 @@ def test_a_claim_that_only_names_a_volume_does_not_get_it_attached() -> None:
     world.put(CLAIMS, {"metadata": {"name": "thief", "namespace": "x"}, "spec": {"volumeName": "pv"}})
     volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "thief"}}]
     world.put(PODS, pod("one", node="a", phase="Pending", spec={"volumes": volumes}))
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {}
 
 
@@ -157,20 +157,20 @@ def test_a_pod_that_was_there_before_its_claim_was_bound_gets_the_volume() -> No
     bound = world.objects[VOLUMES, "pv"]
     world.change(VOLUMES, "pv", claimRef=None)
     world.pod("one", "a", "Pending")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {}
     world.put(VOLUMES, bound)
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": ""}
 
 
 def test_multi_attach_error_names_holder() -> None:
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     world.attach()
     world.pod("two", "b")
-    world.turn()
+    world.reconcile_all()
     reported = 'Multi-Attach error for volume "pv" Volume is already used by pod(s) one'
     assert ("FailedAttachVolume", reported) in world.events
 
@@ -178,7 +178,7 @@ def test_multi_attach_error_names_holder() -> None:
 def test_unresponsive_driver_is_reported() -> None:
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     (name,) = world.all(ATTACHMENTS)
     created = world.objects[ATTACHMENTS, name]
     world.put(
@@ -195,14 +195,14 @@ def test_a_shared_volume_is_attached_to_several() -> None:
     world = AttachHarness("ReadWriteMany")
     world.pod("one", "a")
     world.pod("two", "b")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": "", "b": ""}
 
 
 def test_driver_errors_are_reported() -> None:
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     world.attach(attached=False, attachError={"message": "no such disk"})
     assert ("FailedAttachVolume", 'AttachVolume.Attach failed for volume "pv" : no such disk') in world.events
 
@@ -211,20 +211,20 @@ def test_a_driver_that_does_not_attach_is_left_alone() -> None:
     world = AttachHarness()
     world.put(CSI_DRIVERS, {"metadata": {"name": "disk.example.com"}, "spec": {"attachRequired": False}})
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {}
 
 
 def test_a_driver_that_no_longer_attaches_loses_its_attachments() -> None:
     world = AttachHarness()
     world.pod("one", "a", "Pending")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": ""}
     world.put(CSI_DRIVERS, {"metadata": {"name": "disk.example.com"}, "spec": {"attachRequired": False}})
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": ""}, "the pod may need it to start"
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {}
 
 
@@ -242,14 +242,14 @@ def test_a_node_that_is_lost_does_not_keep_a_volume_for_ever(
 ) -> None:
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     world.attach()
     world.node("a", taints, ready, volumesInUse=[UNIQUE], volumesAttached=[{"name": UNIQUE}])
     world.drop(PODS, "one")
-    world.turn()
+    world.reconcile_all()
     world.now = NOW + after
     world.asked.append("a")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == left
 
 
@@ -257,7 +257,7 @@ def test_foreign_attachments_are_untouched() -> None:
     world = AttachHarness()
     spec = {"attacher": "a.b", "nodeName": "a", "source": {"persistentVolumeName": "pv"}}
     world.put(ATTACHMENTS, {"metadata": {"name": "mine"}, "spec": spec})
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": ""}
 
 
@@ -280,17 +280,17 @@ def test_an_evicted_pod_on_a_lost_node_keeps_its_volume_only_if_a_container_runs
     """The pod stays until its node returns."""
     world = AttachHarness()
     world.pod("one", "a", "Pending")
-    world.turn()
+    world.reconcile_all()
     world.attach()
     world.node("a", ready="Unknown", volumesInUse=[UNIQUE], volumesAttached=[{"name": UNIQUE}])
     status = {"containerStatuses": [{"name": "c", "state": {state: {}}}]}
     world.put(PODS, merge(world.pods["one"], {"metadata": {"deletionTimestamp": THEN}, "status": status}))
     world.pod("two", "b", "Pending")
-    world.turn()
+    world.reconcile_all()
     assert list(world.attachments) == ["a"]
     world.now = NOW + FORCE_DETACH_SECONDS
     world.asked.append("a")
-    world.turn()
+    world.reconcile_all()
     assert list(world.attachments) == nodes
 
 
@@ -307,10 +307,10 @@ def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
     world.put(PODS, pod("two", node="b", phase="Pending", spec={"volumes": volumes}))
     for plan in [world.controller.reconcile(node, NOW) for node in ("a", "b")]:
         world.carry_out(plan)
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"a": ""}
     world.drop(PODS, "one")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == {"b": ""}, "the end of the attachment wakes the node that waits"
 
 
@@ -322,16 +322,16 @@ def test_a_deleted_node_gets_time_to_unmount(used: list[str], after: float, left
     """Its machine may still run, and write."""
     world = AttachHarness()
     world.pod("one", "a")
-    world.turn()
+    world.reconcile_all()
     world.attach()
     world.node("a", volumesInUse=used, volumesAttached=[{"name": UNIQUE}])
-    world.turn()
+    world.reconcile_all()
     world.drop(NODES, "a")
     world.drop(PODS, "one")
-    world.turn()
+    world.reconcile_all()
     world.now = NOW + after
     world.asked.append("a")
-    world.turn()
+    world.reconcile_all()
     assert world.attachments == left
 
 
@@ -346,5 +346,5 @@ def test_an_ephemeral_volume_is_attached_only_for_the_pod_that_owns_its_claim() 
         owner = {"apiVersion": "v1", "kind": "Pod", "name": "one", "uid": uid, "controller": True}
         claim["metadata"]["ownerReferences"] = [owner]
         world.put(CLAIMS, claim)
-        world.turn()
+        world.reconcile_all()
         assert world.attachments == attached

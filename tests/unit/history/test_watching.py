@@ -10,13 +10,13 @@ from tests.history.watching import check
 
 A, B, C = Change(b"a", b"1"), Change(b"b", b"1"), Change(b"c", b"1")
 #: 2: a   3: b and c in one transaction   4: a again   5: a deleted
-STORY = [[A], [B, C], [Change(b"a", b"2")], [Change(b"a", None)]]
+HISTORY = [[A], [B, C], [Change(b"a", b"2")], [Change(b"a", None)]]
 
 
 @pytest.fixture
 def chronicle() -> CommitLog:
     commit_log = CommitLog()
-    for number, changes in enumerate(STORY, start=2):
+    for number, changes in enumerate(HISTORY, start=2):
         commit_log.tell("m", number, changes)
     return commit_log
 
@@ -47,7 +47,7 @@ def record(*responses: rpc_pb2.WatchResponse, start: int = 0, live: bool = False
     return WatchRecord("c", request, list(responses), live)
 
 
-E2, E3B, E3C, E4, E5 = (2, A), (3, B), (3, C), (4, STORY[2][0]), (5, STORY[3][0])
+E2, E3B, E3C, E4, E5 = (2, A), (3, B), (3, C), (4, HISTORY[2][0]), (5, HISTORY[3][0])
 
 
 @pytest.mark.parametrize(

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.kube_proxy.ingress_harness import Outside
+from tests.unit.kube_proxy.ingress_harness import ProxyHarness
 from tests.unit.kube_proxy.tenants import Tenants
 
 
 @pytest.fixture
-async def outside() -> AsyncIterator[Outside]:
+async def harness() -> AsyncIterator[ProxyHarness]:
     directory = Path(tempfile.mkdtemp(prefix="http-"))
-    created = Outside(directory)
+    created = ProxyHarness(directory)
     try:
         yield created
     finally:
@@ -28,5 +28,5 @@ async def outside() -> AsyncIterator[Outside]:
 
 
 @pytest.fixture
-def tenants(outside: Outside) -> Tenants:
-    return Tenants(outside)
+def tenants(harness: ProxyHarness) -> Tenants:
+    return Tenants(harness)

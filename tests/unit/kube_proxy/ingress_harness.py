@@ -109,7 +109,7 @@ class Server:
                 connection.shutdown(socket.SHUT_RDWR)
 
 
-class Outside:
+class ProxyHarness:
     """A node's proxy, and a client of it."""
 
     def __init__(self, directory: Path) -> None:

@@ -21,7 +21,7 @@ from kube_proxy.views import EndpointSlice
 from tests.support.waiting import SECONDS
 from tests.unit.controller_manager.caches import VIEWS
 from tests.unit.controller_manager.harness import ControllerHarness, merge
-from tests.unit.kube_proxy.ingress_harness import SLICES, Outside, Server
+from tests.unit.kube_proxy.ingress_harness import SLICES, ProxyHarness, Server
 
 SECRETS, SERVICES, NAMESPACES = "/api/v1/secrets", "/api/v1/services", "/api/v1/namespaces"
 GATEWAYS, SETS, ROUTES = f"{API_PATH}/gateways", f"{API_PATH}/listenersets", f"{API_PATH}/httproutes"
@@ -44,9 +44,9 @@ def listener(hostname: str = "", allowed: str = "Same", secret: str = "", **sele
 class Tenants(ControllerHarness):
     """Each namespace has a Service of its own name. Objects are given as `namespace/name`, with unique names."""
 
-    def __init__(self, outside: Outside, is_shared: bool = True) -> None:
+    def __init__(self, harness: ProxyHarness, is_shared: bool = True) -> None:
         super().__init__()
-        self.outside, self._is_shared = outside, is_shared
+        self.harness, self._is_shared = harness, is_shared
         self._created: dict[str, int] = {}
         #: While true, changes are stored but not reconciled.
         self.is_down = False
@@ -164,12 +164,12 @@ class Tenants(ControllerHarness):
     async def sync(self) -> None:
         """Starts a HAProxy with what is published, so that no old worker can respond."""
         self.reconcile()
-        outside = self.outside
-        for key, _ in list(outside.secrets.items()):
-            outside.listen(name=key.partition("/")[2], event="DELETED")
-        await outside.proxy.sync()
-        for name in self.all(NAMESPACES).keys() - outside.servers.keys():
-            server = outside.servers[name] = Server(name)
+        harness = self.harness
+        for key, _ in list(harness.secrets.items()):
+            harness.listen(name=key.partition("/")[2], event="DELETED")
+        await harness.proxy.sync()
+        for name in self.all(NAMESPACES).keys() - harness.servers.keys():
+            server = harness.servers[name] = Server(name)
             metadata = {"name": name, "namespace": name, "labels": {"kubernetes.io/service-name": name}}
             ports = [{"name": "", "port": server.port, "protocol": "TCP"}]
             body = {
@@ -178,30 +178,30 @@ class Tenants(ControllerHarness):
                 "endpoints": [{"addresses": ["127.0.0.1"]}],
                 "ports": ports,
             }
-            outside.apply(outside.informers.informer_for(SLICES, EndpointSlice), body)
+            harness.apply(harness.informers.informer_for(SLICES, EndpointSlice), body)
         for number, secret in enumerate(self.published().values()):
             document = routes.decode_routes_secret(secret["data"])
             listeners = tuple(
                 replace(
                     listener,
-                    port=outside.https if listener.tls else outside.http,
-                    tls_port=listener.tls_port and outside.https,
+                    port=harness.https if listener.tls else harness.http,
+                    tls_port=listener.tls_port and harness.https,
                 )
                 for listener in document.listeners
             )
             data = routes.encode_routes_secret(replace(document, listeners=listeners))
-            outside.apply(outside.secrets, {"metadata": {"name": f"{number:03}", "namespace": "n"}, "data": data})
-        await outside.proxy.sync()
+            harness.apply(harness.secrets, {"metadata": {"name": f"{number:03}", "namespace": "n"}, "data": data})
+        await harness.proxy.sync()
 
     async def who(self, *urls: str) -> list[str]:
         """Returns for each `HOST/PATH` the namespace that responds, or the status."""
         await self.sync()
-        return [await self.outside.who(host, f"/{path}") for host, _, path in (url.partition("/") for url in urls)]
+        return [await self.harness.who(host, f"/{path}") for host, _, path in (url.partition("/") for url in urls)]
 
     async def certificate_of(self, host: str) -> str:
         """Returns the key of the Secret whose certificate a client gets."""
         context = ssl.create_default_context(cadata=CA.certificate_pem.decode())
-        _, writer = await asyncio.open_connection("127.0.0.1", self.outside.https, ssl=context, server_hostname=host)
+        _, writer = await asyncio.open_connection("127.0.0.1", self.harness.https, ssl=context, server_hostname=host)
         subject = dict(part[0] for part in writer.get_extra_info("peercert")["subject"])
         writer.close()
         return str(subject["commonName"])
@@ -209,5 +209,5 @@ class Tenants(ControllerHarness):
     async def log_in(self, host: str, password: str, source: str = "127.0.0.1") -> int:
         transport = httpx.AsyncHTTPTransport(local_address=source, verify=False)
         async with httpx.AsyncClient(transport=transport, trust_env=False, timeout=SECONDS) as client:
-            url = f"http://127.0.0.1:{self.outside.http}"
+            url = f"http://127.0.0.1:{self.harness.http}"
             return (await client.get(url, headers={"host": host}, auth=("ann", password))).status_code

@@ -300,7 +300,7 @@ def full(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     return found
 
 
-@pytest.mark.parametrize("others", [(), (NOWHERE,)], ids=["one master", "two"])
+@pytest.mark.parametrize("others", [(), (NOWHERE,)], ids=["one control-plane node", "two"])
 async def test_connections_to_a_crowded_server_are_kept(full: set[str], others: tuple[str, ...]) -> None:
     async with reached(saying(OK)) as (served, url):
         servers = among(url, *others)

@@ -258,12 +258,12 @@ async def test_an_object_that_a_handler_cannot_take_stops_no_other(
             raise OverflowError("too odd")
         steps.append((changed.metadata.name, old.node if old else None, new.node if new else None))
 
-    def place(pod: Pod) -> list[str]:
+    def node_index(pod: Pod) -> list[str]:
         if pod.node == "odd":
             raise KeyError("odd")
         return [pod.node]
 
-    informer.add_index("broken", place)
+    informer.add_index("broken", node_index)
     informer.add_index("node", lambda pod: [pod.node])
     informer.add_handler(take)
     informer.add_handler(lambda old, new: seen.append(new.node if new else "gone"))

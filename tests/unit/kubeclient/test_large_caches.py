@@ -24,7 +24,7 @@ from tests.unit.kubeclient.test_informer import PODS, body
 MANY = 1000
 
 
-async def between_turns(look: Callable[[], int], last: int) -> set[int]:
+async def between_iterations(look: Callable[[], int], last: int) -> set[int]:
     """All that `look` returns to another task, until it is `last`."""
     seen: set[int] = set()
     for _ in range(10 * MANY):
@@ -42,7 +42,7 @@ async def test_initial_list_is_sliced_and_relist_is_atomic() -> None:
     informer, reported = Informer(api.client(), PODS, Pod, ManualClock()), list[str]()
     informer.add_key_handler(reported.append)
     task = asyncio.ensure_future(informer.run())
-    assert len(await between_turns(reported.__len__, MANY)) > 4
+    assert len(await between_iterations(reported.__len__, MANY)) > 4
     await until(lambda: len(api.log) == 2)
     await settle()
 
@@ -53,7 +53,7 @@ async def test_initial_list_is_sliced_and_relist_is_atomic() -> None:
     api.put(f"{PODS}/z", body("z"))
     api.history.clear()
     api.oldest = api.revision
-    assert await between_turns(reported.__len__, 3) == {0, 3}
+    assert await between_iterations(reported.__len__, 3) == {0, 3}
     assert sorted(reported) == ["x/p0", "x/p500", "x/z"]
     task.cancel()
 
@@ -111,7 +111,7 @@ async def test_idle_keys_yield_to_event_loop() -> None:
     planner = Planner()
     for number in range(MANY):
         planner.enqueue(str(number))
-    assert len(await between_turns(planner.planned.__len__, MANY)) > 4
+    assert len(await between_iterations(planner.planned.__len__, MANY)) > 4
     planner.task.cancel()
 
 

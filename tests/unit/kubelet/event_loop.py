@@ -6,7 +6,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 #: Turns of the event loop; the longest chain of awaits in the kubelet takes about thirty.
-TURNS = 100
+ITERATIONS = 100
 
 
 class InlineExecutor(ThreadPoolExecutor):
@@ -29,5 +29,5 @@ def without_threads() -> None:
 
 
 async def settled() -> None:
-    for _ in range(TURNS):
+    for _ in range(ITERATIONS):
         await asyncio.sleep(0)

@@ -95,8 +95,8 @@ async def test_devices_are_counted_and_given_once(bench: DevicePluginHarness) ->
     with pytest.raises(DeviceError, match=r"unavailable for example.com/gpu\. Requested: 1, Available: 0"):
         await bench.devices.allocate(user("third"))
     await plugin.report({"1": "Unhealthy", "2": "Healthy", "3": "Healthy"})
-    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 3}, {GPU: 2}))
-    await bench.until(lambda: bench.changed == {"first", "second"})  # their statuses tell the health of devices
+    await until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 3}, {GPU: 2}))
+    await until(lambda: bench.changed == {"first", "second"})  # their statuses tell the health of devices
     states = {device["resourceID"]: device["health"] for device in bench.devices.health(first)["a"][0]["resources"]}
     assert states == {"1": "Unhealthy"}
     await bench.devices.release("first")
@@ -147,7 +147,7 @@ async def test_a_restart_of_either_side_changes_no_allocation(bench: DevicePlugi
     plugin = await bench.plugin("1", "2")
     assert (await bench.devices.prepare(pod, pod.spec.containers[0])).envs == {"GPUS": had[0]}
     await plugin.stop()
-    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 0}))
+    await until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 0}))
     assert bench.devices.health(pod)["a"][0]["resources"][0]["health"] == "Unknown"
     with pytest.raises(DeviceError, match="no healthy devices present"):
         await bench.devices.allocate(user("q"))
@@ -158,7 +158,7 @@ async def test_a_restart_of_either_side_changes_no_allocation(bench: DevicePlugi
 async def test_plugin_may_exit_during_kubelet_start(
     bench: DevicePluginHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
+    await until(lambda: (bench.directory / "kubelet.sock").exists())
     await bench.stop()
     with socket.socket(socket.AF_UNIX) as ending:
         ending.bind(str(bench.directory / "gpu.sock"))
@@ -169,14 +169,14 @@ async def test_plugin_may_exit_during_kubelet_start(
 
     monkeypatch.setattr(Path, "is_socket", is_socket)
     bench.start()
-    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
+    await until(lambda: (bench.directory / "kubelet.sock").exists())
 
 
 async def test_a_device_that_comes_back_under_another_name_is_given_again(bench: DevicePluginHarness) -> None:
     plugin, pod = await bench.plugin("1"), user("p")
     await bench.devices.allocate(pod)
     await plugin.report({"2": "Healthy"})
-    await bench.until(lambda: "2" in bench.devices.plugins.by_resource[GPU].devices)
+    await until(lambda: "2" in bench.devices.plugins.by_resource[GPU].devices)
     assert (await bench.devices.prepare(pod, pod.spec.containers[0])).envs == {"GPUS": "2"}
 
 
@@ -198,18 +198,18 @@ async def test_reused_devices_stay_allocated(bench: DevicePluginHarness) -> None
     await bench.devices.allocate(pod)
     assert (bench.ids(pod, "a"), bench.ids(pod, "b")) == (["1"], ["2"])
     await plugin.report({"2": "Healthy", "3": "Healthy"})
-    await bench.until(lambda: "3" in bench.devices.plugins.by_resource[GPU].devices)
+    await until(lambda: "3" in bench.devices.plugins.by_resource[GPU].devices)
     await bench.devices.prepare(pod, pod.spec.containers[0])
     assert (bench.ids(pod, "a"), bench.ids(pod, "b")) == (["3"], ["2"])
 
 
 async def test_full_disk_does_not_stop_plugin(bench: DevicePluginHarness, caplog: pytest.LogCaptureFixture) -> None:
-    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
+    await until(lambda: (bench.directory / "kubelet.sock").exists())
     with no_space_for(bench.directory / CHECKPOINT_FILE):
         plugin = await bench.plugin("1")
-        await bench.until(lambda: "cannot write" in caplog.text)
+        await until(lambda: "cannot write" in caplog.text)
         await plugin.report({"1": "Healthy", "2": "Healthy"})
-        await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
+        await until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
 
 
 async def test_checkpoint_writes_are_serialized_on_cancel(
@@ -224,7 +224,7 @@ async def test_checkpoint_writes_are_serialized_on_cancel(
 
     monkeypatch.setattr("kubelet.devices.device_manager.write_private", write)
     first = asyncio.create_task(bench.devices.write_checkpoint())
-    await bench.until(lambda: begun)
+    await until(lambda: begun)
     first.cancel()
     second = asyncio.create_task(bench.devices.write_checkpoint())
     await asyncio.sleep(0.05)
@@ -239,7 +239,7 @@ async def test_concurrent_registration_is_watched_once(bench: DevicePluginHarnes
     plugin = await bench.plugin("1")
     await asyncio.gather(plugin.register(), plugin.register())
     followers = [task for task in asyncio.all_tasks() if task.get_name() == f"devices of {GPU}"]
-    await bench.until(lambda: sum(not task.done() for task in followers) == 1)
+    await until(lambda: sum(not task.done() for task in followers) == 1)
 
 
 async def test_failed_allocation_leaks_no_devices(bench: DevicePluginHarness) -> None:
@@ -252,7 +252,7 @@ async def test_failed_allocation_leaks_no_devices(bench: DevicePluginHarness) ->
 
 
 async def test_invalid_registrations_are_rejected(bench: DevicePluginHarness) -> None:
-    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
+    await until(lambda: (bench.directory / "kubelet.sock").exists())
     for resource, version, why in (("gpu", "v1beta1", "ResourceName"), (GPU, "v1", "API version")):
         with pytest.raises(grpc.RpcError, match=why):
             await DevicePlugin(bench.directory, resource, ("1",)).register(version)
@@ -270,11 +270,11 @@ async def test_the_kubelet_finds_plugins_by_their_sockets(bench: DevicePluginHar
     for plugin in bench.plugins:
         await plugin.listen()
     task = asyncio.create_task(drivers.run())
-    await bench.until(lambda: all(plugin.calls for plugin in bench.plugins))
+    await until(lambda: all(plugin.calls for plugin in bench.plugins))
     good, odd = bench.plugins
     assert good.calls == ["registered"]
     assert "'odd' is invalid" in odd.calls[0]
-    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
+    await until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
     task.cancel()
 
 
@@ -286,7 +286,7 @@ async def test_pod_resources_api_lists_devices(bench: DevicePluginHarness, tmp_p
     prepared = "claim:c", PreparedClaim("c", "default", "u", []), [PreparedDevice([], ["x=1"], "x.dev", "n", "d")]
     claims.container_claims = lambda *_: iter([prepared])  # type: ignore[method-assign]
     server = asyncio.create_task(PodResourcesServer(tmp_path, lambda: [pod], bench.devices, claims).run())
-    await bench.until(lambda: (tmp_path / "pod-resources/kubelet.sock").exists())
+    await until(lambda: (tmp_path / "pod-resources/kubelet.sock").exists())
     channel = Http2Channel(f"unix://{tmp_path}/pod-resources/kubelet.sock")
 
     async def ask(method: str, request: Any, version: int = 0) -> Any:

@@ -125,9 +125,9 @@ async def test_concurrently_deleted_mirror_pod_is_recreated(tmp_path: Path, monk
     running.cancel()
 
 
-@pytest.mark.parametrize("has_folder", [True, False])
+@pytest.mark.parametrize("has_directory", [True, False])
 async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
-    tmp_path: Path, has_folder: bool
+    tmp_path: Path, has_directory: bool
 ) -> None:
     api = FakeApi()
     (tmp_path / "web.yaml").write_text(MANIFEST)
@@ -135,7 +135,7 @@ async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
     for name, claim in (("one", "nothing"), ("two", uid)):
         api.pod(name, {"containers": []}, annotations={MIRROR_ANNOTATION: claim})
     static = StaticPods(
-        manifest_path=tmp_path if has_folder else None,
+        manifest_path=tmp_path if has_directory else None,
         node="node-1",
         api=api,
         clock=ManualClock(),
@@ -144,7 +144,7 @@ async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
         node_uid=lambda: "node-uid",
     )
     running = spawn(static.run(), "static pods")
-    await until(lambda: list(api.objects) == [MIRROR] * has_folder)
+    await until(lambda: list(api.objects) == [MIRROR] * has_directory)
     running.cancel()
 
 

@@ -221,12 +221,12 @@ async def test_an_error_in_a_plugin_keeps_only_its_pod_waiting(
     world.add_nodes("a")
     real = schedule_pod
 
-    def judge(pod: PodInfo, *more: Any) -> Any:
+    def evaluate(pod: PodInfo, *more: Any) -> Any:
         if pod.pod.metadata.name == "odd":
             raise KeyError("odd")
         return real(pod, *more)
 
-    monkeypatch.setattr("scheduler.service.schedule_pod", judge)
+    monkeypatch.setattr("scheduler.service.schedule_pod", evaluate)
     for name in ("odd", *(f"p{n}" for n in range(BINDING_CONCURRENCY))):
         world.service.on_pod(None, make_pod(name, cpu="1m"))
     await world.settle()

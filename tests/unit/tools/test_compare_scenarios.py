@@ -25,7 +25,7 @@ from tools.compare.scenarios.state import ObjectDifference, StateNormalizer, dif
 from tools.compare.scenarios.steps import StepExecutor
 
 
-def scene(template: str, *pods: tuple[str, str], **status: Any) -> ObjectTracker:
+def tracker_with(template: str, *pods: tuple[str, str], **status: Any) -> ObjectTracker:
     """Two nodes, a ReplicaSet and pods (the end of their name, and their node)."""
     object_tracker = ObjectTracker()
     for node in ("n1", "n2"):
@@ -46,17 +46,17 @@ def scene(template: str, *pods: tuple[str, str], **status: Any) -> ObjectTracker
 @pytest.mark.parametrize(
     ("other", "fields"),
     [
-        (scene("7d9c", ("zzzzz", "n2"), ("xxxxx", "n1")), set()),
-        (scene("7d9c", ("zzzzz", "n2"), ("xxxxx", "n2")), {"Node[].pods"}),
-        (scene("7d9c", ("zzzzz", "n2"), ("xxxxx", "n1"), phase="Failed"), {"Pod[].status.phase"}),
+        (tracker_with("7d9c", ("zzzzz", "n2"), ("xxxxx", "n1")), set()),
+        (tracker_with("7d9c", ("zzzzz", "n2"), ("xxxxx", "n2")), {"Node[].pods"}),
+        (tracker_with("7d9c", ("zzzzz", "n2"), ("xxxxx", "n1"), phase="Failed"), {"Pod[].status.phase"}),
         (
-            scene("7d9c", ("zzzzz", "n2")),
+            tracker_with("7d9c", ("zzzzz", "n2")),
             {"Node[].pods", "Node[].pods in its zone", "Pod", "Pod.web-TEMPLATE1-GENERATED"},
         ),
     ],
 )
 def test_names_by_chance_are_no_difference_but_how_pods_are_spread_is(other: ObjectTracker, fields: set[str]) -> None:
-    one = scene("5f8b", ("bbbbb", "n1"), ("ccccc", "n2"))
+    one = tracker_with("5f8b", ("bbbbb", "n1"), ("ccccc", "n2"))
     differences = diff_states(*(StateNormalizer(side, "scenario-00001", {}).state() for side in (one, other)))
     assert {difference.field.partition(", ")[0] for difference in differences} == fields
 

@@ -55,8 +55,8 @@ def build(scale: float) -> BuiltImage:
     return BuiltImage("app:1", sha256_digest(manifest), manifest, {**blobs, sha256_digest(config): config})
 
 
-async def _pull(address: str, own_plugin: bool) -> dict[str, float]:
-    node = Node(new_directory(), own_plugin=own_plugin, subnet=81)
+async def _pull(address: str, containerd_cri: bool) -> dict[str, float]:
+    node = Node(new_directory(), containerd_cri=containerd_cri, subnet=81)
     (node.registry_hosts / address).mkdir(parents=True)
     (node.registry_hosts / address / "hosts.toml").write_text(f'[host."https://{address}"]\nskip_verify = true')
     async with running(node):
@@ -74,8 +74,8 @@ def measure(rates: Sequence[int], scale: float, rounds: int) -> None:
         stack = AsyncExitStack()
         registry = runner.run(stack.enter_async_context(started_registry(tls=True)))
 
-        def run(own_plugin: bool) -> dict[str, float]:
-            return runner.run(_pull(registry.address, own_plugin))
+        def run(containerd_cri: bool) -> dict[str, float]:
+            return runner.run(_pull(registry.address, containerd_cri))
 
         try:
             runner.run(registry.push(build(scale), "app", "1"))

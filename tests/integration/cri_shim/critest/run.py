@@ -45,8 +45,8 @@ class ShimNode(Node):
 
 
 RUNTIMES: dict[str, Callable[[], Node]] = {
-    "containerd": lambda: PluginNode(new_directory(), own_plugin=True, subnet=81),
-    "shim": lambda: ShimNode(new_directory(), own_plugin=False, subnet=82),
+    "containerd": lambda: PluginNode(new_directory(), containerd_cri=True, subnet=81),
+    "shim": lambda: ShimNode(new_directory(), containerd_cri=False, subnet=82),
     "docker": lambda: DockerNode(new_directory(), subnet=83),
 }
 #: Programs and the Debian packages that have them.
@@ -117,7 +117,7 @@ async def main() -> None:
     parser = argparse.ArgumentParser(prog="make test SUITE=critest CRITEST=PROGRAM", description=__doc__)
     parser.add_argument("program")
     parser.add_argument("--only", choices=tuple(RUNTIMES))
-    parser.add_argument("--logs", type=Path, default=Path("build/critest"), help="folder for what critest prints")
+    parser.add_argument("--logs", type=Path, default=Path("build/critest"), help="directory for what critest prints")
     given, options = parser.parse_known_args()
     runtimes = chosen(given.only)
     given.logs.mkdir(parents=True, exist_ok=True)

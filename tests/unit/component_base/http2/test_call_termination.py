@@ -18,7 +18,7 @@ from tests.unit.component_base.http2.test_calls import KV, Handler
 from tests.unit.component_base.http2.test_untrusted_peers import Wire, asking_for, window
 
 
-async def turns() -> None:
+async def run_ready_tasks() -> None:
     for _ in range(10):
         await asyncio.sleep(0)
 
@@ -36,11 +36,11 @@ async def test_rejected_call_unblocks_pending_requests(client: _ClientConnection
     requests = RequestStream(client, call)
     requests.send(bytes(1_000_000))
     waiting = asyncio.ensure_future(requests.drain())
-    await turns()
+    await run_ready_tasks()
     client.data_received(
         encode_frame(HEADERS, END_HEADERS | END_STREAM, call.id, hpack.encode((("grpc-status", "8"),)))
     )
-    await turns()
+    await run_ready_tasks()
     assert call.status == (Code.RESOURCE_EXHAUSTED, "")
     assert waiting.done()
     assert not client._blocked, "the request would stay in memory as long as the connection"
@@ -57,14 +57,14 @@ async def test_proxy_error_page_leaks_no_call(client: _ClientConnection) -> None
 async def test_deadline_with_slow_reader_leaks_no_task() -> None:
     before, wire = asyncio.all_tasks(), Wire()
     connection = asking_for(bytes(1_000_000), wire)
-    await turns()
+    await run_ready_tasks()
     call = connection.streams[1]
     connection.time_out(call)
-    await turns()
+    await run_ready_tasks()
     connection.data_received(window(1 << 30))
-    await turns()
+    await run_ready_tasks()
     connection.connection_lost(None)
-    await turns()
+    await run_ready_tasks()
     assert asyncio.all_tasks() == before
     assert wire.written.count(b"grpc-status") == 1
     assert call.method.handled == {Code.OK: 0, Code.DEADLINE_EXCEEDED: 1}

@@ -262,7 +262,7 @@ async def test_a_stream_larger_than_the_window_waits_for_its_reader(ends: Client
 
 
 @pytest.mark.parametrize(
-    "story",
+    "scenario",
     [
         test_unary_call,
         test_many_calls_share_the_connection,
@@ -275,16 +275,16 @@ async def test_a_stream_larger_than_the_window_waits_for_its_reader(ends: Client
         test_closing_a_stream_cancels_the_handler,
         test_a_stream_larger_than_the_window_waits_for_its_reader,
     ],
-    ids=lambda story: story.__name__.removeprefix("test_"),
+    ids=lambda scenario: scenario.__name__.removeprefix("test_"),
 )
-def test_all_this_over_uvloop(story: Callable[[ClientAndServer], Awaitable[None]]) -> None:
+def test_all_this_over_uvloop(scenario: Callable[[ClientAndServer], Awaitable[None]]) -> None:
     """The same tests on uvloop, which the services use: its transports buffer differently and call back at other
     times.
     """
 
     async def tell() -> None:
         async with meeting(GrpcServer, Http2Channel) as both:
-            await story(both)
+            await scenario(both)
 
     uvloop.run(tell())
 

@@ -15,7 +15,7 @@ from component_base.rpc import ClientTls, RpcError, ServerTls
 from tests.unit.component_base.http2.test_calls import ClientAndServer, Handler, hosted
 
 
-def authority_in(directory: Path) -> pki.CertificateAuthority:
+def ca_in(directory: Path) -> pki.CertificateAuthority:
     """Writes its certificate and a pair for a client."""
     ca = pki.CertificateAuthority.create(directory.name)
     directory.mkdir()
@@ -33,7 +33,7 @@ async def call(port: int, tls: ClientTls) -> None:
 
 
 async def test_a_certificate_is_replaced_also_by_one_with_another_kind_of_key(tmp_path: Path) -> None:
-    old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
+    old, new = ca_in(tmp_path / "old"), ca_in(tmp_path / "new")
     files = tmp_path / "server.crt", tmp_path / "server.key"
     old.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"]).write(*files)
     host = hosted(GrpcServer, Handler())
@@ -50,7 +50,7 @@ async def test_a_certificate_is_replaced_also_by_one_with_another_kind_of_key(tm
 
 
 async def test_new_client_ca_is_added_to_old(tmp_path: Path) -> None:
-    old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
+    old, new = ca_in(tmp_path / "old"), ca_in(tmp_path / "new")
     files, trusted = (tmp_path / "server.crt", tmp_path / "server.key"), tmp_path / "clients.crt"
     old.issue("server", usages=pki.CertificateUsage.SERVER, ips=["127.0.0.1"]).write(*files)
     trusted.write_bytes(old.certificate_pem)

@@ -51,7 +51,7 @@ from tests.support.manual_clock import ManualClock
 from tests.unit.controller_manager.harness import ControllerHarness, merge
 from tests.unit.kubeclient.memory_api import MemoryApi
 
-AUTHORITY = CertificateAuthority.create("test")
+SERVER_CA = CertificateAuthority.create("test")
 NOW = 1_700_000_000.0
 HTTP = {"name": "http", "port": 80, "protocol": "HTTP"}
 TLS = {"name": "tls", "port": 443, "protocol": "HTTPS"}
@@ -70,13 +70,13 @@ class GatewayHarness:
     """Namespace `x` has a Gateway `front`, a Service `web` and a Secret `pair`; namespace `y` has both, too."""
 
     def __init__(self, *listeners: dict[str, Any], **spec: Any) -> None:
-        pair = AUTHORITY.issue("a.example")
+        pair = SERVER_CA.issue("a.example")
         data = {"tls.crt": pair.certificate, "tls.key": pair.key}
         encoded = {name: base64.b64encode(text).decode() for name, text in data.items()}
         ports = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]
         self.services = {f"{at}/web": {"metadata": meta(f"{at}/web"), "spec": {"ports": ports}} for at in "xy"}
         self.secrets = {f"{at}/pair": {"metadata": meta(f"{at}/pair"), "data": encoded} for at in "xy"}
-        self.maps = {"x/ca": {"metadata": meta("x/ca"), "data": {"ca.crt": AUTHORITY.certificate_pem.decode()}}}
+        self.maps = {"x/ca": {"metadata": meta("x/ca"), "data": {"ca.crt": SERVER_CA.certificate_pem.decode()}}}
         self.gateways = [{"metadata": meta("front"), "spec": {"listeners": listeners or (HTTP,), **spec}}]
         self.sets: list[Any] = []
         self.grants: list[Any] = []
@@ -341,7 +341,7 @@ def test_oldest_backend_tls_policy_wins() -> None:
         site.policies.append({"metadata": meta(host, age), "spec": {"targetRefs": [target], "validation": check}})
     tls = site.rules()[0].shares[0].backend.tls
     assert tls is not None
-    assert (tls.host, tls.authorities) == ("old", AUTHORITY.certificate_pem.decode())
+    assert (tls.host, tls.authorities) == ("old", SERVER_CA.certificate_pem.decode())
     reported = [
         statuses.policy_ancestor_statuses(policy, site.references.ancestors(policy.policy), NOW)
         for policy in site.references.policy_states

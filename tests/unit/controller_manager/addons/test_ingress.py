@@ -35,7 +35,7 @@ from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.harness import ControllerHarness
 
 SERVICES, SECRET = "/api/v1/services", "/api/v1/secrets"
-AUTHORITY = CertificateAuthority.create("test")
+SERVER_CA = CertificateAuthority.create("test")
 
 
 def path(text: str, service: str = "web", kind: str = "Prefix", **port: Any) -> dict[str, Any]:
@@ -74,7 +74,7 @@ class IngressHarness(ControllerHarness):
         encoded = {key.replace("_", "."): base64.b64encode(value).decode() for key, value in data.items()}
         self.put(SECRET, {"metadata": {"name": name, "namespace": "x"}, "data": encoded})
 
-    def turn(self) -> None:
+    def reconcile_all(self) -> None:
         for _ in range(20):
             if not self.keys:
                 return
@@ -84,7 +84,7 @@ class IngressHarness(ControllerHarness):
 
     def listener(self, name: str) -> ProxyListener:
         """The only one of an Ingress."""
-        self.turn()
+        self.reconcile_all()
         (found,) = decode_routes_secret(self.objects[SECRET, f"x.{name}"]["data"]).listeners
         return found
 
@@ -156,7 +156,7 @@ def test_a_host_belongs_to_its_ingress_though_an_older_one_has_it_as_an_alias() 
 def test_creation_time_tie_keeps_first_ingress() -> None:
     site = IngressHarness()
     site.ingress("second", "foo.com", path("/"))
-    site.turn()
+    site.reconcile_all()
     site.ingress("another", "foo.com", path("/"))
     assert site.routes("second") == {"foo.com": "web:http"}
     site.controller = IngressController(site.caches.informers)
@@ -210,7 +210,7 @@ def test_no_other_application_gets_the_requests_for_a_missing_service() -> None:
 
 def test_a_certificate_is_published_for_its_hosts() -> None:
     site = IngressHarness()
-    pair = AUTHORITY.issue("foo.com", dns=["foo.com"])
+    pair = SERVER_CA.issue("foo.com", dns=["foo.com"])
     site.secret("tls", tls_crt=pair.certificate + b"# note\n", tls_key=pair.key)
     site.ingress("a", "foo.com", path("/"), tls=[{"hosts": ["foo.com"], "secretName": "tls"}])
     (certificate,) = site.listener("a").certificates
@@ -220,7 +220,7 @@ def test_a_certificate_is_published_for_its_hosts() -> None:
 
 def test_an_ingress_that_is_too_large_gets_an_event_and_keeps_its_routes() -> None:
     site = IngressHarness()
-    pair = AUTHORITY.issue("foo.com", dns=[f"{number}.{'x' * 60}.com" for number in range(5000)])
+    pair = SERVER_CA.issue("foo.com", dns=[f"{number}.{'x' * 60}.com" for number in range(5000)])
     site.secret("tls", tls_crt=pair.certificate, tls_key=pair.key)
     hosts = [f"{name}.com" for name in "abc"]
     site.ingress("a", "foo.com", path("/"), tls=[{"hosts": [host], "secretName": "tls"} for host in hosts])
@@ -248,10 +248,10 @@ def test_rejected_write_does_not_block_other_ingresses() -> None:
 def test_host_certificate_cannot_be_hijacked() -> None:
     site = IngressHarness()
     for name in ("old", "new"):
-        pair = AUTHORITY.issue("foo.com", dns=["foo.com", f"{name}.foo.com"])
+        pair = SERVER_CA.issue("foo.com", dns=["foo.com", f"{name}.foo.com"])
         site.secret(name, tls_crt=pair.certificate, tls_key=pair.key)
     site.ingress("b", "foo.com", path("/"), tls=[{"secretName": "old"}])
-    site.turn()
+    site.reconcile_all()
     site.ingress("a", tls=[{"secretName": "new"}], defaultBackend=backend("web"))
     assert [cert.hosts for cert in site.listener("b").certificates] == [("foo.com",)]
     assert [cert.hosts for cert in site.listener("a").certificates] == [("new.foo.com",)], "by the names in it"
@@ -260,7 +260,7 @@ def test_host_certificate_cannot_be_hijacked() -> None:
 
 def test_ingresses_of_one_host_may_name_the_same_certificate() -> None:
     site = IngressHarness()
-    pair = AUTHORITY.issue("foo.com", dns=["foo.com"])
+    pair = SERVER_CA.issue("foo.com", dns=["foo.com"])
     site.secret("tls", tls_crt=pair.certificate, tls_key=pair.key)
     for name in ("a", "b"):
         site.ingress(name, "foo.com", path(f"/{name}"), tls=[{"hosts": ["foo.com"], "secretName": "tls"}])
@@ -269,7 +269,7 @@ def test_ingresses_of_one_host_may_name_the_same_certificate() -> None:
 
 
 def test_names_in_a_certificate_are_only_used_if_a_host_can_have_them() -> None:
-    pair = AUTHORITY.issue("x", dns=["Good.com", "*.good.com", "bad host", "!bad.com", "bad.com\nmore"])
+    pair = SERVER_CA.issue("x", dns=["Good.com", "*.good.com", "bad host", "!bad.com", "bad.com\nmore"])
     assert dns_names(pair.certificate.decode()) == ("good.com", "*.good.com")
 
 
@@ -354,7 +354,7 @@ def test_a_secret_of_an_earlier_version_is_replaced() -> None:
     site.ingress("a", "foo.com", path("/"))
     for name in ("x.a", "x.gone"):
         site.put(SECRET, {"metadata": {"name": name, "namespace": NAMESPACE}, "type": "skiff.dev/http-routes"})
-    site.turn()
+    site.reconcile_all()
     assert {name: one["type"] for name, one in site.all(SECRET).items()} == {"x.a": SECRET_TYPE}
 
 
@@ -372,11 +372,11 @@ def short_key() -> bytes:
         ({"tls_crt": b"x"}, "it has no tls.key"),
         ({"tls_crt": b"x", "tls_key": b"x"}, "tls.crt is not a certificate in PEM format"),
         (
-            {"tls_crt": AUTHORITY.certificate_pem, "tls_key": b"x"},
+            {"tls_crt": SERVER_CA.certificate_pem, "tls_key": b"x"},
             "tls.key is not an unencrypted private key in PEM format",
         ),
         (
-            {"tls_crt": AUTHORITY.certificate_pem, "tls_key": short_key()},
+            {"tls_crt": SERVER_CA.certificate_pem, "tls_key": short_key()},
             "tls.key does not match the first certificate of tls.crt",
         ),
     ],
@@ -399,7 +399,7 @@ async def test_certificates_are_checked_one_by_one_and_only_once(monkeypatch: py
     monkeypatch.setattr(certificates, "load_key", load)
     site = IngressHarness()
     for name in ("one", "two"):
-        site.secret(name, tls_crt=AUTHORITY.certificate_pem, tls_key=name.encode())
+        site.secret(name, tls_crt=SERVER_CA.certificate_pem, tls_key=name.encode())
     site.ingress("a", "foo.com", path("/"), tls=[{"secretName": "one"}, {"secretName": "two"}])
     preparing = asyncio.ensure_future(site.controller.prepare(SYNC_KEY))
     await asyncio.sleep(0)
@@ -407,22 +407,22 @@ async def test_certificates_are_checked_one_by_one_and_only_once(monkeypatch: py
     await preparing
     for port in (80, 81, 82):
         site.service("other", ports=[{"port": port}])
-        site.turn()
+        site.reconcile_all()
     assert checked == ["one", "two"]
     assert [reason for reason, _ in site.events] == ["InvalidCertificate", "InvalidCertificate"]
 
 
 def test_the_service_in_front_exists_while_there_are_ingresses_and_gives_its_addresses() -> None:
     site = IngressHarness()
-    site.turn()
+    site.reconcile_all()
     assert (SERVICES, "ingress") not in site.objects
     site.ingress("a", "foo.com", path("/"))
-    site.turn()
+    site.reconcile_all()
     front = site.objects[SERVICES, "ingress"]
     assert [port["port"] for port in front["spec"]["ports"]] == [80, 443]
     address = {"loadBalancer": {"ingress": [{"ip": "192.0.2.1", "ipMode": "VIP"}]}}
     site.put(SERVICES, {**front, "status": address})
-    site.turn()
+    site.reconcile_all()
     assert site.status(INGRESSES, "a") == {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}
     failed_condition = {
         "type": "LoadBalancerReady",
@@ -431,21 +431,21 @@ def test_the_service_in_front_exists_while_there_are_ingresses_and_gives_its_add
     }
     failed_condition["reason"] = "SyncLoadBalancerFailed"
     site.put(SERVICES, {**front, "status": {"conditions": [failed_condition]}})
-    site.turn()
+    site.reconcile_all()
     assert site.events[-1] == ("AddressNotAvailable", "port 80/TCP of node a is used by nginx")
 
 
 def test_ingress_of_other_class_is_ignored() -> None:
     site = IngressHarness()
     site.ingress("a", "foo.com", path("/"))
-    site.turn()
+    site.reconcile_all()
     site.put(
         SERVICES, {**site.objects[SERVICES, "ingress"], "metadata": {"name": "ingress", "namespace": "skiff-ingress"}}
     )
     current = site.objects[INGRESSES, "a"]
     site.put(INGRESSES, {**current, "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}})
     site.drop(CLASSES, "ours")
-    site.turn()
+    site.reconcile_all()
     assert (SERVICES, "ingress") not in site.objects
     assert (SECRET, "x.a") not in site.objects
     assert site.status(INGRESSES, "a") == {"loadBalancer": {}}
@@ -454,7 +454,7 @@ def test_ingress_of_other_class_is_ignored() -> None:
 def test_foreign_controller_configuration_emits_event() -> None:
     site = IngressHarness()
     site.ingress("a", "foo.com", path("/"), ingressClassName="traefik")
-    site.turn()
+    site.reconcile_all()
     assert site.events == [
         (
             "ClassNotFound",
@@ -488,11 +488,11 @@ def test_class_nginx_is_served_unless_another_controller_claims_it() -> None:
     assert site.routes("old") == {"bar.com": "web:http"}
     assert not site.events
     site.put(CLASSES, {"metadata": {"name": "nginx"}, "spec": {"controller": "k8s.io/ingress-nginx"}})
-    site.turn()
+    site.reconcile_all()
     assert not {(SECRET, "x.new"), (SECRET, "x.old")} & site.objects.keys()
     site.drop(CLASSES, "nginx")
     site.drop(CLASSES, "ours")
-    site.turn()
+    site.reconcile_all()
     assert (SECRET, "x.new") not in site.objects, "`skiff addons disable ingress` frees the ports"
 
 
@@ -547,7 +547,7 @@ def test_unserved_ingress_class_is_reported() -> None:
     current = site.objects[INGRESSES, "old"]
     annotations = {"kubernetes.io/ingress.class": "traefik"}
     site.put(INGRESSES, {**current, "metadata": {**current["metadata"], "annotations": annotations}})
-    site.turn()
+    site.reconcile_all()
     end = "so no controller serves this Ingress; available classes: ours"
     assert sorted(text for _, text in site.events) == [
         f'IngressClass "traefik" not found, {end}',
@@ -565,16 +565,16 @@ def test_the_service_of_the_proxies_comes_back_if_only_a_gateway_needs_it() -> N
     site = IngressHarness()
     meta = {"name": "gateway-0", "namespace": NAMESPACE, "annotations": {SHARES_PORTS_ANNOTATION: "true"}}
     site.put(SECRET, {"metadata": meta, "type": SECRET_TYPE})
-    site.turn()
+    site.reconcile_all()
     site.drop(SERVICES, SERVICE)
-    site.turn()
+    site.reconcile_all()
     assert SERVICE in site.all(SERVICES)
 
 
 def test_only_services_that_ingresses_name_cause_new_routes() -> None:
     site = IngressHarness()
     site.ingress("a", "foo.com", path("/", "late"))
-    site.turn()
+    site.reconcile_all()
     site.service("other")
     assert not site.keys
     site.service("late")

@@ -43,7 +43,7 @@ class LoadBalancerHarness(ControllerHarness):
         ports = [{"port": port, "protocol": "TCP"}]
         self.put(SERVICES, {"metadata": meta, "spec": {"type": "LoadBalancer", "ports": ports, **spec}})
 
-    def turn(self) -> None:
+    def reconcile_all(self) -> None:
         """Runs the controller and the kubelets until nothing is left to do."""
         for _ in range(20):
             if not self.keys:
@@ -60,7 +60,7 @@ class LoadBalancerHarness(ControllerHarness):
         raise AssertionError("it does not come to rest")
 
     def addresses(self, name: str) -> list[str]:
-        self.turn()
+        self.reconcile_all()
         balancer = self.status(SERVICES, name).get("loadBalancer") or {}
         assert all(ingress["ipMode"] == "VIP" for ingress in balancer.get("ingress") or ())
         return [ingress["ip"] for ingress in balancer.get("ingress") or ()]
@@ -80,7 +80,7 @@ def test_a_service_gets_the_addresses_of_the_nodes() -> None:
     assert world.notes("a") == {f"{PREFIX}tcp-80": CHECK_REQUEST}, "nothing is taken before the node has answered"
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
     world.drop(SERVICES, "web")
-    world.turn()
+    world.reconcile_all()
     assert world.notes("a") == {}, "nobody needs the answer any more"
 
 
@@ -148,11 +148,11 @@ def test_type_change_clears_error_status() -> None:
     world = LoadBalancerHarness(nodes="a")
     world.service("old")
     world.service("new")
-    world.turn()
+    world.reconcile_all()
     service = world.objects[SERVICES, "new"]
     assert service["status"]["conditions"]
     world.put(SERVICES, merge(service, {"spec": {"type": "ClusterIP"}}))
-    world.turn()
+    world.reconcile_all()
     assert not world.status(SERVICES, "new").get("conditions")
     assert world.addresses("old") == ["192.0.2.1"]
 
@@ -352,7 +352,7 @@ def test_pool_ip_announcement_fails_over() -> None:
     other = world.objects[SERVICES, "web"]["metadata"]["annotations"][ANNOUNCING_NODE_ANNOTATION]
     assert {home, other} == {"a", "b"}
     world.node(other, "192.0.2.2", "Unknown")
-    world.turn()
+    world.reconcile_all()
     assert world.objects[SERVICES, "web"]["metadata"]["annotations"][ANNOUNCING_NODE_ANNOTATION] == other, (
         "only its kubelet may be away"
     )
@@ -379,28 +379,28 @@ def test_an_odd_service_keeps_no_address_from_others(monkeypatch: pytest.MonkeyP
     world = LoadBalancerHarness()
     real = world.controller._address_request
 
-    def wish(service: Any) -> Any:
+    def desired(service: Any) -> Any:
         if service.metadata.name == "odd":
             raise OverflowError("too odd")
         return real(service)
 
-    monkeypatch.setattr(world.controller, "_address_request", wish)
+    monkeypatch.setattr(world.controller, "_address_request", desired)
     world.service("odd", 81)
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
     assert world.controller.reconcile(SYNC_KEY, 0.0).requeue_after, "the odd one is tried again"
 
 
-@pytest.mark.parametrize("wish", [{"loadBalancerIP": "2001:db8::1"}, {}])
-def test_an_older_service_takes_no_address_of_the_pool_from_a_younger_one(wish: dict[str, str]) -> None:
+@pytest.mark.parametrize("desired", [{"loadBalancerIP": "2001:db8::1"}, {}])
+def test_an_older_service_takes_no_address_of_the_pool_from_a_younger_one(desired: dict[str, str]) -> None:
     world = LoadBalancerHarness("192.0.2.5", "2001:db8::/126")
     world.service("first")
     assert world.addresses("first") == ["192.0.2.5"]
     world.service("second", ipFamilies=["IPv6"])
     assert world.addresses("second") == ["2001:db8::1"]
-    world.change(SERVICES, "first", ipFamilies=["IPv4", "IPv6"], **wish)
+    world.change(SERVICES, "first", ipFamilies=["IPv4", "IPv6"], **desired)
     assert world.addresses("second") == ["2001:db8::1"]
-    assert world.addresses("first") == (["192.0.2.5"] if wish else ["192.0.2.5", "2001:db8::2"])
+    assert world.addresses("first") == (["192.0.2.5"] if desired else ["192.0.2.5", "2001:db8::2"])
 
 
 def test_an_older_load_balancer_cannot_add_a_port_that_a_younger_one_has() -> None:
@@ -516,7 +516,7 @@ def test_the_port_limit_does_not_take_its_ports_from_ingress(monkeypatch: pytest
     assert world.addresses("older") == world.addresses("ingress") == ["192.0.2.1"]
     for numbers in ((8000, 8001, 8002), (8000, 8001, 80)):
         world.put(SERVICES, merge(world.objects[SERVICES, "older"], {"spec": {"ports": ports(*numbers)}}))
-        world.turn()
+        world.reconcile_all()
     assert (world.addresses("older"), world.addresses("ingress")) == ([], ["192.0.2.1"])
 
 
@@ -539,10 +539,10 @@ def test_the_port_limit_does_not_hand_a_port_to_an_older_service(monkeypatch: py
     world = LoadBalancerHarness(nodes="a")
     world.service("older", 1000, namespace="a")
     world.service("database", 5432, namespace="b")
-    world.turn()
+    world.reconcile_all()
     for numbers in ((1000, 1001), (5432,)):
         world.put(SERVICES, merge(world.objects[SERVICES, "older"], {"spec": {"ports": ports(*numbers)}}))
-        world.turn()
+        world.reconcile_all()
     assert (world.addresses("older"), world.addresses("database")) == ([], ["192.0.2.1"])
 
 
@@ -553,7 +553,7 @@ def test_a_node_that_reports_a_pool_address_does_not_evict_its_service() -> None
     world.service("waiting", namespace="y", loadBalancerIP=address)
     for reported in (address, "192.0.2.2"):
         world.node("b", reported)
-        world.turn()
+        world.reconcile_all()
     assert (world.addresses("web"), world.addresses("waiting")) == ([address], [])
 
 
@@ -568,7 +568,7 @@ def test_a_new_pool_does_not_leave_a_service_the_address_of_a_node() -> None:
 def test_a_node_neither_grants_nor_revokes_the_ports_of_another_nodes_address() -> None:
     world = LoadBalancerHarness()
     world.service("web")
-    world.turn()
+    world.reconcile_all()
     world.used = {"a:tcp-22": "sshd (pid 7)", "b:tcp-80": "nginx (pid 8)"}
     world.node("b", "192.0.2.1")
     world.service("shell", 22)
@@ -578,7 +578,7 @@ def test_a_node_neither_grants_nor_revokes_the_ports_of_another_nodes_address() 
 def test_a_service_keeps_its_port_while_the_nodes_check_another() -> None:
     world = LoadBalancerHarness()
     world.service("web")
-    world.turn()
+    world.reconcile_all()
     world.service("waiting", namespace="y")
     world.put(SERVICES, merge(world.objects[SERVICES, "web"], {"spec": {"ports": ports(80, 81)}}))
     for name in "ab":
@@ -593,7 +593,7 @@ def test_a_node_does_not_hand_over_a_node_port_at_another_nodes_address() -> Non
     world = LoadBalancerHarness()
     world.service("shop", namespace="y", type="NodePort", ports=[{"port": 80, "protocol": "TCP", "nodePort": 30080}])
     world.service("web")
-    world.turn()
+    world.reconcile_all()
     world.node("b", "192.0.2.1")
     world.put(NODES, merge(world.objects[NODES, "b"], {"metadata": {"annotations": {f"{PREFIX}tcp-30080": "free"}}}))
     world.put(SERVICES, merge(world.objects[SERVICES, "web"], {"spec": {"ports": ports(80, 30080)}}))

@@ -49,7 +49,7 @@ class ProvisionerHarness(Storage):
     def answer(self, text: str, node: str = "a") -> None:
         self.note(NODES, node, PREFIX + VOLUME, text)
 
-    def turn(self) -> None:
+    def reconcile_all(self) -> None:
         """Runs both controllers until nothing is left to do."""
         for _ in range(20):
             keys, self.keys[:] = list(dict.fromkeys(self.keys)), []
@@ -66,28 +66,28 @@ class ProvisionerHarness(Storage):
         """The volume of a claim that has been bound."""
         self.claim(storageClassName="standard")
         self.select("a")
-        self.turn()
+        self.reconcile_all()
         self.answer(local_path_volumes.format_created(f"/folders/{VOLUME}"))
-        self.turn()
+        self.reconcile_all()
         assert self.bound() == VOLUME
         return self.objects[VOLUMES, VOLUME]
 
     def release(self) -> None:
         self.drop(CLAIMS, "data")
-        self.turn()
+        self.reconcile_all()
 
 
 def test_pvc_is_provisioned_on_first_consumer_node() -> None:
     world = ProvisionerHarness()
     world.claim(storageClassName="standard")
-    world.turn()
+    world.reconcile_all()
     assert world.order() == ""
     world.select("a")
-    world.turn()
+    world.reconcile_all()
     assert (world.order("a"), world.order("b")) == (MAKE, "")
     assert VOLUME not in world.all(VOLUMES), "there is no volume before there is a folder"
     world.answer(local_path_volumes.format_created("/folders/x"))
-    world.turn()
+    world.reconcile_all()
     assert world.bound() == VOLUME
     assert world.order() == "", "what is settled is not kept on the node"
     volume = world.objects[VOLUMES, VOLUME]
@@ -103,10 +103,10 @@ def test_a_node_that_falls_silent_is_not_waited_for() -> None:
     world = ProvisionerHarness()
     world.claim(storageClassName="standard")
     world.select("a")
-    world.turn()
+    world.reconcile_all()
     lost = {**world.objects[NODES, "a"], "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}
     world.put(NODES, lost)
-    world.turn()
+    world.reconcile_all()
     assert SELECTED_NODE not in world.objects[CLAIMS, "data"]["metadata"]["annotations"]
     assert world.order() == DISCARD
     assert any(text.endswith('node "a" is unreachable') for _, text in world.events)
@@ -118,7 +118,7 @@ def test_released_pv_is_deleted_after_its_data() -> None:
     world.release()
     assert (world.status(VOLUMES, VOLUME)["phase"], world.order()) == ("Released", REMOVE)
     world.answer(GONE)
-    world.turn()
+    world.reconcile_all()
     assert not world.all(VOLUMES)
     assert world.order() == ""
 
@@ -129,7 +129,7 @@ def test_retained_data_are_left_alone() -> None:
     world.release()
     assert (world.status(VOLUMES, VOLUME)["phase"], world.order()) == ("Released", "")
     world.drop(VOLUMES, VOLUME)
-    world.turn()
+    world.reconcile_all()
     assert world.order() == ""
 
 
@@ -137,7 +137,7 @@ def test_a_policy_may_be_changed_before_it_counts() -> None:
     world = ProvisionerHarness()
     world.provision()
     world.change(VOLUMES, VOLUME, persistentVolumeReclaimPolicy="Retain")
-    world.turn()
+    world.reconcile_all()
     assert world.objects[VOLUMES, VOLUME]["metadata"]["finalizers"] == []
     world.release()
     assert world.order() == ""
@@ -147,7 +147,7 @@ def test_pvc_expansion() -> None:
     world = ProvisionerHarness()
     world.provision()
     world.change(CLAIMS, "data", resources={"requests": {"storage": "5Gi"}})
-    world.turn()
+    world.reconcile_all()
     assert world.objects[VOLUMES, VOLUME]["spec"]["capacity"] == {"storage": "5Gi"}
     assert world.status(CLAIMS, "data")["capacity"] == {"storage": "5Gi"}
 
@@ -160,7 +160,7 @@ def test_returning_node_removes_directory() -> None:
     assert world.events[-1][0] == "VolumeFailedDelete"
     assert VOLUME in world.all(VOLUMES)
     world.node("a")
-    world.turn()
+    world.reconcile_all()
     assert world.order() == REMOVE
 
 
@@ -171,7 +171,7 @@ def test_a_volume_whose_node_never_returns_can_be_deleted_by_hand() -> None:
     world.release()
     meta = world.objects[VOLUMES, VOLUME]["metadata"]
     world.put(VOLUMES, {**world.objects[VOLUMES, VOLUME], "metadata": {**meta, "deletionTimestamp": THEN}})
-    world.turn()
+    world.reconcile_all()
     assert world.objects[VOLUMES, VOLUME]["metadata"]["finalizers"] == []
 
 
@@ -179,15 +179,15 @@ def test_another_node_is_chosen_when_the_first_cannot() -> None:
     world = ProvisionerHarness()
     world.claim(storageClassName="standard")
     world.select("a")
-    world.turn()
+    world.reconcile_all()
     world.answer(local_path_volumes.format_failure("cannot make a folder for the volume: No space left on device"))
-    world.turn()
+    world.reconcile_all()
     text = 'failed to provision volume with StorageClass "standard": node "a": cannot make a folder for the volume: '
     assert ("ProvisioningFailed", f"{text}No space left on device") in world.events
     assert SELECTED_NODE not in world.objects[CLAIMS, "data"]["metadata"]["annotations"]
     assert world.order("a") == DISCARD
     world.select("b")
-    world.turn()
+    world.reconcile_all()
     assert world.order("b") == MAKE
 
 
@@ -195,12 +195,12 @@ def test_abandoned_directory_is_discarded() -> None:
     world = ProvisionerHarness()
     world.claim(storageClassName="standard")
     world.select("a")
-    world.turn()
+    world.reconcile_all()
     world.drop(CLAIMS, "data")
-    world.turn()
+    world.reconcile_all()
     assert world.order() == DISCARD
     world.answer(GONE)
-    world.turn()
+    world.reconcile_all()
     assert world.order() == ""
 
 
@@ -211,12 +211,12 @@ def test_node_cannot_expose_files_of_another_node() -> None:
     world.claim(storageClassName="standard")
     world.select("a")
     world.answer(local_path_volumes.format_created("/etc"))
-    world.turn()
+    world.reconcile_all()
     assert not world.all(VOLUMES)
     world.node("a")
     world.answer(local_path_volumes.format_created("/folders/../../etc"))
     world.select("a")
-    world.turn()
+    world.reconcile_all()
     assert not world.all(VOLUMES)
 
 
@@ -236,7 +236,7 @@ def test_unsupported_pvc_is_rejected(of_class: dict[str, Any], of_claim: dict[st
     world = ProvisionerHarness(**of_class)
     world.claim(storageClassName="standard", **of_claim)
     world.select("a")
-    world.turn()
+    world.reconcile_all()
     assert any(reason == "ProvisioningFailed" and complaint in text for reason, text in world.events)
     assert world.order() == ""
 
@@ -247,10 +247,10 @@ def test_a_retained_volume_grows_for_its_next_claim() -> None:
     world.release()
     world.change(VOLUMES, VOLUME, claimRef=None)
     world.claim("next", storageClassName="standard", volumeName=VOLUME)
-    world.turn()
+    world.reconcile_all()
     assert world.bound("next") == VOLUME
     world.change(CLAIMS, "next", resources={"requests": {"storage": "5Gi"}})
-    world.turn()
+    world.reconcile_all()
     assert world.objects[VOLUMES, VOLUME]["spec"]["capacity"] == {"storage": "5Gi"}
     assert world.status(CLAIMS, "next")["capacity"] == {"storage": "5Gi"}
 
@@ -259,19 +259,19 @@ def test_rejected_pvc_is_provisioned_after_class_is_fixed() -> None:
     world = ProvisionerHarness(parameters={"type": "ssd"})
     world.claim(storageClassName="standard")
     world.select("a")
-    world.turn()
+    world.reconcile_all()
     assert world.order() == ""
     mended = {**world.objects[CLASSES, "standard"], "parameters": {}}
     world.drop(CLASSES, "standard")
     world.put(CLASSES, mended)
-    world.turn()
+    world.reconcile_all()
     assert world.order() == MAKE
 
 
 def test_deleting_a_bound_pv_keeps_its_data_until_the_pvc_is_gone() -> None:
     world = ProvisionerHarness()
     world.put(VOLUMES, merge(world.provision(), {"metadata": {"deletionTimestamp": THEN}}))
-    world.turn()
+    world.reconcile_all()
     assert world.order() == ""
     world.release()
     assert world.order() == REMOVE

@@ -95,12 +95,12 @@ def test_cost_scales_linearly(case: Callable[[int], Work]) -> None:
 def test_most_node_removals_do_not_rewrite_ingresses() -> None:
     site = ingress.IngressHarness()
     site.ingress("web", "a.example", ingress.path("/"))
-    site.turn()
+    site.reconcile_all()
     seen = []
     for nodes in (ips(100), ips(100)[:50] + ips(100)[51:]):
         status = {"loadBalancer": {"ingress": [{"ip": ip} for ip in nodes]}}
         site.put(SERVICES, {**site.objects[SERVICES, SERVICE], "status": status})
-        site.turn()
+        site.reconcile_all()
         seen.append(site.objects[INGRESSES, "web"])
     assert seen[0] == seen[1]
     assert len(seen[0]["status"]["loadBalancer"]["ingress"]) == 16

@@ -84,12 +84,12 @@ def test_a_snapshot_moves_the_few_that_keep_a_file(client: StoreClient, shelf: C
     assert client.get(b"stays40") == value(40)
 
 
-@pytest.mark.parametrize(("folder", "free"), [("absent", 0), ("", 1 << 60)])
+@pytest.mark.parametrize(("directory", "free"), [("absent", 0), ("", 1 << 60)])
 def test_full_disk_keeps_values_in_memory(
-    folder: str, free: int, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    directory: str, free: int, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("etcd_raft.store.spill_files.MIN_FREE_BYTES", free)
-    shelf = CountedShelf(tmp_path / folder)
+    shelf = CountedShelf(tmp_path / directory)
     client = StoreClient(StoreMachine(lambda: RecentRecords(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
     for number in range(100):
         client.put(b"%03d" % number, value(number))

@@ -174,9 +174,9 @@ async def test_lease_keepalive_requires_write_permission(member: Member) -> None
         return response.TTL
 
     assert await renewed(root) == 100
-    for stranger, reason in ((Context(), "user name is empty"), (await member.log_in("ann"), "permission denied")):
+    for unauthorized, reason in ((Context(), "user name is empty"), (await member.log_in("ann"), "permission denied")):
         with pytest.raises(RpcError, match=reason):
-            await renewed(stranger)
+            await renewed(unauthorized)
     ann = await member.log_in("ann")
     assert (await member.leases.lease_time_to_live(rpc_pb2.LeaseTimeToLiveRequest(ID=7), ann)).grantedTTL == 100
     with pytest.raises(RpcError, match="permission denied"):
@@ -222,9 +222,9 @@ async def test_only_administrators_see_the_state_of_authentication(member: Membe
     assert not (await member.auth.auth_status(rpc_pb2.Empty(), Context())).enabled
     root = await member.enable()
     assert (await member.auth.auth_status(rpc_pb2.Empty(), root)).enabled
-    for stranger, reason in ((Context(), "user name is empty"), (await member.log_in("ann"), "permission denied")):
+    for unauthorized, reason in ((Context(), "user name is empty"), (await member.log_in("ann"), "permission denied")):
         with pytest.raises(RpcError, match=reason):
-            await member.auth.auth_status(rpc_pb2.Empty(), stranger)
+            await member.auth.auth_status(rpc_pb2.Empty(), unauthorized)
 
 
 async def test_certificates_name_users_only_if_that_is_wanted(member: Member) -> None:

@@ -11,7 +11,7 @@ from controller_manager.addons.automatic_https.order import Failed, Issued, Orde
 from controller_manager.addons.ingress.automatic_certificates import CHALLENGE_ANNOTATION, secret_name
 from controller_manager.addons.ingress.views import INGRESSES
 from tests.unit.kube_proxy.automatic_https import AcmeHarness
-from tests.unit.kube_proxy.ingress_harness import Outside
+from tests.unit.kube_proxy.ingress_harness import ProxyHarness
 from tests.unit.kube_proxy.tenants import CA, SECRETS, Tenants, listener, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
@@ -70,12 +70,12 @@ async def test_only_owned_hosts_without_a_certificate_get_one(tenants: Tenants, 
     tenants.edit(SECRETS, secret_name("", "plain.com"), annotations={CHALLENGE_ANNOTATION: "ours.key"})
     tenants.certificate("a/missing", "named.com")
     assert await tenants.who("plain.com", "plain.com/.well-known/acme-challenge/theirs") == ["308", "a"]
-    assert (await tenants.outside.get("plain.com", "/.well-known/acme-challenge/ours")).text == "ours.key"
+    assert (await tenants.harness.get("plain.com", "/.well-known/acme-challenge/ours")).text == "ours.key"
     assert [await tenants.certificate_of(host) for host in ca.hosts] == ["a/missing", "automatic", "automatic"]
 
 
-async def test_gateways_with_their_own_address_share_nothing(outside: Outside, ca: FakeCa) -> None:
-    tenants = Tenants(outside, is_shared=False)
+async def test_gateways_with_their_own_address_share_nothing(harness: ProxyHarness, ca: FakeCa) -> None:
+    tenants = Tenants(harness, is_shared=False)
     acme = AcmeHarness(tenants)
     tenants.ingress("a/shop", "shop.com")
     await acme.run()

@@ -13,7 +13,7 @@ from contracts.routes import ClientCertValidation, RouteBackend, SiteCertificate
 from tests.support.waiting import SECONDS
 from tests.unit.kube_proxy.ingress import test_tls as tls
 from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT, CASES, OURS, REFUSES
-from tests.unit.kube_proxy.ingress_harness import Outside, Server, to
+from tests.unit.kube_proxy.ingress_harness import ProxyHarness, Server, to
 from tests.unit.kube_proxy.tenants import SERVICES, Tenants, listener, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
@@ -56,7 +56,7 @@ async def test_many_cookies_do_not_exhaust_the_expression_of_a_canary(tenants: T
     tenants.ingress("a/canary", "a.test/", nginx(canary="true", canary_by_cookie="new"))
     await tenants.sync()
     cookies = "; ".join(f"c{number}={'x' * 80}" for number in range(150))
-    assert (await tenants.outside.get("a.test", cookie=cookies)).status_code == 200
+    assert (await tenants.harness.get("a.test", cookie=cookies)).status_code == 200
 
 
 async def test_invalid_cors_entries_are_dropped(tenants: Tenants) -> None:
@@ -67,7 +67,7 @@ async def test_invalid_cors_entries_are_dropped(tenants: Tenants) -> None:
     await tenants.sync()
     for host, origin, is_allowed in (("none", "a", False), ("some", "c", False), ("some", "b", True)):
         sent = {"origin": f"https://{origin}.test", "access-control-request-method": "PUT"}
-        headers = (await tenants.outside.get(f"{host}.test", "/", "OPTIONS", **sent)).headers
+        headers = (await tenants.harness.get(f"{host}.test", "/", "OPTIONS", **sent)).headers
         assert ("access-control-allow-origin" in headers) == is_allowed
     assert (headers["access-control-allow-methods"], headers.get("access-control-allow-credentials")) == ("GET", None)
     assert tenants.reasons == {"InvalidAnnotation"}
@@ -128,7 +128,7 @@ async def test_auth_url_needs_the_consent_of_another_namespace(tenants: Tenants)
     for number, url in enumerate(urls):
         tenants.ingress(f"a/{number}", f"a.test/{number}", nginx(auth_url=f"http://{url}"))
     assert await tenants.who(*(f"a.test/{number}" for number in range(5))) == [*["503"] * 4, "a"]
-    assert [request["path"] for request in tenants.outside.servers["b"].seen] == ["/public/check"]
+    assert [request["path"] for request in tenants.harness.servers["b"].seen] == ["/public/check"]
     assert "RefNotPermitted" in tenants.reasons
     tenants.edit(SERVICES, "b", annotations={ALLOW_AUTH: "a"})
     tenants.ingress("c/other", "c.test/", nginx(auth_url="http://b.b.svc/x"))
@@ -174,7 +174,7 @@ async def test_the_rate_limit_counts_denied_requests(tenants: Tenants) -> None:
     tenants.ingress("a/shop", "a.test/", nginx(auth_url=f"http://a.a.svc/{REFUSES}", limit_rps="1"))
     responses = await tenants.who(*["a.test/"] * 15)
     assert set(responses) == {"401", "429"}
-    assert len(tenants.outside.servers["a"].seen) == responses.count("401")
+    assert len(tenants.harness.servers["a"].seen) == responses.count("401")
 
 
 async def test_passwords_stay_in_their_namespace(tenants: Tenants) -> None:
@@ -200,7 +200,7 @@ async def test_annotations_and_paths_never_become_configuration(tenants: Tenants
     tenants.ingress("b/other", "b.test/")
     tenants.is_down = False
     assert await tenants.who("b.test/", "a.test/x%22MARKER") == ["b", "403"]
-    assert "MARKER" not in (tenants.outside.directory / "haproxy.cfg").read_text()
+    assert "MARKER" not in (tenants.harness.directory / "haproxy.cfg").read_text()
 
 
 def test_booleans_are_spelled_as_for_ingress_nginx() -> None:
@@ -234,21 +234,21 @@ def client(version: ssl.TLSVersion) -> ssl.SSLContext:
     return context
 
 
-async def test_a_client_is_verified_by_the_ca_of_the_listener_that_serves_it(outside: Outside) -> None:
-    ours, theirs = (ClientCertValidation(ca.certificate_pem.decode()) for ca in (tls.CLIENTS, tls.STRANGERS))
+async def test_a_client_is_verified_by_the_ca_of_the_listener_that_serves_it(harness: ProxyHarness) -> None:
+    ours, theirs = (ClientCertValidation(ca.certificate_pem.decode()) for ca in (tls.CLIENTS, tls.UNTRUSTED_CA))
     overlapping = (SiteCertificate(tls.pem("b.test"), ("b.test", "x.a.test")),)
-    outside.serve("web", "web")
-    outside.listen(
-        tls.listener(outside, "b.test", clients=theirs, certificates=overlapping),
-        *(tls.listener(outside, host, clients=ours) for host in ("a.test", "*.a.test")),
+    harness.serve("web", "web")
+    harness.listen(
+        tls.listener(harness, "b.test", clients=theirs, certificates=overlapping),
+        *(tls.listener(harness, host, clients=ours) for host in ("a.test", "*.a.test")),
     )
-    await outside.proxy.sync()
+    await harness.proxy.sync()
     for version, has_tickets in (
         (ssl.TLSVersion.TLSv1_3, True),
         (ssl.TLSVersion.TLSv1_2, True),
         (ssl.TLSVersion.TLSv1_2, False),
     ):
-        context = tls.identity(client(version), tls.pem("client", tls.STRANGERS, CertificateUsage.CLIENT))
+        context = tls.identity(client(version), tls.pem("client", tls.UNTRUSTED_CA, CertificateUsage.CLIENT))
         if not has_tickets:
             context.options |= ssl.OP_NO_TICKET
         for host, expected in (
@@ -256,33 +256,33 @@ async def test_a_client_is_verified_by_the_ca_of_the_listener_that_serves_it(out
             ("x.a.test", (False, False)),
             ("b.test", (True, has_tickets)),
         ):
-            is_served, _, session = fetch(outside.https, context, "b.test")
+            is_served, _, session = fetch(harness.https, context, "b.test")
             assert is_served
-            assert fetch(outside.https, context, host, session)[:2] == expected, (version, host)
+            assert fetch(harness.https, context, host, session)[:2] == expected, (version, host)
         assert fetch(
-            outside.https,
+            harness.https,
             tls.identity(client(version), tls.pem("client", tls.CLIENTS, CertificateUsage.CLIENT)),
             "x.a.test",
         )[0]
 
 
-async def test_no_cbc_suites_towards_clients_or_applications(outside: Outside) -> None:
+async def test_no_cbc_suites_towards_clients_or_applications(harness: ProxyHarness) -> None:
     context = tls.identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), tls.pem("inner.test"))
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     cbc = "ALL:!AESGCM:!CHACHA20:!AESCCM:!ARIAGCM"
     context.set_ciphers("ECDHE-ECDSA-AES128-SHA256:ECDHE+AESGCM")  # prefers CBC, if that is offered
-    server = outside.servers["web"] = Server("web", context)
-    outside.serve("web", "web")
-    outside.publish(VirtualHost("", (to(RouteBackend("x", "web", protocol="https")),)))
-    await outside.proxy.sync()
-    assert await outside.who("a.test") == "web"
+    server = harness.servers["web"] = Server("web", context)
+    harness.serve("web", "web")
+    harness.publish(VirtualHost("", (to(RouteBackend("x", "web", protocol="https")),)))
+    await harness.proxy.sync()
+    assert await harness.who("a.test") == "web"
     connection = server.connections[0]
     assert isinstance(connection, ssl.SSLSocket)
     assert "GCM" in str(connection.cipher())
     for suites, is_served in ((cbc, False), ("AESGCM", True)):
         context = client(ssl.TLSVersion.TLSv1_2)
         context.set_ciphers(suites)
-        assert fetch(outside.https, context, "a.test")[0] == is_served
+        assert fetch(harness.https, context, "a.test")[0] == is_served
 
 
 async def test_a_certificate_that_expires_in_use_raises_one_event(tenants: Tenants) -> None:

@@ -31,12 +31,12 @@ from kube_proxy.ingress.process import HaproxyError, HaproxyProcess, InvalidConf
 from kube_proxy.ingress.routing_tables import safe_token
 from kube_proxy.views import EndpointSlice
 from tests.support.waiting import SECONDS, until
-from tests.unit.kube_proxy.ingress_harness import SLICES, WEB, Outside, Server, to
+from tests.unit.kube_proxy.ingress_harness import SLICES, WEB, ProxyHarness, Server, to
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
-async def test_host_and_path_matching_follows_spec(outside: Outside) -> None:
+async def test_host_and_path_matching_follows_spec(harness: ProxyHarness) -> None:
     routes = {
         "foo.com": (
             ("/a", "prefix", "prefix"),
@@ -58,9 +58,9 @@ async def test_host_and_path_matching_follows_spec(outside: Outside) -> None:
     sites.append(VirtualHost("", (to(MISSING_BACKEND, "/any/gone"),)))
     for found in routes.values():
         for _, service, _ in found:
-            outside.serve(service, service)
-    outside.publish(*sites)
-    await outside.proxy.sync()
+            harness.serve(service, service)
+    harness.publish(*sites)
+    await harness.proxy.sync()
     expected = {
         ("foo.com", "/a"): "exact",
         ("FOO.com:80", "/a?x=/a/b"): "exact",
@@ -85,18 +85,18 @@ async def test_host_and_path_matching_follows_spec(outside: Outside) -> None:
         ("foo.com", "/a%00"): "400",
         ("foo.com/a", "/secret"): "400",
     }
-    assert {requested: await outside.who(*requested) for requested in expected} == expected
+    assert {requested: await harness.who(*requested) for requested in expected} == expected
 
 
-async def test_forwarded_headers_cannot_be_spoofed(outside: Outside) -> None:
-    outside.serve("web", "web")
-    outside.publish(WEB)
-    await outside.proxy.sync()
+async def test_forwarded_headers_cannot_be_spoofed(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
+    harness.publish(WEB)
+    await harness.proxy.sync()
     claims = {"x-forwarded-for": "198.51.100.1", "X-Forwarded-User": "admin", "x-real-ip": "198.51.100.1"}
     claims |= {"X-Forwarded_For": "198.51.100.1", "x_real_ip": "198.51.100.1", "connection": "Upgrade, X-Note"}
     claims |= {"upgrade": "h2c", "Forwarded": "for=198.51.100.1"}
     others = {"x-realm": "a", "x_tenant": "b"}
-    seen = (await outside.get("foo.com", "/a%20b", **claims, **others, cookie="x" * 30_000)).json()
+    seen = (await harness.get("foo.com", "/a%20b", **claims, **others, cookie="x" * 30_000)).json()
     assert seen["path"] == "/a%20b"
     assert len(seen["headers"]["cookie"]) == 30_000
     assert (seen["headers"]["connection"], seen["headers"].get("upgrade")) == ("upgrade", None)
@@ -110,107 +110,109 @@ async def test_forwarded_headers_cannot_be_spoofed(outside: Outside) -> None:
     }
 
 
-async def test_endpoints_update_without_reload(outside: Outside) -> None:
-    outside.serve("web", "one")
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "one"
+async def test_endpoints_update_without_reload(harness: ProxyHarness) -> None:
+    harness.serve("web", "one")
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "one"
     loads = []
-    outside.process.start_or_reload = lambda: loads.append(1) or asyncio.sleep(0)  # type: ignore[method-assign,func-returns-value]
-    outside.serve("web", "two")
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "two"
-    outside.serve("web", "two", "three")
-    await outside.proxy.sync()
-    assert {await outside.who("foo.com") for _ in range(8)} == {"two", "three"}
+    harness.process.start_or_reload = lambda: loads.append(1) or asyncio.sleep(0)  # type: ignore[method-assign,func-returns-value]
+    harness.serve("web", "two")
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "two"
+    harness.serve("web", "two", "three")
+    await harness.proxy.sync()
+    assert {await harness.who("foo.com") for _ in range(8)} == {"two", "three"}
     assert not loads
 
 
-async def test_routes_to_known_services_update_without_reload(outside: Outside) -> None:
-    outside.serve("web", "web")
-    outside.serve("new", "new")
-    outside.publish(VirtualHost("a.com", (to("new", "/new"), to("web"))), VirtualHost("", (to("web", "/any"),)))
-    await outside.proxy.sync()
+async def test_routes_to_known_services_update_without_reload(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
+    harness.serve("new", "new")
+    harness.publish(VirtualHost("a.com", (to("new", "/new"), to("web"))), VirtualHost("", (to("web", "/any"),)))
+    await harness.proxy.sync()
     steps = [
         ((to("new", "/new"), to("web")), {"/": "web", "/new": "new"}),
         ((to("web", "/web", "exact"), to("new")), {"/": "new", "/web": "web", "/web/": "new", "/any": "new"}),
         ((to("web", "/new"),), {"/": "404", "/new/x": "web", "/web": "404", "/any": "web"}),
     ]
-    load, loads = outside.process.start_or_reload, []
-    outside.process.start_or_reload = lambda: loads.append(1) or load()  # type: ignore[method-assign,func-returns-value]
+    load, loads = harness.process.start_or_reload, []
+    harness.process.start_or_reload = lambda: loads.append(1) or load()  # type: ignore[method-assign,func-returns-value]
     for rules, expected in steps:
-        outside.publish(VirtualHost("b.com", rules), name="x.b")
-        await outside.proxy.sync()
-        assert {path: await outside.who("b.com", path) for path in expected} == expected
+        harness.publish(VirtualHost("b.com", rules), name="x.b")
+        await harness.proxy.sync()
+        assert {path: await harness.who("b.com", path) for path in expected} == expected
     assert not loads
-    outside.publish(VirtualHost("b.com", (to("new", "/a;b"),)), name="x.b")
-    await outside.proxy.sync()
+    harness.publish(VirtualHost("b.com", (to("new", "/a;b"),)), name="x.b")
+    await harness.proxy.sync()
     assert loads, "a semicolon would begin another command"
-    await outside.who("b.com")  # the open connection gets this response from the old worker
-    assert await outside.who("b.com", "/a;b/c") == "new"
+    await harness.who("b.com")  # the open connection gets this response from the old worker
+    assert await harness.who("b.com", "/a;b/c") == "new"
 
 
-async def test_next_request_uses_new_endpoints(outside: Outside) -> None:
-    outside.serve("web", "one")
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    waiting = asyncio.ensure_future(outside.who("foo.com", "/?id=x&fails=1&status=200&delay=0.5"))
-    await until(lambda: outside.servers["one"].seen)
-    outside.serve("web", "two")
-    await outside.proxy.sync()
+async def test_next_request_uses_new_endpoints(harness: ProxyHarness) -> None:
+    harness.serve("web", "one")
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    waiting = asyncio.ensure_future(harness.who("foo.com", "/?id=x&fails=1&status=200&delay=0.5"))
+    await until(lambda: harness.servers["one"].seen)
+    harness.serve("web", "two")
+    await harness.proxy.sync()
     assert await waiting == "one"
-    assert await outside.who("foo.com") == "two"
+    assert await harness.who("foo.com") == "two"
 
 
-async def test_endpoints_change_while_new_files_are_read(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
-    outside.serve("web", "one")
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    load, may_load = outside.process.start_or_reload, asyncio.Event()
+async def test_endpoints_change_while_new_files_are_read(
+    harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    harness.serve("web", "one")
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    load, may_load = harness.process.start_or_reload, asyncio.Event()
 
     async def slow() -> None:
         await may_load.wait()
         await load()
 
-    monkeypatch.setattr(outside.process, "start_or_reload", slow)
-    outside.publish(WEB, VirtualHost("*.foo.com", (to("web"),)))
-    loading = asyncio.ensure_future(outside.proxy.sync())
+    monkeypatch.setattr(harness.process, "start_or_reload", slow)
+    harness.publish(WEB, VirtualHost("*.foo.com", (to("web"),)))
+    loading = asyncio.ensure_future(harness.proxy.sync())
     await asyncio.sleep(0)
-    outside.serve("web", "two")
-    await outside.until("bar.com", "two")
+    harness.serve("web", "two")
+    await harness.until("bar.com", "two")
     may_load.set()
     await loading
-    await outside.proxy.sync()
-    await outside.until("foo.com", "two")
+    await harness.proxy.sync()
+    await harness.until("foo.com", "two")
 
 
 async def test_a_connection_that_was_idle_during_changes_of_files_is_led_to_the_present_endpoints(
-    outside: Outside,
+    harness: ProxyHarness,
 ) -> None:
-    outside.serve("web", "0")
-    outside.publish(WEB)
-    await outside.proxy.sync()
+    harness.serve("web", "0")
+    harness.publish(WEB)
+    await harness.proxy.sync()
     async with httpx.AsyncClient(trust_env=False) as idle:
-        address = f"http://127.0.0.1:{outside.http}/"
+        address = f"http://127.0.0.1:{harness.http}/"
         assert (await idle.get(address)).json()["name"] == "0"
-        outside.publish(WEB, VirtualHost("*.foo.com", (to("web"),)))
-        await outside.proxy.sync()
+        harness.publish(WEB, VirtualHost("*.foo.com", (to("web"),)))
+        await harness.proxy.sync()
         for names in (range(6), range(6, 9), range(9, 12)):  # six need more places, and new files for them
-            outside.serve("web", *(str(names[number % len(names)]) for number in range(6)))
-            await outside.proxy.sync()
+            harness.serve("web", *(str(names[number % len(names)]) for number in range(6)))
+            await harness.proxy.sync()
         response = await idle.get(address)
         assert response.status_code == 200, response.text
         assert int(response.json()["name"]) in range(9, 12)
 
 
-async def test_no_change_of_files_is_lost_if_another_has_just_been(outside: Outside) -> None:
-    outside.publish(WEB)
-    await outside.proxy.sync()
+async def test_no_change_of_files_is_lost_if_another_has_just_been(harness: ProxyHarness) -> None:
+    harness.publish(WEB)
+    await harness.proxy.sync()
     for _ in range(8):
-        await outside.process.start_or_reload()
+        await harness.process.start_or_reload()
 
 
-async def test_a_web_socket_outlives_a_change_of_the_routes(outside: Outside) -> None:
+async def test_a_web_socket_outlives_a_change_of_the_routes(harness: ProxyHarness) -> None:
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         accepted = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
@@ -220,18 +222,18 @@ async def test_a_web_socket_outlives_a_change_of_the_routes(outside: Outside) ->
         writer.close()
 
     server = await asyncio.start_server(echo, "127.0.0.1", 0)
-    outside.endpoint("chat", server.sockets[0].getsockname()[1])
-    outside.serve("web", "web")
-    outside.publish(VirtualHost("", (to("chat", "/chat"),)))
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "404"
-    reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
+    harness.endpoint("chat", server.sockets[0].getsockname()[1])
+    harness.serve("web", "web")
+    harness.publish(VirtualHost("", (to("chat", "/chat"),)))
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "404"
+    reader, writer = await asyncio.open_connection("127.0.0.1", harness.http)
     requested = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
     writer.write(b"GET /chat HTTP/1.1\r\nHost: foo.com\r\nSec-WebSocket-Version: 13\r\n" + requested + b"\r\n\r\n")
     assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    await outside.until("foo.com", "web")
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    await harness.until("foo.com", "web")
     writer.write(b"still there?")
     assert await reader.readexactly(12) == b"still there?"
     writer.close()
@@ -239,37 +241,37 @@ async def test_a_web_socket_outlives_a_change_of_the_routes(outside: Outside) ->
 
 
 async def test_open_connections_do_not_keep_any_number_of_old_workers(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
+    harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(haproxy, "MAX_RELOADS", 1)
-    outside.publish(VirtualHost("*.0.com", (to("web"),)))
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "404"
-    reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
+    harness.publish(VirtualHost("*.0.com", (to("web"),)))
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "404"
+    reader, writer = await asyncio.open_connection("127.0.0.1", harness.http)
     writer.write(b"GET / HTTP/1.1\r\n")  # a request that never ends
     for number in range(1, 4):
-        outside.publish(VirtualHost(f"*.{number}.com", (to("web"),)))
-        await outside.proxy.sync()
+        harness.publish(VirtualHost(f"*.{number}.com", (to("web"),)))
+        await harness.proxy.sync()
     async with asyncio.timeout(20):
         with contextlib.suppress(ConnectionResetError):
             assert await reader.read() == b""
     writer.close()
 
 
-async def test_idle_clients_do_not_block_others(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_idle_clients_do_not_block_others(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """A POST takes another connection within the proxy."""
     monkeypatch.setattr(haproxy, "MAX_CLIENTS", 10)
-    outside.serve("web", "web")
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "web"
-    idle = [await asyncio.open_connection("127.0.0.1", outside.http) for _ in range(12)]
-    assert (await outside.get("foo.com", method="POST")).status_code == 200
+    harness.serve("web", "web")
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "web"
+    idle = [await asyncio.open_connection("127.0.0.1", harness.http) for _ in range(12)]
+    assert (await harness.get("foo.com", method="POST")).status_code == 200
     for _, writer in idle:
         writer.close()
 
 
-async def test_grpc_calls_pass_with_their_streams_and_trailers(outside: Outside) -> None:
+async def test_grpc_calls_pass_with_their_streams_and_trailers(harness: ProxyHarness) -> None:
     async def count(request: bytes, context: grpc.aio.ServicerContext[bytes, bytes]) -> AsyncIterator[bytes]:
         for number in range(3):
             yield request + str(number).encode()
@@ -282,11 +284,11 @@ async def test_grpc_calls_pass_with_their_streams_and_trailers(outside: Outside)
     handlers: dict[str, Any] = {"Count": grpc.unary_stream_rpc_method_handler(count)}
     handlers["Fail"] = grpc.unary_unary_rpc_method_handler(fail)
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("test.Counter", handlers)])
-    outside.endpoint("rpc", server.add_insecure_port("127.0.0.1:0"))
-    outside.publish(VirtualHost("", (to(RouteBackend("x", "rpc", protocol="h2c"), "/test.Counter"),)))
-    await outside.proxy.sync()
+    harness.endpoint("rpc", server.add_insecure_port("127.0.0.1:0"))
+    harness.publish(VirtualHost("", (to(RouteBackend("x", "rpc", protocol="h2c"), "/test.Counter"),)))
+    await harness.proxy.sync()
     await server.start()
-    async with grpc.aio.insecure_channel(f"127.0.0.1:{outside.http}") as channel:
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{harness.http}") as channel:
         method: Any = channel.unary_stream("/test.Counter/Count")
         call = method(b"n")
         assert [response async for response in call] == [b"n0", b"n1", b"n2"]
@@ -296,123 +298,123 @@ async def test_grpc_calls_pass_with_their_streams_and_trailers(outside: Outside)
     await server.stop(0)
 
 
-async def test_each_host_has_its_certificate(outside: Outside) -> None:
-    outside.serve("web", "web")
+async def test_each_host_has_its_certificate(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
     ca = CertificateAuthority.create("test")
     certificates = []
     for host in ("foo.com", "bar.com"):
         pair = ca.issue(host, dns=[host], usages=CertificateUsage.SERVER)
         certificates.append(SiteCertificate((pair.certificate + pair.key).decode(), (host,)))
-    outside.publish(WEB, certificates=tuple(certificates))
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "web"
+    harness.publish(WEB, certificates=tuple(certificates))
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "web"
     context = ssl.create_default_context(cadata=ca.certificate_pem.decode())
     context.set_alpn_protocols(["h2"])
     for host in ("foo.com", "bar.com"):
-        _, writer = await asyncio.open_connection("127.0.0.1", outside.https, ssl=context, server_hostname=host)
+        _, writer = await asyncio.open_connection("127.0.0.1", harness.https, ssl=context, server_hostname=host)
         assert writer.get_extra_info("ssl_object").selected_alpn_protocol() == "h2"
         writer.close()
     with pytest.raises(ssl.SSLCertVerificationError):
-        await asyncio.open_connection("127.0.0.1", outside.https, ssl=context, server_hostname="other.com")
+        await asyncio.open_connection("127.0.0.1", harness.https, ssl=context, server_hostname="other.com")
 
 
-async def test_haproxy_runs_only_with_routes_and_outlives_proxy(outside: Outside) -> None:
-    await outside.proxy.sync()
-    assert outside.runs() == 0
-    outside.serve("web", "web")
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    pid = outside.runs()
+async def test_haproxy_runs_only_with_routes_and_outlives_proxy(harness: ProxyHarness) -> None:
+    await harness.proxy.sync()
+    assert harness.runs() == 0
+    harness.serve("web", "web")
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    pid = harness.runs()
     assert pid
-    assert HaproxyProcess(outside.directory).pid == pid, "the next service finds it"
-    outside.publish(WEB, event="DELETED")
-    await outside.proxy.sync()
-    assert outside.runs() == 0
-    assert not list(outside.directory.glob("*.pem")), "no private keys are left"
+    assert HaproxyProcess(harness.directory).pid == pid, "the next service finds it"
+    harness.publish(WEB, event="DELETED")
+    await harness.proxy.sync()
+    assert harness.runs() == 0
+    assert not list(harness.directory.glob("*.pem")), "no private keys are left"
 
 
-async def test_host_names_instead_of_addresses_are_no_endpoints(outside: Outside) -> None:
-    outside.serve("web", "web")
+async def test_host_names_instead_of_addresses_are_no_endpoints(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
     named: Any = {"metadata": {"name": "named", "namespace": "x", "labels": {"kubernetes.io/service-name": "web"}}}
     named |= {"addressType": "FQDN", "endpoints": [{"addresses": ["db.example.com"]}], "ports": [{"port": 80}]}
-    outside.apply(outside.informers.informer_for(SLICES, EndpointSlice), named)
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "web"
+    harness.apply(harness.informers.informer_for(SLICES, EndpointSlice), named)
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "web"
 
 
-async def test_invalid_documents_do_not_block_others(outside: Outside) -> None:
-    outside.serve("web", "web")
-    outside.publish(WEB, name="x.host", certificates=(SiteCertificate("x", ("a b",)),))
-    outside.publish(WEB, name="x.key", certificates=(SiteCertificate("x", ("foo.com",)),))
+async def test_invalid_documents_do_not_block_others(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
+    harness.publish(WEB, name="x.host", certificates=(SiteCertificate("x", ("a b",)),))
+    harness.publish(WEB, name="x.key", certificates=(SiteCertificate("x", ("foo.com",)),))
     for host in ("bar.com", "baz.com"):
-        outside.publish(VirtualHost(host, (to("web"),)), name=host)
-    await outside.proxy.sync()
-    assert [await outside.who(host) for host in ("foo.com", "bar.com", "baz.com")] == ["404", "web", "web"]
-    outside.publish(VirtualHost("foo.com", (to("web"),)), name="x.key")
-    await outside.proxy.sync()
-    await outside.until("foo.com", "web")
+        harness.publish(VirtualHost(host, (to("web"),)), name=host)
+    await harness.proxy.sync()
+    assert [await harness.who(host) for host in ("foo.com", "bar.com", "baz.com")] == ["404", "web", "web"]
+    harness.publish(VirtualHost("foo.com", (to("web"),)), name="x.key")
+    await harness.proxy.sync()
+    await harness.until("foo.com", "web")
 
 
-async def test_no_document_is_blamed_for_global_failure(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_document_is_blamed_for_global_failure(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """As when the host is short of memory, or its libraries are being upgraded."""
 
     async def refuse(process: HaproxyProcess) -> None:
         raise InvalidConfigError("haproxy rejects its configuration")
 
-    outside.serve("web", "web")
-    outside.publish(WEB)
+    harness.serve("web", "web")
+    harness.publish(WEB)
     with monkeypatch.context() as patch:
         patch.setattr(HaproxyProcess, "validate_config", refuse)
         with pytest.raises(InvalidConfigError):
-            await outside.proxy.sync()
-    await outside.proxy.sync()
-    assert outside.runs()
-    assert await outside.who("foo.com") == "web"
+            await harness.proxy.sync()
+    await harness.proxy.sync()
+    assert harness.runs()
+    assert await harness.who("foo.com") == "web"
 
 
-async def test_port_conflict_does_not_block_other_ports(outside: Outside) -> None:
-    outside.serve("web", "web")
+async def test_port_conflict_does_not_block_other_ports(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
     with socket.create_server(("127.0.0.1", 0)) as other:
         (taken,) = other.getsockname()[1:]
-        outside.listen(*(ProxyListener(port, sites=(WEB,)) for port in (taken, outside.http)))
-        await outside.proxy.sync()
-        assert await outside.who("foo.com") == "web"
-        outside.listen(*(ProxyListener(port, sites=(WEB, VirtualHost("a.com"))) for port in (taken, outside.http)))
-        await outside.proxy.sync()
-        assert await outside.who("foo.com") == "web"
-    outside.listen(*(ProxyListener(port, sites=(WEB,)) for port in (taken, outside.http)))
-    await outside.proxy.sync()
-    outside.http = taken
-    assert await outside.who("foo.com") == "web"
+        harness.listen(*(ProxyListener(port, sites=(WEB,)) for port in (taken, harness.http)))
+        await harness.proxy.sync()
+        assert await harness.who("foo.com") == "web"
+        harness.listen(*(ProxyListener(port, sites=(WEB, VirtualHost("a.com"))) for port in (taken, harness.http)))
+        await harness.proxy.sync()
+        assert await harness.who("foo.com") == "web"
+    harness.listen(*(ProxyListener(port, sites=(WEB,)) for port in (taken, harness.http)))
+    await harness.proxy.sync()
+    harness.http = taken
+    assert await harness.who("foo.com") == "web"
 
 
-async def test_port_conflict_reverts_runtime_updates(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
-    outside.servers = {name: Server(name) for name in "abc"}
-    names = sorted("abc", key=lambda name: outside.servers[name].port)
-    load, loads = outside.process.start_or_reload, 0
+async def test_port_conflict_reverts_runtime_updates(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    harness.servers = {name: Server(name) for name in "abc"}
+    names = sorted("abc", key=lambda name: harness.servers[name].port)
+    load, loads = harness.process.start_or_reload, 0
 
     async def late() -> None:
         nonlocal loads
         loads += 1
         for first in (1, 0) if loads == 1 else ():  # a roll-out that is undone
-            outside.serve("web", *names[first : first + 2])
+            harness.serve("web", *names[first : first + 2])
             await asyncio.sleep(0.3)
         await load()
 
-    outside.serve("web", *names[:2])
+    harness.serve("web", *names[:2])
     with socket.create_server(("127.0.0.1", 0)) as other:
         for sites in ((WEB,), (WEB, VirtualHost("a.com"))):
-            outside.listen(*(ProxyListener(port, sites=sites) for port in (other.getsockname()[1], outside.http)))
-            await outside.proxy.sync()
-            monkeypatch.setattr(outside.process, "start_or_reload", late)
-        outside.serve("web", *names[1:])
+            harness.listen(*(ProxyListener(port, sites=sites) for port in (other.getsockname()[1], harness.http)))
+            await harness.proxy.sync()
+            monkeypatch.setattr(harness.process, "start_or_reload", late)
+        harness.serve("web", *names[1:])
         for _ in range(2):
-            await outside.proxy.sync()
-    assert {await outside.who("foo.com") for _ in range(12)} == set(names[1:])
+            await harness.proxy.sync()
+    assert {await harness.who("foo.com") for _ in range(12)} == set(names[1:])
 
 
-async def test_unexpected_error_is_retried(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unexpected_error_is_retried(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kube_proxy.ingress.service.RETRY_SECONDS", 0.01)
     responses = iter([KeyError("odd")])
 
@@ -421,30 +423,30 @@ async def test_unexpected_error_is_retried(outside: Outside, monkeypatch: pytest
             raise error
 
     monkeypatch.setattr(haproxy, "validate_document", check)
-    outside.serve("web", "web")
-    outside.publish(WEB)
-    for informer in (outside.secrets, outside.informers.informer_for(SLICES, EndpointSlice)):
+    harness.serve("web", "web")
+    harness.publish(WEB)
+    for informer in (harness.secrets, harness.informers.informer_for(SLICES, EndpointSlice)):
         informer.synced.set()
-    running = asyncio.ensure_future(outside.proxy.run(outside.informers))
-    assert await outside.who("foo.com") == "web"
+    running = asyncio.ensure_future(harness.proxy.run(harness.informers))
+    assert await harness.who("foo.com") == "web"
     running.cancel()
 
 
 @pytest.mark.skipif(not {0, 1} <= os.sched_getaffinity(0), reason="this host has no two cores")
-async def test_on_a_small_host_each_thread_has_a_core_of_its_own(outside: Outside) -> None:
+async def test_on_a_small_host_each_thread_has_a_core_of_its_own(harness: ProxyHarness) -> None:
     created = haproxy.build_config(
-        [], lambda backend: (), haproxy.HaproxySetup(str(outside.directory), 2, *worker_identity())
+        [], lambda backend: (), haproxy.HaproxySetup(str(harness.directory), 2, *worker_identity())
     )
-    outside.process.write_files({**created.files, haproxy.CONFIG_FILE: created.render()})
-    await outside.process.start_or_reload()
-    threads = os.listdir(f"/proc/{await outside.process.worker_pid()}/task")
+    harness.process.write_files({**created.files, haproxy.CONFIG_FILE: created.render()})
+    await harness.process.start_or_reload()
+    threads = os.listdir(f"/proc/{await harness.process.worker_pid()}/task")
     assert sorted(min(os.sched_getaffinity(int(tid))) for tid in threads) == [0, 1]
 
 
-async def test_haproxy_error_is_quoted(outside: Outside) -> None:
-    outside.process.write_files({haproxy.CONFIG_FILE: "odd\n"})
+async def test_haproxy_error_is_quoted(harness: ProxyHarness) -> None:
+    harness.process.write_files({haproxy.CONFIG_FILE: "odd\n"})
     with pytest.raises(HaproxyError, match="unknown keyword 'odd'"):
-        await outside.process.validate_config()
+        await harness.process.validate_config()
 
 
 def test_new_endpoint_is_added_before_old_is_removed() -> None:
@@ -471,32 +473,34 @@ def test_targets_keep_their_places() -> None:
     )
 
 
-async def test_pending_updates_do_not_leak_to_next_worker(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pending_updates_do_not_leak_to_next_worker(
+    harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A roll-out goes on while new files are read, and the next worker takes the socket over just before a command."""
-    outside.servers = {name: Server(name) for name in "abcde"}
-    names = sorted("abcde", key=lambda name: outside.servers[name].port)
-    outside.serve("web", *names[:2])
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    tell, before, is_late = outside.process.send_commands, await outside.process.worker_pid(), False
+    harness.servers = {name: Server(name) for name in "abcde"}
+    names = sorted("abcde", key=lambda name: harness.servers[name].port)
+    harness.serve("web", *names[:2])
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    tell, before, is_late = harness.process.send_commands, await harness.process.worker_pid(), False
 
     async def check() -> None:
         nonlocal is_late
         for number in (1, 2, 3):
-            outside.serve("web", *names[number : number + 2])
+            harness.serve("web", *names[number : number + 2])
             is_late = number == 3
             await asyncio.sleep(0 if is_late else 0.2)
 
     async def late(commands: Sequence[str]) -> None:
-        while is_late and await outside.process.worker_pid() in ("", before):  # noqa: ASYNC110 - another process
+        while is_late and await harness.process.worker_pid() in ("", before):  # noqa: ASYNC110 - another process
             await asyncio.sleep(0.01)
         await tell(commands)
 
-    monkeypatch.setattr(outside.process, "validate_config", check)
-    monkeypatch.setattr(outside.process, "send_commands", late)
-    outside.publish(WEB, VirtualHost("*.a.com", (to("web"),)))
-    await outside.proxy.sync()
-    assert {await outside.who("foo.com") for _ in range(12)} == set(names[3:])
+    monkeypatch.setattr(harness.process, "validate_config", check)
+    monkeypatch.setattr(harness.process, "send_commands", late)
+    harness.publish(WEB, VirtualHost("*.a.com", (to("web"),)))
+    await harness.proxy.sync()
+    assert {await harness.who("foo.com") for _ in range(12)} == set(names[3:])
 
 
 @pytest.mark.parametrize("value", ["a b", "a\nb", "a\tb", "a\x00", "x" * 10_000])
@@ -506,14 +510,14 @@ def test_values_cannot_inject_configuration(value: str) -> None:
 
 
 async def test_no_request_fails_while_endpoints_and_routes_change(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
+    harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As in a roll-out: a pod closes its port and its connections before the proxy knows of it."""
-    for informer in (outside.secrets, outside.informers.informer_for(SLICES, EndpointSlice)):
+    for informer in (harness.secrets, harness.informers.informer_for(SLICES, EndpointSlice)):
         informer.synced.set()
-    outside.serve("web", "0", "1")
-    outside.publish(VirtualHost("foo.com", (to("web"),)))
-    sync, is_changing = outside.proxy.sync, False
+    harness.serve("web", "0", "1")
+    harness.publish(VirtualHost("foo.com", (to("web"),)))
+    sync, is_changing = harness.proxy.sync, False
 
     async def noted() -> None:
         nonlocal is_changing
@@ -521,9 +525,9 @@ async def test_no_request_fails_while_endpoints_and_routes_change(
         await sync()
         is_changing = False
 
-    monkeypatch.setattr(outside.proxy, "sync", noted)
-    running = asyncio.ensure_future(outside.proxy.run(outside.informers))
-    assert await outside.who("foo.com") in ("0", "1")
+    monkeypatch.setattr(harness.proxy, "sync", noted)
+    running = asyncio.ensure_future(harness.proxy.run(harness.informers))
+    assert await harness.who("foo.com") in ("0", "1")
     statuses: Counter[str] = Counter()
     is_over = False
 
@@ -531,29 +535,29 @@ async def test_no_request_fails_while_endpoints_and_routes_change(
         async with httpx.AsyncClient(trust_env=False) as client:
             while not is_over:
                 try:
-                    response = await client.get(f"http://127.0.0.1:{outside.http}/", headers={"host": "foo.com"})
+                    response = await client.get(f"http://127.0.0.1:{harness.http}/", headers={"host": "foo.com"})
                     statuses["" if response.status_code == 200 else f"{response.status_code} {response.text}"] += 1
                 except httpx.TransportError as error:
                     statuses[repr(error)] += 1
 
     async def is_told(name: str) -> bool:
         try:
-            return f" {outside.servers[name].port} " in await outside.process.command("show servers state")
+            return f" {harness.servers[name].port} " in await harness.process.command("show servers state")
         except HaproxyError:
             return False
 
     browsing = [asyncio.ensure_future(browse()) for _ in range(4)]
     for number in range(2, 12):
-        outside.serve("web", *(str(index) for index in range(number - 2, number + 1)))
+        harness.serve("web", *(str(index) for index in range(number - 2, number + 1)))
         async with asyncio.timeout(SECONDS):
-            while not outside.servers[str(number)].seen:  # noqa: ASYNC110 - the new pod is ready before the old one ends
+            while not harness.servers[str(number)].seen:  # noqa: ASYNC110 - the new pod is ready before the old one ends
                 await asyncio.sleep(0.005)
-        await asyncio.to_thread(outside.servers[str(number - 2)].end)
+        await asyncio.to_thread(harness.servers[str(number - 2)].end)
         if number % 2 == 0:  # by turns the running process is updated, or has to read its files
             wildcard = f"*.{number}.com" if number % 4 == 0 else "*.0.com"
-            outside.publish(*(VirtualHost(host, (to("web"),)) for host in ("foo.com", f"{number}.com", wildcard)))
+            harness.publish(*(VirtualHost(host, (to("web"),)) for host in ("foo.com", f"{number}.com", wildcard)))
             async with asyncio.timeout(SECONDS):
-                while await outside.who(f"{number}.com") == "404":  # noqa: ASYNC110
+                while await harness.who(f"{number}.com") == "404":  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
         async with asyncio.timeout(SECONDS):  # pods live longer than new files take
             while is_changing or not await is_told(str(number)):  # noqa: ASYNC110

@@ -15,19 +15,19 @@ from controller_manager.service_cidrs import SERVICE_CIDRS
 from kube_proxy.ingress import haproxy, service
 from tests.support.waiting import SECONDS, until
 from tests.unit.kube_proxy import tenants as tenants_module
-from tests.unit.kube_proxy.ingress_harness import WEB, Outside, Server
+from tests.unit.kube_proxy.ingress_harness import WEB, ProxyHarness, Server
 from tests.unit.kube_proxy.tenants import CA, SERVICES, Tenants, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
-async def test_trusted_proxies(tenants: Tenants, outside: Outside) -> None:
+async def test_trusted_proxies(tenants: Tenants, harness: ProxyHarness) -> None:
     async def trust(cidrs: str) -> None:
-        outside.apply(outside.settings, {"metadata": {"name": "s"}, "data": {"ingressTrustedProxies": cidrs}})
+        harness.apply(harness.settings, {"metadata": {"name": "s"}, "data": {"ingressTrustedProxies": cidrs}})
         await tenants.sync()
 
     async def seen(host: str, chain: str, proto: str = "https") -> str:
-        response = await outside.get(host, **{"x-forwarded-for": chain, "x-forwarded-proto": proto})
+        response = await harness.get(host, **{"x-forwarded-for": chain, "x-forwarded-proto": proto})
         if response.status_code != 200:
             return str(response.status_code)
         return " ".join(response.json()["headers"][f"x-forwarded-{name}"] for name in ("for", "proto", "port"))
@@ -45,7 +45,7 @@ async def test_trusted_proxies(tenants: Tenants, outside: Outside) -> None:
     assert await seen("open.com", "192.0.2.7, 10.0.0.1") == "127.0.0.1 http 80"
 
 
-async def test_authelia_annotations_and_wildcard_of_another_ingress(tenants: Tenants, outside: Outside) -> None:
+async def test_authelia_annotations_and_wildcard_of_another_ingress(tenants: Tenants, harness: ProxyHarness) -> None:
     tenants.certificate("a/wild", "*.a.com")
     tenants.ingress("a/auth", "auth.a.com", tls=[{"hosts": ["auth.a.com"], "secretName": "wild"}])
     url = "http://a.a.svc.cluster.local/api/authz/auth-request?id=1&fails=1&status=401"
@@ -54,7 +54,7 @@ async def test_authelia_annotations_and_wildcard_of_another_ingress(tenants: Ten
     tenants.ingress("b/other", "other.a.com")
     await tenants.sync()
     assert not tenants.events
-    response = await outside.get("app.a.com", "/x", "POST")
+    response = await harness.get("app.a.com", "/x", "POST")
     assert response.headers["location"] == "https://auth.a.com?rm=POST&rd=http://app.a.com%2Fx"
     assert await tenants.certificate_of("app.a.com") == "a/wild"
     with pytest.raises(ssl.SSLCertVerificationError):
@@ -119,7 +119,7 @@ async def test_external_names_reach_only_what_pods_may(tenants: Tenants, monkeyp
     assert await external(tenants, "nas.lan") == []
 
 
-async def test_external_name_backends(tenants: Tenants, outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_external_name_backends(tenants: Tenants, harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(external_names, "REFRESH_SECONDS", 3600)
     tenants.ingress("b/web", "b.com")
     await external(tenants, "b.b.svc.cluster.local")
@@ -127,15 +127,17 @@ async def test_external_name_backends(tenants: Tenants, outside: Outside, monkey
     tenants.edit(SERVICES, "b", annotations={"skiff.dev/allow-ingress-from": "a"})
     assert await tenants.who("nas.com") == ["b"]
     monkeypatch.setattr(external_names, "is_proxyable_ip", lambda address: True)
-    await external(tenants, "localhost", outside.servers["a"].port)
+    await external(tenants, "localhost", harness.servers["a"].port)
     assert await tenants.who("nas.com") == ["503"], "the node checks its own addresses, too"
     monkeypatch.setattr(service, "is_local_ip", lambda address: False)
     assert await tenants.who("nas.com") == ["a"]
-    await external(tenants, "localhost", outside.http)
+    await external(tenants, "localhost", harness.http)
     assert await tenants.who("nas.com") == ["508"]
 
 
-async def test_silent_stream_lasts_until_its_client_leaves(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_silent_stream_lasts_until_its_client_leaves(
+    harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(haproxy, "CLIENT_TIMEOUT_SECONDS", 1)
     closed: list[bytes] = []
 
@@ -153,13 +155,13 @@ async def test_silent_stream_lasts_until_its_client_leaves(outside: Outside, mon
     async def listen(method: str, http2: bool) -> None:
         async with (
             httpx.AsyncClient(trust_env=False, verify=False, http2=http2, timeout=SECONDS) as client,
-            client.stream(method, f"https://127.0.0.1:{outside.https}") as response,
+            client.stream(method, f"https://127.0.0.1:{harness.https}") as response,
         ):
             assert await anext(response.aiter_raw()) == b"late"
 
     async with await asyncio.start_server(stream, "127.0.0.1", 0) as server:
-        outside.endpoint("web", server.sockets[0].getsockname()[1])
-        outside.publish(WEB)
-        await outside.proxy.sync()
+        harness.endpoint("web", server.sockets[0].getsockname()[1])
+        harness.publish(WEB)
+        await harness.proxy.sync()
         await asyncio.gather(*(listen(method, http2) for method in ("GET", "POST") for http2 in (False, True)))
         await until(lambda: len(closed) == 4)

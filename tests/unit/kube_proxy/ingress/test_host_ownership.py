@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from controller_manager.addons.ingress.views import INGRESSES
-from tests.unit.kube_proxy.ingress_harness import Outside
+from tests.unit.kube_proxy.ingress_harness import ProxyHarness
 from tests.unit.kube_proxy.tenants import GATEWAYS, NAMESPACES, ROUTES, SECRETS, SETS, Tenants, listener, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
@@ -147,8 +147,8 @@ async def test_an_ingress_can_move_to_a_gateway_of_another_namespace(tenants: Te
 
 
 @pytest.mark.parametrize("is_shared", [False, True])
-async def test_tenants_of_one_gateway(outside: Outside, is_shared: bool) -> None:
-    tenants = Tenants(outside, is_shared)
+async def test_tenants_of_one_gateway(harness: ProxyHarness, is_shared: bool) -> None:
+    tenants = Tenants(harness, is_shared)
     tenants.gateway("infra/front", *(listener(host, "All") for host in ("", "common.test", "*.apps.test")))
     hosts = "common.test", "a.apps.test", "a.test"
     for name in "ab":
@@ -158,17 +158,17 @@ async def test_tenants_of_one_gateway(outside: Outside, is_shared: bool) -> None
     assert await tenants.who(*urls) == ["a", "b", "a", "404", "a", "404"]
 
 
-async def test_gateways_with_their_own_addresses_do_not_compete(outside: Outside) -> None:
-    tenants = Tenants(outside, is_shared=False)
+async def test_gateways_with_their_own_addresses_do_not_compete(harness: ProxyHarness) -> None:
+    tenants = Tenants(harness, is_shared=False)
     for name in "ab":
         tenants.gateway(f"{name}/{name}", listener("shop.test"))
     tenants.ingress("c/shop", "shop.test/")
     assert not tenants.events
 
 
-async def test_cross_namespace_patterns_of_the_gateway_conformance_suite(outside: Outside) -> None:
+async def test_cross_namespace_patterns_of_the_gateway_conformance_suite(harness: ProxyHarness) -> None:
     """After httproute-cross-namespace, httproute-invalid-cross-namespace-parent-ref, and listenerset-allowed-*."""
-    tenants = Tenants(outside, is_shared=False)
+    tenants = Tenants(harness, is_shared=False)
     selected = {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"sets": "yes"}}}}
     tenants.gateway("infra/front", listener("", "Selector", name="a"), allowedListeners=selected)
     listeners = {

@@ -34,7 +34,7 @@ from controller_manager.addons.ingress.translation import translate_ingresses
 from controller_manager.addons.ingress.views import Ingress
 from controller_manager.views import Secret, Service
 from tests.unit.kube_proxy.ingress.test_tls import identity
-from tests.unit.kube_proxy.ingress_harness import Outside, Server, to
+from tests.unit.kube_proxy.ingress_harness import ProxyHarness, Server, to
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
@@ -248,7 +248,7 @@ def manifest(number: int, wanted: dict[str, Any], service: str = "") -> Ingress:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def site() -> AsyncIterator[Outside]:
+async def site() -> AsyncIterator[ProxyHarness]:
     """One proxy with the Ingresses of all cases, each with a host of its own."""
     ingresses = [manifest(number, expected) for number, (expected, _) in enumerate(CASES)]
     ingresses.append(manifest(len(CASES), {"backend-protocol": "GRPC"}, "rpc"))
@@ -269,7 +269,7 @@ async def site() -> AsyncIterator[Outside]:
     outcomes = translate_ingresses(
         ingresses, IngressReferenceLookups(lambda key: None if key == "x/none" else service, secret, lambda data: "")
     )
-    created = Outside(Path(tempfile.mkdtemp(prefix="http-")))
+    created = ProxyHarness(Path(tempfile.mkdtemp(prefix="http-")))
     created.serve("web", "web")
     created.serve("new", "new")
     created.serve("auth", "auth")
@@ -298,7 +298,7 @@ async def site() -> AsyncIterator[Outside]:
 
 @pytest.mark.asyncio(loop_scope="module")
 @pytest.mark.parametrize("number", range(len(CASES)), ids=[",".join(expected) for expected, _ in CASES])
-async def test_annotation_behavior(site: Outside, number: int) -> None:
+async def test_annotation_behavior(site: ProxyHarness, number: int) -> None:
     for requested, headers, expected in CASES[number][1]:
         method, _, rest = requested.rpartition(" ") if requested.startswith("OPTIONS") else ("GET", "", requested)
         body = ""
@@ -325,7 +325,7 @@ async def test_annotation_behavior(site: Outside, number: int) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_backend_protocol_grpc_leads_calls_to_a_server_without_tls(site: Outside) -> None:
+async def test_backend_protocol_grpc_leads_calls_to_a_server_without_tls(site: ProxyHarness) -> None:
     options = [("grpc.default_authority", f"{len(CASES)}.com")]
     async with grpc.aio.insecure_channel(f"127.0.0.1:{site.http}", options) as channel:
         method: Any = channel.unary_unary("/test.Echo/Echo")
@@ -333,7 +333,7 @@ async def test_backend_protocol_grpc_leads_calls_to_a_server_without_tls(site: O
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_chunked_bodies_count_toward_limit(site: Outside) -> None:
+async def test_chunked_bodies_count_toward_limit(site: ProxyHarness) -> None:
     host = f"{next(number for number, (expected, _) in enumerate(CASES) if 'proxy-body-size' in expected)}.com"
     assert await site.stream(host, "DELETE", 0) == 200
     assert await site.stream(host, "POST", 1000) == 200
@@ -341,7 +341,7 @@ async def test_chunked_bodies_count_toward_limit(site: Outside) -> None:
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_affinity_leads_a_client_to_the_same_pod_also_after_others_have_changed(site: Outside) -> None:
+async def test_affinity_leads_a_client_to_the_same_pod_also_after_others_have_changed(site: ProxyHarness) -> None:
     number = next(number for number, (expected, _) in enumerate(CASES) if "affinity" in expected)
 
     async def names() -> set[str]:
@@ -357,7 +357,7 @@ async def test_affinity_leads_a_client_to_the_same_pod_also_after_others_have_ch
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_endless_response_uses_bounded_memory(site: Outside) -> None:
+async def test_endless_response_uses_bounded_memory(site: ProxyHarness) -> None:
     """A Service that is asked for a decision or a page may belong to anybody, and the proxy serves all."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

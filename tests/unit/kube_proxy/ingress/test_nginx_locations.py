@@ -125,7 +125,7 @@ async def test_aliases_wildcards_default_backends_and_canaries(sites: Sites) -> 
         | dict.fromkeys(("alias/", "x.wild/", "default/"), "a")
         | {"alone.wild/admins": "401", "h/closed": "503", "alias/closed": "503"}
     )
-    assert (await sites.tenants.outside.get("h", "/admins", **{"x-new": "always"})).status_code == 403
+    assert (await sites.tenants.harness.get("h", "/admins", **{"x-new": "always"})).status_code == 403
 
 
 async def test_other_classes_keep_their_matching(sites: Sites) -> None:
@@ -136,7 +136,7 @@ async def test_other_classes_keep_their_matching(sites: Sites) -> None:
     sites.tenants.gateway("a/front", listener())
     sites.tenants.route("a/route", "a/front", "h/files/gateway")
     await sites.expect({"h/admin": "403", "h/admins": "a", "h/Admin": "a", "h/files/a": "a", "h/files/b": "403"})
-    assert await sites.tenants.outside.who("h", "/files/gateway") == "a"
+    assert await sites.tenants.harness.who("h", "/files/gateway") == "a"
 
 
 async def test_tenants_neither_open_nor_close_each_others_routes(sites: Sites) -> None:
@@ -158,7 +158,7 @@ async def test_a_shared_host_is_one_server(sites: Sites) -> None:
     sites.add("h/", REGEX | SHARED | nginx(server_alias="alias"))
     sites.add("h/admin/.*", PRIVATE, namespace="b")
     await sites.expect({"h/admin/users": "403", "alias/": "a"})
-    assert await sites.tenants.outside.who("alias", "/admin/users") == "503"
+    assert await sites.tenants.harness.who("alias", "/admin/users") == "503"
 
 
 @pytest.mark.parametrize("restriction", [nginx(auth_tls_secret="a/ca"), nginx(server_snippet="deny all;")])
@@ -178,7 +178,7 @@ async def test_external_authentication_and_rate_limits(sites: Sites) -> None:
     sites.add("h/login", nginx(limit_rps="1"))
     sites.add("b/", nginx(auth_url="http://h/admins"), namespace="b")
     assert await sites.tenants.who("h/admins", "b/") == ["401", "503"]
-    assert "429" in {await sites.tenants.outside.who("h", "/login.php") for _ in range(30)}
+    assert "429" in {await sites.tenants.harness.who("h", "/login.php") for _ in range(30)}
 
 
 async def test_request_headers_that_ingress_nginx_removes(sites: Sites) -> None:
@@ -191,7 +191,7 @@ async def test_request_headers_that_ingress_nginx_removes(sites: Sites) -> None:
     sent["Authorization"] = "Basic YW5uOnNlY3JldA=="
 
     async def received(host: str, path: str = "/", method: str = "GET") -> set[str]:
-        headers = (await sites.tenants.outside.get(host, path, method, **sent)).json()["headers"]
+        headers = (await sites.tenants.harness.get(host, path, method, **sent)).json()["headers"]
         return {name for name in sent if name.lower() in headers}
 
     for request in (("map",), ("map", "/%61"), ("map", "/", "POST"), ("lua",)):
@@ -239,7 +239,7 @@ async def test_a_rule_that_takes_a_request_does_not_lift_the_access_control_of_a
         | {"regex/$metadata": "503", "regex/news": "a", "plain/": "a"}
     )
     assert dict(zip(expected, await sites.tenants.who(*expected), strict=True)) == expected
-    login = await sites.tenants.outside.get("regex", "/admin", Authorization="Basic YW5uOnNlY3JldA==")
+    login = await sites.tenants.harness.get("regex", "/admin", Authorization="Basic YW5uOnNlY3JldA==")
     assert "authorization" not in login.json()["headers"]
 
 
@@ -436,7 +436,7 @@ async def test_an_own_catch_all_does_not_answer_for_other_hosts(sites: Sites) ->
     sites.add("h/upper", nginx(auth_url="http://SSO/auth"))
     sites.add("h/external", nginx(auth_url="https://sso.example.com/auth"))
     assert await sites.tenants.who("h/upper", "h/external") == ["a", "503"]
-    assert [entry["path"] for entry in sites.tenants.outside.servers["b"].seen] == ["/auth"]
+    assert [entry["path"] for entry in sites.tenants.harness.servers["b"].seen] == ["/auth"]
 
 
 async def test_an_own_wildcard_does_not_answer_for_a_missing_authentication_server(sites: Sites) -> None:

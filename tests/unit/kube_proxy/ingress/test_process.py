@@ -20,26 +20,26 @@ from skiff.node.health.components import check_haproxy
 from skiff.node.host.preflight import Finding
 from skiff.node.phases import teardown
 from tests.support.waiting import until
-from tests.unit.kube_proxy.ingress_harness import WEB, Outside
+from tests.unit.kube_proxy.ingress_harness import WEB, ProxyHarness
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
-async def test_worker_exits_when_haproxy_master_is_killed(outside: Outside) -> None:
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    worker = int(await outside.process.worker_pid())
-    os.kill(outside.runs(), signal.SIGKILL)
-    await outside.process.wait_for_exit()
+async def test_worker_exits_when_haproxy_master_is_killed(harness: ProxyHarness) -> None:
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    worker = int(await harness.process.worker_pid())
+    os.kill(harness.runs(), signal.SIGKILL)
+    await harness.process.wait_for_exit()
     await until(lambda: not start_ticks(worker))
 
 
-async def test_process_is_killed_if_pid_cannot_be_saved(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_process_is_killed_if_pid_cannot_be_saved(harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kube_proxy.ingress.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
-    outside.publish(WEB)
+    harness.publish(WEB)
     with pytest.raises(OSError, match="full"):
-        await outside.proxy.sync()
-    child = outside.process._child
+        await harness.proxy.sync()
+    child = harness.process._child
     assert child is not None
     try:
         await until(lambda: child.poll() is not None)
@@ -49,18 +49,18 @@ async def test_process_is_killed_if_pid_cannot_be_saved(outside: Outside, monkey
 
 @pytest.mark.parametrize("is_stopped", [False, True])
 async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_id(
-    outside: Outside, is_stopped: bool
+    harness: ProxyHarness, is_stopped: bool
 ) -> None:
     """By the next service, or by `skiff down`."""
-    outside.publish(WEB)
-    await outside.proxy.sync()
-    child, noted = outside.process._child, outside.directory / HTTP_PROXY_PID
+    harness.publish(WEB)
+    await harness.proxy.sync()
+    child, noted = harness.process._child, harness.directory / HTTP_PROXY_PID
     assert child is not None
     noted.unlink()
-    following = HaproxyProcess(outside.directory)
+    following = HaproxyProcess(harness.directory)
     try:
         if is_stopped:
-            await asyncio.to_thread(teardown.stop_http_proxy, Mock(http_proxy=outside.directory))
+            await asyncio.to_thread(teardown.stop_http_proxy, Mock(http_proxy=harness.directory))
             assert child.poll() is not None
         else:
             await following.start_or_reload()
@@ -71,23 +71,23 @@ async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_i
 
 
 async def test_an_occupied_port_is_reported_and_bound_once_it_is_free(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
+    harness: ProxyHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("skiff.node.health.components.settle", lambda attempt, clock: attempt())
 
     async def problems() -> str:
-        results = check_haproxy(Mock(), Mock(http_proxy=outside.directory), SystemClock())
+        results = check_haproxy(Mock(), Mock(http_proxy=harness.directory), SystemClock())
         return "".join([result.detail async for result in results if isinstance(result, Finding) and not result.ok])
 
-    outside.serve("web", "web")
-    outside.publish(WEB)
-    with socket.create_server(("127.0.0.1", outside.http)):
-        await outside.proxy.sync()
-        assert f"(pid {os.getpid()})' uses {outside.http}" in await problems()
-    loop = asyncio.create_task(outside.proxy._sync_loop())
+    harness.serve("web", "web")
+    harness.publish(WEB)
+    with socket.create_server(("127.0.0.1", harness.http)):
+        await harness.proxy.sync()
+        assert f"(pid {os.getpid()})' uses {harness.http}" in await problems()
+    loop = asyncio.create_task(harness.proxy._sync_loop())
     try:
-        assert await outside.who("a.test") == "web"
-        await until(lambda: not (outside.directory / "ports-in-use").exists())
+        assert await harness.who("a.test") == "web"
+        await until(lambda: not (harness.directory / "ports-in-use").exists())
         assert not await problems()
     finally:
         loop.cancel()

@@ -29,24 +29,24 @@ from contracts.routes import (
     encode_routes_secret,
 )
 from tests.support.waiting import SECONDS
-from tests.unit.kube_proxy.ingress_harness import Outside, to
+from tests.unit.kube_proxy.ingress_harness import ProxyHarness, to
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
-async def serve(outside: Outside, *rules: RouteRule, host: str = "") -> None:
+async def serve(harness: ProxyHarness, *rules: RouteRule, host: str = "") -> None:
     for rule in rules:
         for share in rule.shares:
-            if share.backend.service and share.backend.service not in outside.servers:
-                outside.serve(share.backend.service, share.backend.service)
-    outside.publish(VirtualHost(host, rules))
-    await outside.proxy.sync()
+            if share.backend.service and share.backend.service not in harness.servers:
+                harness.serve(share.backend.service, share.backend.service)
+    harness.publish(VirtualHost(host, rules))
+    await harness.proxy.sync()
 
 
-async def test_the_first_rule_whose_conditions_are_met_serves_a_request(outside: Outside) -> None:
+async def test_the_first_rule_whose_conditions_are_met_serves_a_request(harness: ProxyHarness) -> None:
     header, query = ValueMatch("version", "two"), ValueMatch("animal", "a whale")
     await serve(
-        outside,
+        harness,
         to("method", method="POST"),
         to("both", headers=(header, ValueMatch("color", "blue"))),
         to("header", headers=(header,)),
@@ -72,36 +72,36 @@ async def test_the_first_rule_whose_conditions_are_met_serves_a_request(outside:
     results = {}
     for method, path, headers in requested:
         sent = dict(zip(headers[::2], headers[1::2], strict=True))
-        response = await outside.get("foo.com", path, method, **sent)
+        response = await harness.get("foo.com", path, method, **sent)
         results[method, path, headers] = str(response.json()["name"] if response.is_success else response.status_code)
     assert results == requested
 
 
-async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_changed(outside: Outside) -> None:
+async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_changed(harness: ProxyHarness) -> None:
     async with httpx.AsyncClient(trust_env=False) as client:
         for seconds in (5, 6):
             retry = RetryPolicy(attempts=1)
-            await serve(outside, to("web", retry=retry, request_timeout=seconds))
-            await outside.get("foo.com")
-            assert (await client.get(f"http://127.0.0.1:{outside.http}/")).status_code == 200
+            await serve(harness, to("web", retry=retry, request_timeout=seconds))
+            await harness.get("foo.com")
+            assert (await client.get(f"http://127.0.0.1:{harness.http}/")).status_code == 200
 
 
-async def test_weighted_backends(outside: Outside) -> None:
+async def test_weighted_backends(harness: ProxyHarness) -> None:
     shares = [WeightedBackend(RouteBackend("x", name), weight) for name, weight in (("a", 70), ("b", 30), ("c", 0))]
     await serve(
-        outside,
+        harness,
         RouteRule("/none"),
         RouteRule(shares=(*shares, WeightedBackend(INVALID_BACKEND, 100)), request_timeout=9),
     )
-    assert await outside.who("foo.com", "/none") == "500"
-    responses = await asyncio.gather(*(outside.who("foo.com") for _ in range(100)))
+    assert await harness.who("foo.com", "/none") == "500"
+    responses = await asyncio.gather(*(harness.who("foo.com") for _ in range(100)))
     counts = {name: responses.count(name) for name in set(responses)}
     assert set(counts) == {"a", "b", "500"}
     assert 12 < counts["a"] < 60
     assert 2 < counts["b"] < 35
 
 
-async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
+async def test_headers_hosts_and_paths_are_changed(harness: ProxyHarness) -> None:
     changes = HeaderChanges((("x-set", "new"),), (("x-add", "two"),), ("x-gone",))
     inner = RouteFilters(request=HeaderChanges(set=(("x-inner", "yes"),)))
     whole = RouteFilters(
@@ -111,14 +111,14 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
     prefix, full = (RouteFilters(path=PathRewrite(kind, value)) for kind, value in (("prefix", "/"), ("full", "/all")))
     groups = RouteFilters(path=PathRewrite("regex", r"/\2/\1"))
     await serve(
-        outside,
+        harness,
         RouteRule("/headers", filters=whole, shares=(share,)),
         to("web", "/prefix/one", filters=prefix),
         to("web", "/full", filters=full),
         to("web", "/swap/([^/]*)/(.*)", "regex", filters=groups),
     )
     request_headers = {"x-set": "old", "x_set": "old", "x-add": "one", "x-gone": "gone", "x_gone": "gone"}
-    response = await outside.get("foo.com", "/headers", **request_headers)
+    response = await harness.get("foo.com", "/headers", **request_headers)
     seen = response.json()["headers"]
     assert {key: seen.get(key) for key in (*request_headers, "x-inner", "host")} == {
         "x-set": "new",
@@ -137,35 +137,35 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
         "/full/a?q=1": "/all?q=1",
         "/swap/a/b/c": "/b/c/a",
     }
-    assert {path: (await outside.get("foo.com", path)).json()["path"] for path in paths} == paths
+    assert {path: (await harness.get("foo.com", path)).json()["path"] for path in paths} == paths
 
 
-async def test_a_younger_document_takes_no_path_from_an_older_one(outside: Outside) -> None:
+async def test_a_younger_document_takes_no_path_from_an_older_one(harness: ProxyHarness) -> None:
     for name, day in (("new", 2), ("old", 1)):
-        outside.serve(name, name)
+        harness.serve(name, name)
         data = encode_routes_secret(
-            RoutesDocument((ProxyListener(outside.http, sites=(VirtualHost("", (to(name),)),)),))
+            RoutesDocument((ProxyListener(harness.http, sites=(VirtualHost("", (to(name),)),)),))
         )
         meta = {"name": name, "namespace": "n", "creationTimestamp": f"2026-01-0{day}T00:00:00Z"}
-        outside.apply(outside.secrets, {"metadata": meta, "data": data})
-    await outside.proxy.sync()
-    assert await outside.who("foo.com") == "old"
+        harness.apply(harness.secrets, {"metadata": meta, "data": data})
+    await harness.proxy.sync()
+    assert await harness.who("foo.com") == "old"
 
 
-async def test_a_line_break_in_a_value_begins_no_other_header(outside: Outside) -> None:
+async def test_a_line_break_in_a_value_begins_no_other_header(harness: ProxyHarness) -> None:
     value = "a\r\nx-other: b"
     header, path = HeaderChanges(set=(("x-set", value),)), PathRewrite("full", f"/ HTTP/1.1\r\nx-set: {value}")
     await serve(
-        outside,
+        harness,
         to("web", "/header", filters=RouteFilters(request=header, response=header)),
         to("web", "/path", filters=RouteFilters(path=path)),
     )
     for path_requested in ("/header", "/path"):
-        response = await outside.get("foo.com", path_requested)
+        response = await harness.get("foo.com", path_requested)
         assert "x-other" not in {**response.headers, **response.json()["headers"]}
 
 
-async def test_redirect_filters(outside: Outside) -> None:
+async def test_redirect_filters(harness: ProxyHarness) -> None:
     expected = {
         "/scheme": (Redirect(scheme="https"), "https://foo.com/scheme"),
         "/host": (Redirect(301, host="bar.com"), "http://bar.com:8080/host"),
@@ -175,21 +175,21 @@ async def test_redirect_filters(outside: Outside) -> None:
         "/full": (Redirect(307, path=PathRewrite("full", "/new")), "http://foo.com:8080/new"),
     }
     rules = tuple(RouteRule(path, filters=RouteFilters(redirect=one)) for path, (one, _) in expected.items())
-    outside.listen(ProxyListener(outside.http, sites=(VirtualHost("", rules),), outside_port=8080))
-    await outside.proxy.sync()
+    harness.listen(ProxyListener(harness.http, sites=(VirtualHost("", rules),), outside_port=8080))
+    await harness.proxy.sync()
     for path, (one, place) in expected.items():
-        response = await outside.get("foo.com", f"{path}?q=1")
+        response = await harness.get("foo.com", f"{path}?q=1")
         assert (response.status_code, response.headers["location"]) == (one.code, f"{place}?q=1")
 
 
-async def test_cors_filter(outside: Outside) -> None:
+async def test_cors_filter(harness: ProxyHarness) -> None:
     strict = Cors(("https://www.foo.com", "https://*.bar.com"), ("GET", "PUT"), ("x-a", "x-b"), ("x-c",), True, 60)
     rules = [
         to("web", path, filters=RouteFilters(cors=one)) for path, one in (("/s", strict), ("/o", Cors(("*",), ("*",))))
     ]
-    await serve(outside, *rules)
+    await serve(harness, *rules)
     requested = {"access-control-request-method": "PUT", "access-control-request-headers": "x-a"}
-    response = await outside.get("foo.com", "/s", "OPTIONS", origin="https://a.b.bar.com", **requested)
+    response = await harness.get("foo.com", "/s", "OPTIONS", origin="https://a.b.bar.com", **requested)
     allowed = {key[15:]: value for key, value in response.headers.items() if key.startswith("access-control-")}
     assert response.status_code == 204
     assert allowed == {
@@ -200,28 +200,28 @@ async def test_cors_filter(outside: Outside) -> None:
         "allow-credentials": "true",
         "max-age": "60",
     }
-    rejected = await outside.get("foo.com", "/s", "OPTIONS", origin="https://foobar.com", **requested)
+    rejected = await harness.get("foo.com", "/s", "OPTIONS", origin="https://foobar.com", **requested)
     assert "access-control-allow-origin" not in rejected.headers
     for asker in ({}, {"origin": "https://foobar.com"}, {"origin": "https://www.foo.com"}):
-        simple = await outside.get("foo.com", "/s", **asker)
+        simple = await harness.get("foo.com", "/s", **asker)
         assert simple.headers["vary"] == "Accept, Origin", "caches keep an answer for each"
     assert simple.json()["name"] == "web"
     assert simple.headers["access-control-allow-origin"] == "https://www.foo.com"
-    open_to_all = await outside.get("foo.com", "/o", "OPTIONS", origin="https://x.com:1", **requested)
+    open_to_all = await harness.get("foo.com", "/o", "OPTIONS", origin="https://x.com:1", **requested)
     assert open_to_all.headers["access-control-allow-methods"] == "PUT"
     assert "access-control-allow-credentials" not in open_to_all.headers
 
 
-async def test_request_mirroring_does_not_block(outside: Outside) -> None:
+async def test_request_mirroring_does_not_block(harness: ProxyHarness) -> None:
     copies = tuple(RequestMirror(RouteBackend("x", name), share) for name, share in (("one", 100_000), ("two", 50_000)))
     for name in ("one", "two"):
-        outside.serve(name, name)
+        harness.serve(name, name)
     changes = HeaderChanges(set=(("x-set", "new"),))
-    await serve(outside, to("web", filters=RouteFilters(request=changes, mirrors=copies)))
-    assert await outside.stream("foo.com", "POST", 50_000) == 200, "too large for a copy"
-    responses = await asyncio.gather(*(outside.get("foo.com", "/m?n=1", "POST", content="text") for _ in range(40)))
+    await serve(harness, to("web", filters=RouteFilters(request=changes, mirrors=copies)))
+    assert await harness.stream("foo.com", "POST", 50_000) == 200, "too large for a copy"
+    responses = await asyncio.gather(*(harness.get("foo.com", "/m?n=1", "POST", content="text") for _ in range(40)))
     assert {response.json()["name"] for response in responses} == {"web"}
-    seen = outside.servers["one"].seen
+    seen = harness.servers["one"].seen
     async with asyncio.timeout(SECONDS):
         while len(seen) < 40:  # noqa: ASYNC110 - they come later
             await asyncio.sleep(0.01)
@@ -230,10 +230,10 @@ async def test_request_mirroring_does_not_block(outside: Outside) -> None:
     }
     assert seen[0]["path"] == "/m?n=1"
     assert "x-forwarded-inside" not in seen[0]["headers"]
-    assert 5 < len(outside.servers["two"].seen) < 35
+    assert 5 < len(harness.servers["two"].seen) < 35
 
 
-async def test_timeouts_and_retries(outside: Outside) -> None:
+async def test_timeouts_and_retries(harness: ProxyHarness) -> None:
     error, again = RetryPolicy((500,), 9), RetryPolicy((), 2)
     short: dict[str, Any] = {"backend_timeout": 0.3}
     cases: tuple[tuple[dict[str, Any], str, int], ...] = (
@@ -251,39 +251,39 @@ async def test_timeouts_and_retries(outside: Outside) -> None:
         ({"retry": error, "backend_timeout": 0.4, "request_timeout": 0.7}, "fails=9&delay=0.2&status=500", 504),
         ({"retry": error, "backend_timeout": 0.4, "request_timeout": 9}, "fails=2&delay=0.2&status=500", 200),
     )
-    await serve(outside, *(to("web", f"/{number}", **fields) for number, (fields, _, _) in enumerate(cases)))
-    requested = [outside.get("foo.com", f"/{number}?id={number}&{query}") for number, (_, query, _) in enumerate(cases)]
+    await serve(harness, *(to("web", f"/{number}", **fields) for number, (fields, _, _) in enumerate(cases)))
+    requested = [harness.get("foo.com", f"/{number}?id={number}&{query}") for number, (_, query, _) in enumerate(cases)]
     assert [response.status_code for response in await asyncio.gather(*requested)] == [status for _, _, status in cases]
 
 
-async def test_a_request_that_may_have_changed_something_is_not_sent_again(outside: Outside) -> None:
+async def test_a_request_that_may_have_changed_something_is_not_sent_again(harness: ProxyHarness) -> None:
     """Neither by the proxy nor by the client, which tries again if an open connection ends without a response."""
     pages = RouteFilters(errors=ErrorPages((404,), RouteBackend("x", "web")))
-    await serve(outside, to("web", "/pages", filters=pages), to("web"))
+    await serve(harness, to("web", "/pages", filters=pages), to("web"))
     for path in ("/", "/pages"):
-        assert await outside.who("foo.com", path) == "web"
-        assert (await outside.get("foo.com", f"{path}?id={path}&fails=1&status=0", "POST")).status_code == 503
-    assert [seen["method"] for seen in outside.servers["web"].seen] == ["GET", "POST"] * 2
+        assert await harness.who("foo.com", path) == "web"
+        assert (await harness.get("foo.com", f"{path}?id={path}&fails=1&status=0", "POST")).status_code == 503
+    assert [seen["method"] for seen in harness.servers["web"].seen] == ["GET", "POST"] * 2
 
 
-async def test_two_applications_of_a_host_have_cookies_of_their_own(outside: Outside) -> None:
-    outside.serve("a", "a1", "a2", "a3")
-    outside.serve("b", "b1", "b2", "b3")
-    outside.publish(VirtualHost("foo.com", tuple(to(name, f"/{name}", cookie="stay") for name in "ab")))
-    await outside.proxy.sync()
-    assert len({await outside.who("foo.com", f"/{name}/x") for _ in range(6) for name in "ab"}) == 2
+async def test_two_applications_of_a_host_have_cookies_of_their_own(harness: ProxyHarness) -> None:
+    harness.serve("a", "a1", "a2", "a3")
+    harness.serve("b", "b1", "b2", "b3")
+    harness.publish(VirtualHost("foo.com", tuple(to(name, f"/{name}", cookie="stay") for name in "ab")))
+    await harness.proxy.sync()
+    assert len({await harness.who("foo.com", f"/{name}/x") for _ in range(6) for name in "ab"}) == 2
 
 
-async def test_only_the_most_specific_listener_gets_a_request(outside: Outside) -> None:
+async def test_only_the_most_specific_listener_gets_a_request(harness: ProxyHarness) -> None:
     hosts = {"": "any", "*.example.com": "wide", "*.foo.example.com": "narrow", "abc.foo.example.com": "one"}
     listeners = []
     for host, name in hosts.items():
-        outside.serve(name, name)
-        listeners.append(ProxyListener(outside.http, host=host, sites=(VirtualHost("", (to(name, f"/{name}"),)),)))
-    outside.listen(*listeners)
-    await outside.proxy.sync()
+        harness.serve(name, name)
+        listeners.append(ProxyListener(harness.http, host=host, sites=(VirtualHost("", (to(name, f"/{name}"),)),)))
+    harness.listen(*listeners)
+    await harness.proxy.sync()
     for host, name in (("bar.com", "any"), ("x.example.com", "wide"), ("x.foo.example.com", "narrow")):
-        found = [path for path in hosts.values() if await outside.who(host, f"/{path}") == path]
+        found = [path for path in hosts.values() if await harness.who(host, f"/{path}") == path]
         assert found == [name], host
-    assert await outside.who("abc.foo.example.com", "/one") == "one"
-    assert await outside.who("a.b.example.com", "/wide") == "wide", "a wildcard covers any number of labels"
+    assert await harness.who("abc.foo.example.com", "/one") == "one"
+    assert await harness.who("a.b.example.com", "/wide") == "wide", "a wildcard covers any number of labels"

@@ -161,7 +161,7 @@ def violations(tenants: Tenants, seed: int, alone_port: int, port: int) -> Itera
             auth_hosts |= {alias} if "a" in users_of(alias) else set()
     if any("b" in users_of(host) for host in auth_hosts):
         return
-    seen = tenants.outside.servers["b"].seen
+    seen = tenants.harness.servers["b"].seen
     seen.clear()
     for client in CLIENTS:
         responses = dict(zip(URLS, get_all(port, URLS, *client), strict=True))
@@ -181,7 +181,7 @@ async def test_another_namespace_lifts_no_check_and_changes_no_owned_host(tenant
     for namespace in "ab":
         tenants.secret(f"{namespace}/unused", {})  # creates the namespace, whose server `sync` starts
     await tenants.sync()
-    outside, free = tenants.outside, iter(free_ports(2 * len(seeds)))
+    outside, free = tenants.harness, iter(free_ports(2 * len(seeds)))
     ports = {seed: (next(free), next(free)) for seed in seeds}
     for seed in seeds:
         for port, namespaces in zip(ports[seed], ("a", "ab"), strict=True):

@@ -32,15 +32,15 @@ from contracts.routes import (
 )
 from kube_proxy.ingress.routing_tables import PATH_MAP_FILE, build_routing_tables
 from kube_proxy.ingress.tls import matches_san
-from tests.unit.kube_proxy.ingress_harness import WEB, Outside, Server, to
+from tests.unit.kube_proxy.ingress_harness import WEB, ProxyHarness, Server, to
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
-AUTHORITY = CertificateAuthority.create("test")
-CLIENTS, STRANGERS = CertificateAuthority.create("clients"), CertificateAuthority.create("strangers")
+SERVER_CA = CertificateAuthority.create("test")
+CLIENTS, UNTRUSTED_CA = CertificateAuthority.create("clients"), CertificateAuthority.create("strangers")
 
 
 def pem(
-    host: str, authority: CertificateAuthority = AUTHORITY, usage: CertificateUsage = CertificateUsage.SERVER
+    host: str, authority: CertificateAuthority = SERVER_CA, usage: CertificateUsage = CertificateUsage.SERVER
 ) -> str:
     pair = authority.issue(host, dns=[host], usages=usage)
     return (pair.certificate + pair.key).decode()
@@ -55,14 +55,14 @@ def identity(context: ssl.SSLContext, text: str) -> ssl.SSLContext:
 
 
 async def send_request(
-    outside: Outside, name: str, host: str = "", client: str = "", text: bytes = b"", path: str = "/"
+    harness: ProxyHarness, name: str, host: str = "", client: str = "", text: bytes = b"", path: str = "/"
 ) -> tuple[str, str]:
     """The name in the server's certificate, and the first line or the name in the response."""
-    context = ssl.create_default_context(cadata=AUTHORITY.certificate_pem.decode())
+    context = ssl.create_default_context(cadata=SERVER_CA.certificate_pem.decode())
     context.check_hostname = False
     if client:
         identity(context, client)
-    reader, writer = await asyncio.open_connection("127.0.0.1", outside.https, ssl=context, server_hostname=name)
+    reader, writer = await asyncio.open_connection("127.0.0.1", harness.https, ssl=context, server_hostname=name)
     names: Any = writer.get_extra_info("peercert")["subjectAltName"]
     writer.write(text or f"GET {path} HTTP/1.1\r\nHost: {host or name}\r\nConnection: close\r\n\r\n".encode())
     try:
@@ -75,16 +75,16 @@ async def send_request(
     return names[0][1], response.partition("\r\n")[0].removeprefix("HTTP/1.1 ")[:3]
 
 
-def listener(outside: Outside, host: str, **fields: Any) -> ProxyListener:
-    one = ProxyListener(outside.https, tls="terminate", host=host, sites=(WEB,), outside_port=443)
+def listener(harness: ProxyHarness, host: str, **fields: Any) -> ProxyListener:
+    one = ProxyListener(harness.https, tls="terminate", host=host, sites=(WEB,), outside_port=443)
     fields = {"certificates": (SiteCertificate(pem(host.replace("*", "x") or "any.org")),), **fields}
     return ProxyListener(**{**{name: getattr(one, name) for name in one.__struct_fields__}, **fields})
 
 
-async def test_a_connection_for_one_listener_gets_nothing_of_another(outside: Outside) -> None:
-    outside.serve("web", "web")
-    outside.listen(*(listener(outside, host) for host in ("", "second.org", "*.wild.org", "four.wild.org")))
-    await outside.proxy.sync()
+async def test_a_connection_for_one_listener_gets_nothing_of_another(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
+    harness.listen(*(listener(harness, host) for host in ("", "second.org", "*.wild.org", "four.wild.org")))
+    await harness.proxy.sync()
     results = {
         ("second.org", "second.org"): ("second.org", "web"),
         ("second.org", "unknown.org"): ("second.org", "421"),
@@ -93,39 +93,39 @@ async def test_a_connection_for_one_listener_gets_nothing_of_another(outside: Ou
         ("unknown.org", "example.org"): ("any.org", "web"),
         ("unknown.org", "second.org"): ("any.org", "421"),
     }
-    assert {requested: await send_request(outside, *requested) for requested in results} == results
+    assert {requested: await send_request(harness, *requested) for requested in results} == results
 
 
-async def test_ports_with_the_same_certificate_have_clients_of_their_own(outside: Outside) -> None:
-    outside.serve("web", "web")
+async def test_ports_with_the_same_certificate_have_clients_of_their_own(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
     both = (SiteCertificate(pem("a.org")),)
     strict = listener(
-        outside, "a.org", certificates=both, clients=ClientCertValidation(CLIENTS.certificate_pem.decode())
+        harness, "a.org", certificates=both, clients=ClientCertValidation(CLIENTS.certificate_pem.decode())
     )
-    outside.listen(strict, listener(outside, "a.org", port=outside.http, certificates=both))
-    await outside.proxy.sync()
-    assert (await send_request(outside, "a.org"))[1] != "web"
-    outside.https = outside.http
-    assert await send_request(outside, "a.org") == ("a.org", "web")
+    harness.listen(strict, listener(harness, "a.org", port=harness.http, certificates=both))
+    await harness.proxy.sync()
+    assert (await send_request(harness, "a.org"))[1] != "web"
+    harness.https = harness.http
+    assert await send_request(harness, "a.org") == ("a.org", "web")
 
 
-async def test_listener_requires_client_certificates(outside: Outside) -> None:
-    outside.serve("web", "web")
+async def test_listener_requires_client_certificates(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
     check = ClientCertValidation(CLIENTS.certificate_pem.decode())
     open_to_all = ClientCertValidation(CLIENTS.certificate_pem.decode(), required=False)
-    known, strange = (pem("me", ca, CertificateUsage.CLIENT) for ca in (CLIENTS, STRANGERS))
-    strict = listener(outside, "strict.org", clients=check)
-    outside.listen(strict, listener(outside, "open.org"))
-    await outside.proxy.sync()
-    assert await send_request(outside, "strict.org", client=known) == ("strict.org", "web")
-    assert (await send_request(outside, "strict.org", client=strange))[1] != "web"
-    assert (await send_request(outside, "strict.org"))[1] != "web"
-    assert (await send_request(outside, "open.org", "strict.org"))[1] == "421"
-    outside.listen(strict, listener(outside, "lax.org", clients=open_to_all))
-    await outside.proxy.sync()
+    known, strange = (pem("me", ca, CertificateUsage.CLIENT) for ca in (CLIENTS, UNTRUSTED_CA))
+    strict = listener(harness, "strict.org", clients=check)
+    harness.listen(strict, listener(harness, "open.org"))
+    await harness.proxy.sync()
+    assert await send_request(harness, "strict.org", client=known) == ("strict.org", "web")
+    assert (await send_request(harness, "strict.org", client=strange))[1] != "web"
+    assert (await send_request(harness, "strict.org"))[1] != "web"
+    assert (await send_request(harness, "open.org", "strict.org"))[1] == "421"
+    harness.listen(strict, listener(harness, "lax.org", clients=open_to_all))
+    await harness.proxy.sync()
     for client in (known, strange, ""):
-        assert (await send_request(outside, "lax.org", client=client))[1] == "web"
-        assert ((await send_request(outside, "strict.org", client=client))[1] == "web") == (client == known)
+        assert (await send_request(harness, "lax.org", client=client))[1] == "web"
+        assert ((await send_request(harness, "strict.org", client=client))[1] == "web") == (client == known)
 
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -133,7 +133,7 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
     writer.close()
 
 
-async def test_one_port_has_every_kind_of_tls(outside: Outside) -> None:
+async def test_one_port_has_every_kind_of_tls(harness: ProxyHarness) -> None:
     def tcp(service: str) -> tuple[VirtualHost, ...]:
         backend = RouteBackend("x", service, protocol="tcp") if service else INVALID_BACKEND
         return (VirtualHost("", (RouteRule(shares=(WeightedBackend(backend),)),)),)
@@ -141,24 +141,24 @@ async def test_one_port_has_every_kind_of_tls(outside: Outside) -> None:
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
     own_tls = Server("own", context)
     plain = await asyncio.start_server(echo, "127.0.0.1", 0)
-    outside.serve("web", "web")
-    outside.endpoint("own", own_tls.port)
-    outside.endpoint("echo", plain.sockets[0].getsockname()[1])
-    outside.listen(
-        listener(outside, "web.org"),
-        listener(outside, "passed.org", protocol="tcp", tls="pass", certificates=(), sites=tcp("own")),
-        listener(outside, "echo.org", protocol="tcp", sites=tcp("echo")),
-        listener(outside, "nobody.org", protocol="tcp", sites=tcp("")),
-        ProxyListener(outside.http, "tcp", sites=tcp("echo")),
+    harness.serve("web", "web")
+    harness.endpoint("own", own_tls.port)
+    harness.endpoint("echo", plain.sockets[0].getsockname()[1])
+    harness.listen(
+        listener(harness, "web.org"),
+        listener(harness, "passed.org", protocol="tcp", tls="pass", certificates=(), sites=tcp("own")),
+        listener(harness, "echo.org", protocol="tcp", sites=tcp("echo")),
+        listener(harness, "nobody.org", protocol="tcp", sites=tcp("")),
+        ProxyListener(harness.http, "tcp", sites=tcp("echo")),
     )
-    await outside.proxy.sync()
-    assert await send_request(outside, "web.org") == ("web.org", "web")
-    assert await send_request(outside, "passed.org") == ("inner.org", "own")
-    assert await send_request(outside, "echo.org", text=b"hello") == ("echo.org", "ech")
-    assert await send_request(outside, "nobody.org", text=b"hello") == ("nobody.org", ""), "the connection ends"
+    await harness.proxy.sync()
+    assert await send_request(harness, "web.org") == ("web.org", "web")
+    assert await send_request(harness, "passed.org") == ("inner.org", "own")
+    assert await send_request(harness, "echo.org", text=b"hello") == ("echo.org", "ech")
+    assert await send_request(harness, "nobody.org", text=b"hello") == ("nobody.org", ""), "the connection ends"
     with pytest.raises((ssl.SSLError, ConnectionError)):
-        await send_request(outside, "unknown.org")
-    reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
+        await send_request(harness, "unknown.org")
+    reader, writer = await asyncio.open_connection("127.0.0.1", harness.http)
     writer.write(b"hello")
     assert await reader.read() == b"echo hello"
     writer.close()
@@ -167,24 +167,24 @@ async def test_one_port_has_every_kind_of_tls(outside: Outside) -> None:
 
 
 @pytest.mark.parametrize("host", ["", "any.org"])
-async def test_two_ports_with_the_same_route_have_tls_of_their_own(outside: Outside, host: str) -> None:
+async def test_two_ports_with_the_same_route_have_tls_of_their_own(harness: ProxyHarness, host: str) -> None:
     plain = await asyncio.start_server(echo, "127.0.0.1", 0)
-    outside.endpoint("echo", plain.sockets[0].getsockname()[1])
+    harness.endpoint("echo", plain.sockets[0].getsockname()[1])
     sites = (VirtualHost(host, (to(RouteBackend("x", "echo", protocol="tcp")),)),)
-    passed = ProxyListener(outside.http, "tcp", "pass", sites=sites)
-    outside.listen(passed, listener(outside, "", protocol="tcp", sites=sites))
-    await outside.proxy.sync()
-    assert await send_request(outside, "any.org", text=b"hello") == ("any.org", "ech")
+    passed = ProxyListener(harness.http, "tcp", "pass", sites=sites)
+    harness.listen(passed, listener(harness, "", protocol="tcp", sites=sites))
+    await harness.proxy.sync()
+    assert await send_request(harness, "any.org", text=b"hello") == ("any.org", "ech")
     plain.close()
 
 
-async def test_the_name_in_an_applications_certificate_is_checked(outside: Outside) -> None:
+async def test_the_name_in_an_applications_certificate_is_checked(harness: ProxyHarness) -> None:
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
     context.load_verify_locations(cadata=CLIENTS.certificate_pem.decode())
     context.verify_mode = ssl.CERT_REQUIRED
     server = Server("own", context)
-    outside.endpoint("own", server.port)
-    right, wrong = AUTHORITY.certificate_pem.decode(), STRANGERS.certificate_pem.decode()
+    harness.endpoint("own", server.port)
+    right, wrong = SERVER_CA.certificate_pem.decode(), UNTRUSTED_CA.certificate_pem.decode()
     client = pem("proxy", CLIENTS, CertificateUsage.CLIENT)
     kinds = {
         "/right": BackendTls("inner.org", right, client),
@@ -196,16 +196,16 @@ async def test_the_name_in_an_applications_certificate_is_checked(outside: Outsi
         "/none": BackendTls("inner.org", right, client, ("other.org", "spiffe://other.org/own")),
         "/stranger": BackendTls("inner.org", wrong, client, ("inner.org", "other.org")),
     }
-    outside.publish(VirtualHost("", tuple(to(RouteBackend("x", "own", tls=tls), path) for path, tls in kinds.items())))
-    await outside.proxy.sync()
-    responses = await asyncio.gather(*(outside.who("foo.com", path) for path in kinds))
+    harness.publish(VirtualHost("", tuple(to(RouteBackend("x", "own", tls=tls), path) for path, tls in kinds.items())))
+    await harness.proxy.sync()
+    responses = await asyncio.gather(*(harness.who("foo.com", path) for path in kinds))
     assert dict(zip(kinds, responses, strict=True)) == {
         path: "own" if path in ("/right", "/other") else "503" for path in kinds
     }
     server.server.shutdown()
 
 
-async def test_an_application_gets_web_sockets_over_http_1(outside: Outside) -> None:
+async def test_an_application_gets_web_sockets_over_http_1(harness: ProxyHarness) -> None:
     """Few know them over HTTP/2, even if they prefer that for all else."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -227,11 +227,11 @@ async def test_an_application_gets_web_sockets_over_http_1(outside: Outside) -> 
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
     context.set_alpn_protocols(["h2", "http/1.1"])
     server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context)
-    outside.endpoint("own", server.sockets[0].getsockname()[1])
-    outside.publish(VirtualHost("", (to(RouteBackend("x", "own", protocol="https")),)))
-    await outside.proxy.sync()
-    assert (await outside.get("foo.com")).status_code == 200
-    reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
+    harness.endpoint("own", server.sockets[0].getsockname()[1])
+    harness.publish(VirtualHost("", (to(RouteBackend("x", "own", protocol="https")),)))
+    await harness.proxy.sync()
+    assert (await harness.get("foo.com")).status_code == 200
+    reader, writer = await asyncio.open_connection("127.0.0.1", harness.http)
     requested = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
     for extra, status in ((b"", b"200"), (requested, b"101")):
         writer.write(b"GET / HTTP/1.1\r\nHost: foo.com\r\n" + extra + b"\r\n")
@@ -240,15 +240,15 @@ async def test_an_application_gets_web_sockets_over_http_1(outside: Outside) -> 
     server.close()
 
 
-async def test_hosts_with_listeners_of_their_own_need_no_lua_and_stay_apart(outside: Outside) -> None:
-    outside.serve("web", "web")
+async def test_hosts_with_listeners_of_their_own_need_no_lua_and_stay_apart(harness: ProxyHarness) -> None:
+    harness.serve("web", "web")
     hosts = "one.org", "two.org"
-    outside.listen(*(listener(outside, host, sites=(VirtualHost(host, (to("web"),)),)) for host in hosts))
-    await outside.proxy.sync()
-    path_map = (outside.process.directory / PATH_MAP_FILE).read_text()
+    harness.listen(*(listener(harness, host, sites=(VirtualHost(host, (to("web"),)),)) for host in hosts))
+    await harness.proxy.sync()
+    path_map = (harness.process.directory / PATH_MAP_FILE).read_text()
     assert [line.partition(":")[2] for line in path_map.splitlines()] == [f"{host}/ x:web::http" for host in hosts]
     for host, expected in (("one.org", "web"), ("ONE.org:443", "web"), ("two.org", "421"), ("other.org", "421")):
-        assert await send_request(outside, "one.org", host) == ("one.org", expected)
+        assert await send_request(harness, "one.org", host) == ("one.org", expected)
 
 
 def test_https_needs_no_lua_if_http_is_redirected_to_it() -> None:
@@ -267,12 +267,12 @@ def test_a_certificate_needs_one_of_the_names() -> None:
 
 
 @pytest.mark.skipif(not is_local_ip("::1"), reason="this host has no IPv6")
-async def test_an_application_with_several_names_may_have_an_ipv6_address(outside: Outside) -> None:
+async def test_an_application_with_several_names_may_have_an_ipv6_address(harness: ProxyHarness) -> None:
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
-    tls = BackendTls("inner.org", AUTHORITY.certificate_pem.decode(), names=("other.org", "inner.org"))
+    tls = BackendTls("inner.org", SERVER_CA.certificate_pem.decode(), names=("other.org", "inner.org"))
     async with await asyncio.start_server(echo, "::1", 0, ssl=context) as server:
-        outside.endpoint("own", server.sockets[0].getsockname()[1], address="::1")
+        harness.endpoint("own", server.sockets[0].getsockname()[1], address="::1")
         sites = (VirtualHost("", (to(RouteBackend("x", "own", protocol="tcp", tls=tls)),)),)
-        outside.listen(listener(outside, "", protocol="tcp", sites=sites))
-        await outside.proxy.sync()
-        assert await send_request(outside, "any.org", text=b"hello") == ("any.org", "ech")
+        harness.listen(listener(harness, "", protocol="tcp", sites=sites))
+        await harness.proxy.sync()
+        assert await send_request(harness, "any.org", text=b"hello") == ("any.org", "ech")

@@ -13,7 +13,7 @@ from skiff.errors import CommandError
 
 
 def test_selector_filters_directory_manifests(tmp_path: Path) -> None:
-    """`skiffctl delete -f FOLDER -l app=web` leaves the others alone."""
+    """`skiffctl delete -f DIRECTORY -l app=web` leaves the others alone."""
     for name in ("web", "db"):
         text = f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}, labels: {{app: {name}}}}}}}"
         (tmp_path / f"{name}.yaml").write_text(text)

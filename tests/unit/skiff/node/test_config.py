@@ -452,14 +452,14 @@ def test_kubeconfig_owner_matches_directory(tmp_path: Path) -> None:
     other.write_text("stays")
     path.with_name("config.part").symlink_to(other)
     user_kubeconfig.write(path, {"apiVersion": "v1"})
-    assert (other.read_text(), other.stat().st_uid) == ("stays", os.geteuid()), "the user's folder led there"
+    assert (other.read_text(), other.stat().st_uid) == ("stays", os.geteuid()), "the user's directory led there"
 
 
 @pytest.mark.parametrize(
-    ("folder", "status"), [("/var/lib/skiff", " status\n"), ("/srv/other", " status --state-dir=/srv/other\n")]
+    ("directory", "status"), [("/var/lib/skiff", " status\n"), ("/srv/other", " status --state-dir=/srv/other\n")]
 )
-def test_next_steps_refer_to_started_cluster(folder: str, status: str, capsys: pytest.CaptureFixture[str]) -> None:
-    print_next_steps(with_context=True, layout=Layout.of(Path(folder)))
+def test_next_steps_refer_to_started_cluster(directory: str, status: str, capsys: pytest.CaptureFixture[str]) -> None:
+    print_next_steps(with_context=True, layout=Layout.of(Path(directory)))
     output = capsys.readouterr().out
     assert output.endswith(status)
     sample = next(line for line in output.splitlines() if " apply -f " in line).split()[-1]

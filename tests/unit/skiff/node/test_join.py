@@ -48,12 +48,12 @@ CLUSTER = ClusterSettings(node_name="cp", node_ip="10.0.0.1", service_cidr="10.9
 
 
 @pytest.fixture(scope="module")
-def authority() -> CertificateAuthority:
+def root_ca() -> CertificateAuthority:
     return CertificateAuthority.create("kubernetes")
 
 
-def invited(authority: CertificateAuthority) -> JoinTarget:
-    return JoinTarget(SERVER, TOKEN, spki_hash(authority.certificate_pem))
+def invited(root_ca: CertificateAuthority) -> JoinTarget:
+    return JoinTarget(SERVER, TOKEN, spki_hash(root_ca.certificate_pem))
 
 
 def client(*responses: tuple[str, int, dict[str, Any]]) -> RestClient:
@@ -95,59 +95,59 @@ def test_invalid_flag_is_reported(server: str, token: str, ca_hash: str, flag: s
         token_discovery.parse_join_target(server, token, ca_hash)
 
 
-def test_ca_with_matching_hash_is_trusted(authority: CertificateAuthority) -> None:
-    shown = bootstrap_manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
-    assert token_discovery.verified_ca(shown, invited(authority)) == authority.certificate_pem
+def test_ca_with_matching_hash_is_trusted(root_ca: CertificateAuthority) -> None:
+    shown = bootstrap_manifests.cluster_info(root_ca.certificate_pem.decode(), SERVER)
+    assert token_discovery.verified_ca(shown, invited(root_ca)) == root_ca.certificate_pem
 
 
-def test_ca_with_other_hash_is_untrusted(authority: CertificateAuthority) -> None:
+def test_ca_with_other_hash_is_untrusted(root_ca: CertificateAuthority) -> None:
     shown = bootstrap_manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
     with pytest.raises(CommandError, match=r"--ca-hash: .* no credentials were sent"):
-        token_discovery.verified_ca(shown, invited(authority))
+        token_discovery.verified_ca(shown, invited(root_ca))
 
 
-def test_extra_ca_in_bundle_is_untrusted(authority: CertificateAuthority) -> None:
+def test_extra_ca_in_bundle_is_untrusted(root_ca: CertificateAuthority) -> None:
     """An attacker between the hosts could add an authority of his own behind the real one."""
     other = CertificateAuthority.create("kubernetes").certificate_pem
-    for both in (authority.certificate_pem + other, other + authority.certificate_pem):
+    for both in (root_ca.certificate_pem + other, other + root_ca.certificate_pem):
         shown = bootstrap_manifests.cluster_info(both.decode(), SERVER)
-        assert token_discovery.verified_ca(shown, invited(authority)) == authority.certificate_pem
+        assert token_discovery.verified_ca(shown, invited(root_ca)) == root_ca.certificate_pem
 
 
 @pytest.mark.parametrize(
     ("signer", "is_trusted"), [(TOKEN, True), ("abcdef.another012345678", False), ("other0.0123456789abcdef", False)]
 )
 async def test_cluster_info_has_to_be_signed_with_the_token(
-    authority: CertificateAuthority, signer: str, is_trusted: bool
+    root_ca: CertificateAuthority, signer: str, is_trusted: bool
 ) -> None:
-    shown = bootstrap_manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
+    shown = bootstrap_manifests.cluster_info(root_ca.certificate_pem.decode(), SERVER)
     identifier, _, secret = signer.partition(".")
     shown["data"][f"jws-kubeconfig-{identifier}"] = signature(shown["data"]["kubeconfig"], identifier, secret)
-    asking = token_discovery.discover(invited(authority), QuickClock(), client(("/cluster-info", 200, shown)))
+    asking = token_discovery.discover(invited(root_ca), QuickClock(), client(("/cluster-info", 200, shown)))
     if is_trusted:
-        assert await asking == authority.certificate_pem
+        assert await asking == root_ca.certificate_pem
     else:
         with pytest.raises(CommandError, match=r"--token: cluster-info is not signed with it: it is wrong or has exp"):
             await asking
 
 
 @pytest.mark.parametrize("data", [{}, {"kubeconfig": "]["}, {"kubeconfig": "clusters: []"}])
-def test_cluster_info_without_ca_is_rejected(authority: CertificateAuthority, data: dict[str, str]) -> None:
+def test_cluster_info_without_ca_is_rejected(root_ca: CertificateAuthority, data: dict[str, str]) -> None:
     with pytest.raises(CommandError, match="contains no CA"):
-        token_discovery.verified_ca({"data": data}, invited(authority))
+        token_discovery.verified_ca({"data": data}, invited(root_ca))
 
 
-async def test_a_worker_learns_the_clusters_settings(authority: CertificateAuthority) -> None:
-    learnt = await token_discovery.fetch_settings(client(settings_map()), invited(authority), "w")
+async def test_a_worker_learns_the_clusters_settings(root_ca: CertificateAuthority) -> None:
+    learnt = await token_discovery.fetch_settings(client(settings_map()), invited(root_ca), "w")
     assert (learnt.role, learnt.server) == ("worker", SERVER)
     assert (learnt.service_cidr, learnt.cluster_domain) == ("10.97.0.0/16", "lab.local")
     assert learnt.dns_ip == "10.97.0.10"
 
 
 @pytest.mark.parametrize(("ready", "free"), [("True", False), ("Unknown", True)])
-async def test_the_name_of_a_ready_node_is_taken(authority: CertificateAuthority, ready: str, free: bool) -> None:
+async def test_the_name_of_a_ready_node_is_taken(root_ca: CertificateAuthority, ready: str, free: bool) -> None:
     node = {"status": {"conditions": [{"type": "Ready", "status": ready}]}}
-    asking = token_discovery.fetch_settings(client(settings_map(), ("/nodes/w", 200, node)), invited(authority), "w")
+    asking = token_discovery.fetch_settings(client(settings_map(), ("/nodes/w", 200, node)), invited(root_ca), "w")
     if free:
         assert (await asking).node_name == "w"
     else:
@@ -156,14 +156,14 @@ async def test_the_name_of_a_ready_node_is_taken(authority: CertificateAuthority
 
 
 @pytest.mark.parametrize(("code", "sentence"), [(401, "wrong or has expired"), (403, "does not allow joining")])
-async def test_rejected_token_is_reported(authority: CertificateAuthority, code: int, sentence: str) -> None:
+async def test_rejected_token_is_reported(root_ca: CertificateAuthority, code: int, sentence: str) -> None:
     status = {"kind": "Status", "code": code, "reason": "Unauthorized", "message": "no"}
     with pytest.raises(CommandError, match=f"--token: it .*{sentence}"):
-        await token_discovery.fetch_settings(client(("skiff-settings", code, status)), invited(authority), "w")
+        await token_discovery.fetch_settings(client(("skiff-settings", code, status)), invited(root_ca), "w")
 
 
 @pytest.mark.parametrize("is_upgraded", [True, False])
-async def test_agents_request_own_certificates(authority: CertificateAuthority, is_upgraded: bool) -> None:
+async def test_agents_request_own_certificates(root_ca: CertificateAuthority, is_upgraded: bool) -> None:
     requested: list[dict[str, Any]] = []
 
     def answer(request: httpx.Request) -> httpx.Response:
@@ -174,12 +174,12 @@ async def test_agents_request_own_certificates(authority: CertificateAuthority, 
             return httpx.Response(
                 200, json=bootstrap_manifests.cluster_settings(CLUSTER) if is_upgraded else {"data": {}}
             )
-        certificate = authority.issue("x").certificate
+        certificate = root_ca.issue("x").certificate
         return httpx.Response(200, json={"status": {"certificate": base64.b64encode(certificate).decode()}})
 
     api = RestClient(KubeConfig(SERVER, token=TOKEN), transport=httpx.MockTransport(answer))
     created = await worker_certificates.request_agent_kubeconfigs(
-        api, "w", SERVER, authority.certificate_pem, SystemClock()
+        api, "w", SERVER, root_ca.certificate_pem, SystemClock()
     )
     assert sorted(created) == ["cluster-dns.conf", "kube-proxy.conf"]
     assert {body["spec"]["signerName"] for body in requested} == {"kubernetes.io/kube-apiserver-client"}
@@ -197,7 +197,7 @@ def test_a_host_that_joins_keeps_past_states_for_as_long_as_the_others() -> None
     learnt = token_discovery.worker_settings(published, SERVER, "m2")
     assert control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443)).history == 3600
     without = bootstrap_manifests.cluster_settings(CLUSTER)["data"]
-    assert "history" not in without, "it would take back what another master has published"
+    assert "history" not in without, "it would take back what another control-plane node has published"
     assert token_discovery.worker_settings(without, SERVER, "m2").history == 0
 
 
@@ -216,11 +216,11 @@ def test_worker_runs_only_node_components(tmp_path: Path) -> None:
     assert f"--bootstrap-kubeconfig={tmp_path}/kubeconfig/bootstrap-kubelet.conf" in processes["kubelet"].argv
 
 
-def test_files_of_a_worker_keep_the_token_private(tmp_path: Path, authority: CertificateAuthority) -> None:
+def test_files_of_a_worker_keep_the_token_private(tmp_path: Path, root_ca: CertificateAuthority) -> None:
     layout = Layout.of(tmp_path)
-    bootstrap = certificates.kubeconfig(SERVER, authority.certificate_pem, token=TOKEN)
-    worker_certificates.write(layout, authority.certificate_pem, b"", {"kube-proxy.conf": b"x"}, bootstrap)
-    assert (layout.pki / "ca.crt").read_bytes() == authority.certificate_pem
+    bootstrap = certificates.kubeconfig(SERVER, root_ca.certificate_pem, token=TOKEN)
+    worker_certificates.write(layout, root_ca.certificate_pem, b"", {"kube-proxy.conf": b"x"}, bootstrap)
+    assert (layout.pki / "ca.crt").read_bytes() == root_ca.certificate_pem
     assert (layout.kubeconfigs / "bootstrap-kubelet.conf").stat().st_mode & 0o777 == 0o600
 
 
@@ -230,15 +230,15 @@ def test_invalid_node_name_is_rejected(name: str) -> None:
         token_discovery.worker_settings(bootstrap_manifests.cluster_settings(CLUSTER)["data"], SERVER, name)
 
 
-async def test_a_certificate_for_another_name_is_explained(authority: CertificateAuthority, tmp_path: Path) -> None:
+async def test_a_certificate_for_another_name_is_explained(root_ca: CertificateAuthority, tmp_path: Path) -> None:
     files = tmp_path / "server.crt", tmp_path / "server.key"
-    authority.issue("kube-apiserver", ips=["10.0.0.1"], usages=CertificateUsage.SERVER).write(*files)
+    root_ca.issue("kube-apiserver", ips=["10.0.0.1"], usages=CertificateUsage.SERVER).write(*files)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*files)
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0, ssl=context)
     url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    api = RestClient(KubeConfig(url, authority.certificate_pem, token=TOKEN))
-    requested = JoinTarget(url, TOKEN, spki_hash(authority.certificate_pem))
+    api = RestClient(KubeConfig(url, root_ca.certificate_pem, token=TOKEN))
+    requested = JoinTarget(url, TOKEN, spki_hash(root_ca.certificate_pem))
     try:
         with pytest.raises(CommandError, match=r"--server: .*`skiff up --apiserver-name 127.0.0.1`"):
             await token_discovery.fetch_settings(api, requested, "w")
@@ -248,12 +248,12 @@ async def test_a_certificate_for_another_name_is_explained(authority: Certificat
 
 
 async def test_a_kubelet_counts_as_serving_once_its_certificate_is_the_clusters(
-    authority: CertificateAuthority, tmp_path: Path
+    root_ca: CertificateAuthority, tmp_path: Path
 ) -> None:
     layout = Layout.of(tmp_path)
-    write_file(layout.pki / "kubelet-ca.crt", authority.certificate_pem, 0o644)
+    write_file(layout.pki / "kubelet-ca.crt", root_ca.certificate_pem, 0o644)
     verdicts = {}
-    for name, signer in (("own", CertificateAuthority.create("self")), ("cluster", authority)):
+    for name, signer in (("own", CertificateAuthority.create("self")), ("cluster", root_ca)):
         files = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
         signer.issue("system:node:w", ips=["127.0.0.1"], usages=CertificateUsage.SERVER).write(*files)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -286,19 +286,19 @@ async def test_a_worker_follows_its_control_plane_to_another_address_only_with_p
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root joins")
 async def test_suspended_worker_resumes_with_next_certificate(
-    tmp_path: Path, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, root_ca: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its services run, and have read the old one."""
     layout, clock = Layout.of(tmp_path), SystemClock()
     write_private(layout.kubeconfigs / "kubelet.conf", b"")
-    write_file(layout.pki / "ca.crt", authority.certificate_pem, 0o644)
+    write_file(layout.pki / "ca.crt", root_ca.certificate_pem, 0o644)
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
     settings.save(layout.settings, worker)
     pem = layout.kubelet / "pki" / certificate_files.CLIENT_CERT_FILE
     certificate_files.write(pem, CertificateAuthority.create("old", clock=ManualClock(0)).issue("system:node:w"))
 
     def restart_readers(_: Layout, files: tuple[str, ...]) -> list[str]:
-        asyncio.get_running_loop().call_later(0.05, certificate_files.write, pem, authority.issue("system:node:w"))
+        asyncio.get_running_loop().call_later(0.05, certificate_files.write, pem, root_ca.issue("system:node:w"))
         (layout.kubeconfigs / "kubelet.conf").unlink()
         asyncio.get_running_loop().call_later(0.06, (layout.kubeconfigs / "kubelet.conf").touch)
         return list(files)
@@ -307,13 +307,13 @@ async def test_suspended_worker_resumes_with_next_certificate(
     monkeypatch.setattr(join, "_request_certificates", AsyncMock())
     monkeypatch.setattr(launch, "restart_kubeconfig_users", restart_readers)
     monkeypatch.setattr(preflight, "require_tools", lambda _: None)
-    join_options = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
+    join_options = join.JoinOptions(SERVER, TOKEN, invited(root_ca).ca_hash, None, None, "", True)
     assert await asyncio.to_thread(join.join_node, layout, join_options, clock, print) == worker
     assert not worker_certificates.has_expired(layout, clock)
 
 
 async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_its_old_one(
-    tmp_path: Path, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, root_ca: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     layout, clock = Layout.of(tmp_path), SystemClock()
     write_private(layout.kubeconfigs / "kubelet.conf", b"")
@@ -321,9 +321,9 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     settings.save(layout.settings, ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(preflight, "require_tools", lambda _: None)
-    join_options = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
+    join_options = join.JoinOptions(SERVER, TOKEN, invited(root_ca).ca_hash, None, None, "", True)
     published = {"clusterID": "another"}
-    monkeypatch.setattr(join, "discover", AsyncMock(return_value=authority.certificate_pem))
+    monkeypatch.setattr(join, "discover", AsyncMock(return_value=root_ca.certificate_pem))
     monkeypatch.setattr(join, "_request_certificates", requested := AsyncMock())
     monkeypatch.setattr(config_maps, "read", AsyncMock(return_value=published))
     with pytest.raises(CommandError, match="--ca-hash: this host belongs to another cluster"):
@@ -334,7 +334,7 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
 
 
 async def test_agents_keep_separate_identities_in_a_ca_rotation(
-    tmp_path: Path, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, root_ca: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     layout, new_ca, clock = Layout.of(tmp_path), CertificateAuthority.create("new"), SystemClock()
     worker = msgspec.structs.replace(CLUSTER, role="worker", server=SERVER)
@@ -343,7 +343,7 @@ async def test_agents_keep_separate_identities_in_a_ca_rotation(
         return new_ca.issue(subject.common_name, (subject.organization,))
 
     monkeypatch.setattr(worker_certificates, "request_certificate", sign)
-    worker_certificates.write(layout, authority.certificate_pem, authority.certificate_pem, {}, b"")
+    worker_certificates.write(layout, root_ca.certificate_pem, root_ca.certificate_pem, {}, b"")
     public = dict.fromkeys(("ca.crt", "kubelet-ca.crt"), new_ca.certificate_pem)
     for phase in (RotationPhase.REISSUE, RotationPhase.RETIRE):
         rotation = Rotation(id="1", kind="ca", phase=phase, public=public)

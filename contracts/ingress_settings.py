@@ -7,6 +7,8 @@ from collections.abc import Mapping
 
 import msgspec
 
+from contracts.incarnation import SUSPENDED_KEY
+
 CONFIG_MAPS, CONFIG_MAP = "/api/v1/namespaces/kube-system/configmaps", "skiff-settings"
 CONFIG_MAP_KEY = f"kube-system/{CONFIG_MAP}"
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
@@ -17,15 +19,18 @@ TRUSTED_PROXIES_KEY = "ingressTrustedProxies"
 ACME_EMAIL_KEY, ACME_SERVER_KEY, ACME_CA_KEY = "acmeEmail", "acmeServer", "acmeCA"
 
 
-class AcmeSettings(msgspec.Struct, frozen=True):
+class AcmeSettings(msgspec.Struct, frozen=True, omit_defaults=True):
     email: str
     #: The URL of the ACME directory, and the PEM CA bundle that verifies it; "" for the host's trust store.
     server: str
     ca: str
+    #: A restored copy serves its certificates, but its orders would count against the original's rate limits.
+    is_suspended: bool = False
 
 
 def acme_settings(data: Mapping[str, str]) -> AcmeSettings | None:
     """Returns the ACME settings in the ConfigMap's data, or None if automatic HTTPS is off."""
     if not data.get(ACME_EMAIL_KEY):
         return None
-    return AcmeSettings(data[ACME_EMAIL_KEY], data.get(ACME_SERVER_KEY) or LETS_ENCRYPT, data.get(ACME_CA_KEY, ""))
+    server = data.get(ACME_SERVER_KEY) or LETS_ENCRYPT
+    return AcmeSettings(data[ACME_EMAIL_KEY], server, data.get(ACME_CA_KEY, ""), SUSPENDED_KEY in data)

@@ -1,6 +1,5 @@
 """The schedule of repository backups, and the state of all schedules for `skiff status` and `skiff doctor`."""
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -8,7 +7,9 @@ import msgspec
 
 from component_base.durability import write_private
 from component_base.file_locks import file_lock
+from contracts.incarnation import RESUME_COMMAND
 from kinds.parts import ages
+from skiff.backup import attempts, file_destination
 from skiff.backup.restic import RepositoryAccess
 from skiff.errors import CommandError
 from skiff.node.config import backup_schedule
@@ -62,6 +63,16 @@ def backup_lock(layout: Layout, report: Callable[[str], None]) -> Iterator[None]
         yield
 
 
+def attempt_findings(subject: str, attempt: attempts.Attempt, interval: float) -> list[Finding]:
+    """Returns what `skiff status` says about a schedule's last attempt; nothing if it succeeded."""
+    retry = ages.human_duration(interval / 10)
+    if attempt.was_suspended:
+        hint = f"they continue within {retry} of {RESUME_COMMAND}"
+        return [Finding(subject, False, "the cluster was suspended at the last attempt", hint, fatal=False)]
+    hint = f"it is retried every {retry}; see `skiff logs supervisor`"
+    return [Finding(subject, False, f"the last attempt failed: {problem}", hint) for problem in attempt.problems]
+
+
 def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Finding]:
     """Checks whether each of the node's backup schedules has produced a recent backup, and yields the results for
     `skiff status` and `skiff doctor`.
@@ -81,9 +92,11 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
 
     if files := config.backup_schedule(layout):
         last = max((time for time, _ in backup_schedule.list_backups(files, now)), default=0.0)
-        if config.backups is not None and config.backups.folder and not os.path.isdir(files.folder):
-            hint = "mount or create it, or choose another with `skiff backup --every 12h DIRECTORY`"
-            yield Finding("datastore backups", False, f"the directory {files.folder} is missing", hint)
+        attempt = attempts.last(layout, "files")
+        if not attempt.was_suspended and (problem := file_destination.problem(layout, files)):
+            yield Finding("datastore backups", False, problem, file_destination.HINT)
+        elif findings := attempt_findings("datastore backups", attempt, files.every_seconds):
+            yield from findings
         else:
             yield check_age("datastore backups", files.folder, last, files.every_seconds)
     elif config.role == "control-plane" and not config.etcd_servers:

@@ -14,7 +14,7 @@ from apimachinery import Obj, timestamps
 from apiserver.encryption.offline import OfflineCodec
 from component_base.rpc import RpcError
 from contracts import bootstrap_tokens, revocations
-from contracts.incarnation import ID_KEY, RESUME_COMMAND
+from contracts.incarnation import ID_KEY, RESUME_COMMAND, SUSPENDED_NOTICE
 from contracts.pod_network import PEER_PREFIX
 from contracts.revocations import Revocation, RevocationList
 from etcd_raft.entry import edit_snapshot, snapshot_items
@@ -160,10 +160,8 @@ class _Editor:
                 "volumes outside this host now have the reclaim policy Retain, so that deleting a PVC keeps their "
                 f"data; see `kubectl get pv -l {isolation.RETAINED_LABEL}`"
             )
-        if config.load_balancer_pool and self._target.incarnation:
-            self.messages.append(
-                f"warning: load balancer addresses are not announced; once the original is gone, run {RESUME_COMMAND}"
-            )
+        if self._target.incarnation:
+            self.messages.append(f"warning: {SUSPENDED_NOTICE}; once the original is gone, run {RESUME_COMMAND}")
 
     async def reencrypt(self) -> None:
         """Encrypts with the current key what an earlier key has encrypted."""

@@ -13,8 +13,20 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
 from component_base.safe_paths import disk_usage
+from contracts.incarnation import RESUME_COMMAND
 from kubeclient.kubeconfig import KubeConfigError
-from skiff.backup import archive, catalog, datastore, file_move_journal, retention, schedules, worker_passwords
+from skiff.backup import (
+    archive,
+    attempts,
+    catalog,
+    datastore,
+    file_destination,
+    file_move_journal,
+    retention,
+    schedules,
+    suspension,
+    worker_passwords,
+)
 from skiff.backup.node_backup import BackupRun
 from skiff.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
 from skiff.backup.schedules import RepositorySchedule, backup_lock
@@ -136,15 +148,28 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, report: Reporter
     if planned is None:
         fail("scheduled backups are off; --every turns them on")
     directory = Path(planned.folder)
-    with backup_lock(layout, report):
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with backup_lock(layout, report), attempts.record(layout, "files") as attempt:
+        if suspension.is_suspended(config, layout):
+            attempt.was_suspended = True
+            report(f"scheduled backups are suspended until {RESUME_COMMAND}")
+            return
+        if problem := file_destination.problem(layout, planned):
+            raise CommandError(f"{problem}; {file_destination.HINT}")
+        if directory == layout.auto_backups:
+            directory.mkdir(mode=0o700, exist_ok=True)
+        with suppress(OSError):  # the node's own disk may be full
+            file_destination.record_mounts(layout, directory)
         for leftover in backup_schedule.interrupted_backup_dirs(planned):
             file_move_journal.remove(leftover)
         # The snapshot and the archive exist at the same time, and the datastore must still be able to write.
         shares_disk = directory.stat().st_dev == layout.state.stat().st_dev
         if shares_disk and shutil.disk_usage(directory).free < 3 * disk_usage(layout.etcd)[0]:
-            fail(f"too little free space for a backup in {directory}; free some, or choose another with --every")
-        _write_file(layout, config, backup_schedule.backup_path(planned, clock.now()), report)
+            raise CommandError(
+                f"too little free space for a backup in {directory}; free some, or choose another with --every"
+            )
+        file = backup_schedule.backup_path(planned, clock.now())
+        datastore.save(config, layout, file, report)
+        report(f"wrote {file}")
         retention.rotate_files(planned, clock.now())
 
 
@@ -166,8 +191,9 @@ def _schedule_files(layout: Layout, directory: Path | None, every: str, keep: in
             )
             if directory is not None and directory.is_file():
                 fail("--every: pass a directory, not a file; see `skiff backup --help`", 2)
-            (directory or layout.auto_backups).mkdir(mode=0o700, parents=True, exist_ok=True)
+            file_destination.create(layout, Path(name or layout.auto_backups))
         settings.save(layout.settings, msgspec.structs.replace(config, backups=planned, default_backups=False))
+        attempts.forget(layout, "files")
         _reload_schedules(layout)
     if planned is None:
         click.echo("Scheduled backup files are off; existing backups stay.")

@@ -84,7 +84,7 @@ def confirm_or_exit(question: str, flags: str) -> bool:
 @click.option(
     "--resume",
     is_flag=True,
-    help="After a restore on a new host, once the original is gone: announce the load balancer addresses.",
+    help="After a restore on a new host, once the original is gone: resume backups, ACME and load balancers.",
 )
 @click.option("--yes", "-y", is_flag=True, help="Replace the datastore without a prompt. Does not cover volumes.")
 def restore(

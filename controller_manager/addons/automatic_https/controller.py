@@ -19,6 +19,7 @@ from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
 from component_base.hosts import join_host_port
 from component_base.pki import private_pem
+from contracts.incarnation import RESUME_COMMAND
 from contracts.ingress_settings import ACME_NAMESPACE, AcmeSettings
 from contracts.routes import NAMESPACE, AcmeHost
 from controller_manager.addons.automatic_https import schedule
@@ -158,6 +159,9 @@ class AcmeController(ImperativeController):
         is_renewal = secret.metadata.annotations.get(SERVER_ANNOTATION) == settings.server and now < validity.not_after
         if is_renewal and now < validity.renew_at:
             return validity.renew_at - now
+        if settings.is_suspended:
+            self._record(request, "Warning", "CertificatePending", f"this restored copy waits for {RESUME_COMMAND}")
+            return REPEAT_EVENT_SECONDS
         if now < status.retry_at:
             if status.error:
                 message = f"{status.error}; next attempt at {timestamps.format(status.retry_at)}"

@@ -27,6 +27,8 @@ class NodeState(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: str = ""
     #: On a control-plane node: see `pki/incarnation.py`.
     incarnation: str = ""
+    #: The incarnation that this node last saw resumed.
+    resumed_incarnation: str = ""
     #: The IDs of the preset tokens that this node has seen activated, which a restored datastore may have forgotten.
     preset_tokens: tuple[str, ...] = ()
     #: In hexadecimal; a restore changes it. Empty unless an etcd member has run here.

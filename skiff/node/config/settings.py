@@ -109,6 +109,8 @@ class Layout:
         #: The schedule and credentials of backups to a repository, and restic's cache.
         self.backup_repository = state / "backup-repository.json"
         self.backup_cache = state / "backup-cache"
+        #: The last attempt of each backup schedule, and the mounts that hold the backup files.
+        self.backup_records = state / "backup-records"
         self.default_volumes = self.kubelet / "node-folders"
 
     @classmethod
@@ -149,7 +151,7 @@ class Layout:
             self.run,
             self.logs,
         )
-        backups = self.auto_backups, self.backup_repository, self.backup_cache
+        backups = self.auto_backups, self.backup_repository, self.backup_cache, self.backup_records
         restores = self.move_journal, self.before_restore, self.restored_images, self.import_report
         return *first, *backups, *restores, self.wireguard_key.parent, *others, self.settings
 

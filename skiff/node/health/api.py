@@ -9,7 +9,7 @@ from functools import partial
 
 from apimachinery import Obj
 from component_base.clock import Clock
-from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
+from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY, SUSPENDED_NOTICE
 from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
@@ -70,8 +70,8 @@ async def _inspect(config: KubeConfig, node: ClusterSettings, expected: str) -> 
 
 
 async def check_suspension(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Finding]:
-    """Warns if a restored copy does not announce its load balancer addresses yet."""
-    if not node.load_balancer_pool:
+    """Warns if the cluster is a restored copy that has not been resumed."""
+    if node.role != "worker" and not node_state.load(layout).incarnation:
         return
     try:
         config = KubeConfig.load(layout.own_kubeconfig(node.role))
@@ -82,7 +82,7 @@ async def check_suspension(node: ClusterSettings, layout: Layout, clock: Clock) 
         return
     if SUSPENDED_KEY in data:
         hint = f"once the original cluster is gone, run {RESUME_COMMAND} on a control-plane node"
-        yield Finding("restored copy", False, "load balancer addresses are not announced", hint, False)
+        yield Finding("restored copy", False, SUSPENDED_NOTICE, hint, False)
 
 
 async def check_leaders(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Result]:

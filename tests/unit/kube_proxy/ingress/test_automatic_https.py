@@ -146,3 +146,14 @@ async def test_one_tenant_cannot_use_up_the_orders(
     tenants.now += schedule.BUDGET_SECONDS
     await acme.run()
     assert len(ca.orders) == 4
+
+
+async def test_a_suspended_copy_orders_nothing(tenants: Tenants, acme: AcmeHarness, ca: FakeCa) -> None:
+    tenants.settings(acmeEmail="a@b.com", suspended="true")
+    tenants.ingress("a/shop", "shop.com")
+    await acme.run()
+    assert not ca.orders
+    assert "skiff restore --resume" in acme.events[-1]
+    tenants.settings(acmeEmail="a@b.com")
+    await acme.run()
+    assert len(ca.orders) == 1

@@ -8,13 +8,14 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from apimachinery import Obj
+from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError, tolerate
 from apiserver.encryption.offline import decode_stored, resource_for_etcd_key
 from component_base.clock import Clock
 from etcd_raft.entry import snapshot_items
 from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup import namespace_restore_plan
+from skiff.backup import namespace_restore_plan, workload_state
 from skiff.backup.archive import STORE
 from skiff.backup.namespace_restore_plan import CLAIMS, CLUSTER_SCOPED, INGRESSES, VOLUMES, SavedObject
 from skiff.backup.restore import UnpackedBackup
@@ -26,6 +27,10 @@ from skiff.node.config.settings import ClusterSettings
 RETRY_DELAYS = 0.0, 0.5, 1.0, 2.0, 4.0
 #: Marks an object whose owner references are still to be restored.
 OWNERS_PENDING = "backup.skiff.dev/owners-pending"
+#: Marks a workload whose progress is still to be restored. Such a Job is suspended meanwhile.
+PROGRESS_PENDING = "backup.skiff.dev/progress-pending"
+#: How long one workload waits for its pods of earlier revisions, and for its controller.
+READY_SECONDS, CONTROLLER_SECONDS = 120.0, 10.0
 
 
 def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
@@ -111,7 +116,8 @@ async def create(
     live: dict[str, Obj] = {}
     errors: dict[str, str] = {}
     protected = {saved.path for saved in objects if saved.resource == INGRESSES and not saved.is_open_ingress}
-    for pause in RETRY_DELAYS:
+    incomplete: list[str] = []
+    for attempt, pause in enumerate(RETRY_DELAYS, 1):
         await clock.sleep(pause)
         is_restricted = True
         for saved in objects:
@@ -120,7 +126,10 @@ async def create(
             try:
                 if saved.is_open_ingress and not protected <= live.keys():
                     raise CommandError("it could expose the paths of a protected Ingress that was not restored")
+                if saved.dependents and await client.find(saved.path) is None:
+                    incomplete += await _create_dependents(saved, attempt == len(RETRY_DELAYS), clock, report, client)
                 current = await _ensure(saved, report, client)
+                await _finish_workload(saved, current, clock, client)
                 if not accept_labels:
                     _check_labels(saved, current)
                 if saved.resource == "resourcequotas" and not await restrictions.wait_for_quota(
@@ -146,13 +155,80 @@ async def create(
                 metadata["annotations"] = {OWNERS_PENDING: None}
             with tolerate(404):
                 await client.patch(saved.path, {"metadata": metadata}, MERGE_PATCH)
-    problems = list(errors.values())
+    problems = [*errors.values(), *dict.fromkeys(incomplete)]
     if held_back := len(objects) - len(live) - len(errors):
         problems.append(
             f"{held_back} more objects, such as workloads and RoleBindings, were not restored without the namespace's "
             "labels, policies and quotas; fix those and run this again"
         )
     return problems
+
+
+async def _create_dependents(
+    owner: SavedObject, is_last_attempt: bool, clock: Clock, report: Callable[[str], None], client: RestClient
+) -> list[str]:
+    """Creates the dependents of a missing workload, so that its controller finds them at its first sync.
+
+    Returns the problems. Raises StatusError if the workload is denied, or if a dependent is and can be retried.
+    """
+    # No pod may start for a workload that admission denies.
+    await client.create(f"{owner.collection}?dryRun=All", namespace_restore_plan.manifest_for_restore(owner))
+    problems = []
+    starting = []
+    for saved in owner.dependents:
+        try:
+            await _finish_workload(saved, await _ensure(saved, report, client), clock, client)
+            if saved.resource == "pods" and is_condition_true(saved.body, "Ready"):
+                starting.append(saved)
+        except StatusError as error:
+            if not is_last_attempt:
+                raise
+            problems.append(f"{saved} of {owner} was not restored: {error}")
+    if starting and workload_state.replaces_unavailable_pods(owner.body):
+        report(f"waiting for the pods of earlier revisions of {owner}")
+        deadline = clock.monotonic() + READY_SECONDS
+        for saved in starting:
+            if not await _wait(saved, lambda pod: is_condition_true(pod, "Ready"), deadline, clock, client):
+                problems.append(f"{saved} is not ready, so {owner} may update it; see `kubectl rollout history`")
+        await clock.sleep(min(owner.body["spec"].get("minReadySeconds", 0), READY_SECONDS))
+    return problems
+
+
+async def _wait(
+    saved: SavedObject, condition: Callable[[Obj], object], deadline: float, clock: Clock, client: RestClient
+) -> bool:
+    while not condition(await client.get(saved.path)):
+        if clock.monotonic() >= deadline:
+            return False
+        await clock.sleep(0.2)
+    return True
+
+
+async def _finish_workload(saved: SavedObject, live: Obj, clock: Clock, client: RestClient) -> None:
+    """Gives a workload that a restore has created its dependents and its progress. Can be repeated."""
+    uids = {}
+    for dependent in saved.dependents:
+        references = dependent.body["metadata"]["ownerReferences"]
+        owners = [owner | {"uid": live["metadata"]["uid"]} for owner in references if owner.get("controller")]
+        with tolerate(404):
+            metadata = (await client.get(dependent.path))["metadata"]
+            uids[dependent.name] = metadata["uid"]
+            if OWNERS_PENDING in (metadata.get("annotations") or {}):
+                metadata = {"ownerReferences": owners, "annotations": {OWNERS_PENDING: None}}
+                await client.patch(dependent.path, {"metadata": metadata}, MERGE_PATCH)
+    if PROGRESS_PENDING not in (live["metadata"].get("annotations") or {}):
+        return
+    if status := workload_state.progress(saved.resource, saved.body):
+        if "active" in status:
+            status["active"] = [job | {"uid": uids[job["name"]]} for job in status["active"] if job.get("name") in uids]
+        if "currentRevision" in status:  # the controller's first status would overwrite it
+            deadline = clock.monotonic() + CONTROLLER_SECONDS
+            await _wait(saved, lambda current: current["status"].get("observedGeneration"), deadline, clock, client)
+        await client.patch(f"{saved.path}/status", {"status": status}, MERGE_PATCH)
+    patch: Obj = {"metadata": {"annotations": {PROGRESS_PENDING: None}}}
+    if saved.resource == "jobs.batch":
+        patch["spec"] = {"suspend": saved.body["spec"].get("suspend", False)}
+    await client.patch(saved.path, patch, MERGE_PATCH)
 
 
 async def _ensure(saved: SavedObject, report: Callable[[str], None], client: RestClient) -> Obj:
@@ -164,6 +240,10 @@ async def _ensure(saved: SavedObject, report: Callable[[str], None], client: Res
             raise CommandError("its storage was deleted with it, and only `standard` volumes are backed up")
         if saved.body["metadata"].get("ownerReferences"):
             body["metadata"]["annotations"] = {**(body["metadata"].get("annotations") or {}), OWNERS_PENDING: ""}
+        if workload_state.progress(saved.resource, saved.body):
+            body["metadata"]["annotations"] = {**(body["metadata"].get("annotations") or {}), PROGRESS_PENDING: ""}
+            if saved.resource == "jobs.batch":
+                body["spec"]["suspend"] = True
         live = await _create(saved, body, report, client)
         report(f"{saved} created")
     elif saved.resource == "namespaces" and restrictions.is_placeholder(live):

@@ -10,12 +10,13 @@ import msgspec
 from apimachinery import Obj
 from contracts.third_party_ingress_annotations import restricts_access
 from kubeclient.paths import path_segment
+from skiff.backup import workload_state
 
 CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
 #: Cluster-scoped resources of which a namespace may need some objects.
 CLUSTER_SCOPED = "namespaces", CRDS, VOLUMES
 _TRANSIENT = {"events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io"}
-#: Their controllers create them again.
+#: Their controllers create them again, except for what `workload_state` selects.
 _DERIVED = {
     "pods", "replicasets.apps", "controllerrevisions.apps", "jobs.batch", "endpointslices.discovery.k8s.io",
     "resourceclaims.resource.k8s.io",
@@ -40,6 +41,8 @@ class SavedObject:
 
     resource: str
     body: Obj
+    #: The revisions, pods and Jobs that are created just before this workload, and only if it is missing.
+    dependents: tuple["SavedObject", ...] = ()
 
     @property
     def name(self) -> str:
@@ -82,7 +85,16 @@ def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     services_with_selector = {
         saved.name for saved in namespaced if saved.resource == "services" and saved.body["spec"].get("selector")
     }
-    namespaced = [saved for saved in namespaced if not _is_skipped(saved, services_with_selector)]
+    controlled: dict[str, list[SavedObject]] = {}
+    for saved in namespaced:
+        for owner in saved.body["metadata"].get("ownerReferences") or ():
+            if owner.get("controller"):
+                controlled.setdefault(owner.get("uid", ""), []).append(saved)
+    namespaced = [
+        _with_dependents(saved, controlled.get(saved.body["metadata"].get("uid"), ()))
+        for saved in namespaced
+        if not _is_skipped(saved, services_with_selector)
+    ]
     needed = {("namespaces", namespace), *((CRDS, saved.resource) for saved in namespaced)}
     needed |= {(VOLUMES, saved.body["spec"].get("volumeName")) for saved in namespaced if saved.resource == CLAIMS}
     required = (saved for saved in live if (saved.resource, saved.name) in needed)
@@ -90,10 +102,26 @@ def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     return sorted(selected, key=_creation_order)
 
 
-def _creation_order(saved: SavedObject) -> tuple[bool, bool, int]:
+def _with_dependents(owner: SavedObject, controlled: Sequence[SavedObject]) -> SavedObject:
+    revisions = [saved.body for saved in controlled if saved.resource == "controllerrevisions.apps"]
+    dependents = [
+        saved
+        for resource in workload_state.DEPENDENTS.get(owner.resource, ())
+        for saved in sorted(controlled, key=lambda saved: saved.body["metadata"].get("creationTimestamp", ""))
+        if saved.resource == resource and not workload_state.is_finished(resource, saved.body)
+        if resource != "pods" or workload_state.is_outdated(saved.body, revisions)
+    ]
+    return SavedObject(owner.resource, owner.body, tuple(dependents))
+
+
+def _creation_order(saved: SavedObject) -> tuple[int, ...]:
     first = _PREREQUISITES if saved.needs_restrictions else _DATA
     rank = first.index(saved.resource) if saved.resource in first else len(first)
-    return saved.needs_restrictions, saved.is_open_ingress, rank
+    # Such pods must become ready, for which they may need the other workloads.
+    has_pods = any(dependent.resource == "pods" for dependent in saved.dependents)
+    # A workload with a wider selector would adopt the dependents of this one.
+    labels = saved.body["spec"].get("selector", {}).get("matchLabels", ()) if saved.dependents else ()
+    return saved.needs_restrictions, saved.is_open_ingress, rank, has_pods, -len(labels)
 
 
 def _is_foreign_volume(saved: SavedObject, namespace: str) -> bool:
@@ -104,7 +132,6 @@ def _is_foreign_volume(saved: SavedObject, namespace: str) -> bool:
 
 def _is_skipped(saved: SavedObject, services_with_selector: set[str]) -> bool:
     metadata = saved.body["metadata"]
-    status = saved.body.get("status") or {}
     controllers = [owner["kind"] for owner in metadata.get("ownerReferences") or () if owner.get("controller")]
     if saved.resource in _TRANSIENT or (saved.resource in _DERIVED and controllers):
         return True
@@ -115,12 +142,7 @@ def _is_skipped(saved: SavedObject, services_with_selector: set[str]) -> bool:
             return saved.name == "kube-root-ca.crt"
         case "persistentvolumeclaims":
             return controllers == ["Pod"]
-        case "pods":  # finished work must not run a second time
-            return status.get("phase") in ("Succeeded", "Failed")
-        case "jobs.batch":
-            conditions = {condition["type"]: condition["status"] for condition in status.get("conditions") or ()}
-            return "True" in (conditions.get("Complete"), conditions.get("Failed"))
-    return False
+    return workload_state.is_finished(saved.resource, saved.body)
 
 
 def manifest_for_restore(saved: SavedObject) -> Obj:
@@ -130,7 +152,7 @@ def manifest_for_restore(saved: SavedObject) -> Obj:
     """
     body = msgspec.json.decode(msgspec.json.encode(saved.body))  # the API accepts objects too deep for deepcopy
     body.pop("status", None)
-    preserved_fields = "name", "namespace", "labels", "annotations", "managedFields"
+    preserved_fields = "name", "namespace", "labels", "annotations", "finalizers", "managedFields"
     metadata = body["metadata"] = {
         field: value for field, value in body["metadata"].items() if field in preserved_fields
     }
@@ -153,11 +175,18 @@ def manifest_for_restore(saved: SavedObject) -> Obj:
 def without_rejected_ips_and_ports(service: Obj, error: str) -> Obj:
     """Returns a Service without the cluster IPs or node ports that a validation error names."""
     body = copy.deepcopy(service)
-    if "clusterIP" in error:
-        _drop(body["spec"], ("clusterIP", "clusterIPs"))
-    if "nodeport" in error.lower():
-        for fields in (body["spec"], *(body["spec"].get("ports") or ())):
-            _drop(fields, ("nodePort", "healthCheckNodePort"))
+    spec = body["spec"]
+    ports = spec.get("ports") or []
+    if any(f"allocate IP {address}: " in error for address in spec.get("clusterIPs", [])[1:]):
+        del spec["clusterIPs"][1:]
+    elif "clusterIP" in error:
+        _drop(spec, ("clusterIP", "clusterIPs"))
+    if "HealthCheck NodePort" in error or "spec.healthCheckNodePort" in error:
+        spec.pop("healthCheckNodePort", None)
+    rejected = [port.get("nodePort") for index, port in enumerate(ports) if f"spec.ports[{index}].nodePort" in error]
+    for port in ports:
+        if port.get("nodePort") in rejected:  # TCP and UDP may share one
+            port.pop("nodePort", None)
     return body
 
 

@@ -6,6 +6,8 @@ backup.json      the file's format, a summary, and the SHA-256 of each of the fo
 cluster.json     the settings of the host that wrote it
 store.db         a snapshot of the datastore, as `etcdctl snapshot save` writes it; absent if it is external
 pki/…            CAs, keys and certificates
+config.yaml, containerd.d/…, manifests/…
+                 the user's files, if there are any; since format 2
 """
 
 import hashlib
@@ -19,7 +21,8 @@ from typing import IO
 import msgspec
 
 #: The format's number. Increase it when an older skiff could no longer restore the file.
-FORMAT = 1
+FORMAT = 2
+CONFIG_FILE, DROP_INS, MANIFESTS = "config.yaml", "containerd.d", "manifests"
 CONTENTS, SETTINGS, STORE, KEYS = "backup.json", "cluster.json", "store.db", "pki"
 #: Below KEYS: a copy of the EncryptionConfiguration that --extra-config names.
 CUSTOM_ENCRYPTION_CONFIG = "extra-config-encryption.yaml"
@@ -52,25 +55,36 @@ class BackupTableOfContents(msgspec.Struct, frozen=True):
     summary: BackupSummary = BackupSummary()
 
 
-def write_archive(path: Path, files: Mapping[str, Path], summary: BackupSummary) -> None:
-    """Writes an archive that only its owner can read. `files` maps archive member names to source paths."""
+def write_archive(
+    path: Path, files: Mapping[str, Path], summary: BackupSummary, user_files: Mapping[str, bytes] | None = None
+) -> None:
+    """Writes an archive that only its owner can read. `files` maps archive member names to source paths.
+
+    `user_files` maps names to contents. Without any, the file has format 1, which earlier versions can restore.
+    """
     # Read once, since a certificate may be renewed between hashing and archiving.
     small_files = {name: source.read_bytes() for name, source in files.items() if name != STORE}
+    small_files.update(user_files or {})
 
     def open_source(name: str) -> io.BytesIO | io.BufferedReader:
         return io.BytesIO(small_files[name]) if name in small_files else files[name].open("rb")
 
     sums = {}
-    for name in files:
+    for name in {**files, **small_files}:
         with open_source(name) as file:
             sums[name] = hashlib.file_digest(file, "sha256").hexdigest()
-    contents = msgspec.json.encode(BackupTableOfContents(FORMAT, sums, summary))
+    contents = msgspec.json.encode(BackupTableOfContents(FORMAT if user_files else 1, sums, summary))
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as output:
         with tarfile.open(fileobj=output, mode="w") as archive:
             _add(archive, CONTENTS, io.BytesIO(contents), len(contents))
-            for name, source in files.items():
+            for name in sums:
                 with open_source(name) as file:
-                    _add(archive, name, file, len(small_files[name]) if name in small_files else source.stat().st_size)
+                    _add(
+                        archive,
+                        name,
+                        file,
+                        len(small_files[name]) if name in small_files else files[name].stat().st_size,
+                    )
         output.flush()
         os.fsync(output.fileno())
 
@@ -123,7 +137,7 @@ def _parse_contents(archive: tarfile.TarFile) -> BackupTableOfContents:
     try:
         # Later formats may have other fields, so the number is read alone first.
         format_version = msgspec.json.decode(data, type=dict[str, object]).get("format")
-        if format_version == FORMAT:
+        if format_version in range(1, FORMAT + 1):
             return msgspec.json.decode(data, type=BackupTableOfContents)
     except msgspec.MsgspecError as error:
         raise BackupArchiveError(f"it is corrupt: {CONTENTS} is not readable ({error}); use another copy") from error
@@ -146,8 +160,8 @@ def _is_expected(entry: tarfile.TarInfo) -> bool:
     if entry.name == STORE:
         return True
     first, *rest = entry.name.split("/")
-    is_key = first == KEYS and bool(rest) and not {"", ".", ".."} & set(rest)
-    return entry.size <= MAX_BYTES and (entry.name == SETTINGS or is_key)
+    is_inside = first in (KEYS, DROP_INS, MANIFESTS) and bool(rest) and not {"", ".", ".."} & set(rest)
+    return entry.size <= MAX_BYTES and (entry.name in (SETTINGS, CONFIG_FILE) or is_inside)
 
 
 def _extract(archive: tarfile.TarFile, entry: tarfile.TarInfo, target: Path) -> str:

@@ -10,11 +10,14 @@ from collections.abc import Callable
 from contextlib import aclosing
 from pathlib import Path
 
+import msgspec
+
 from component_base import subprocesses
 from component_base.clock import SystemClock
 from component_base.durability import rename
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient
+from skiff.backup import config_files
 from skiff.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, BackupSummary, write_archive
 from skiff.errors import CommandError
 from skiff.node.config import node_state
@@ -50,12 +53,17 @@ def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[
             files[STORE] = Path(name) / STORE
             summary = asyncio.run(_fetch_snapshot(config, layout, files[STORE]))
             report(f"datastore: {files[STORE].stat().st_size / 1e6:.1f} MB")
+        user_files, defects = config_files.collect(config, layout, report)
+        summary = msgspec.structs.replace(summary, defects=summary.defects | defects)
         staged = Path(name) / "archive"
         with file_transaction.locked(layout):  # a rotation must not replace keys while they are read
             keys = sorted(path for path in layout.pki.rglob("*") if path.is_file() and path.suffix != ".part")
-            write_archive(staged, {f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys} | files, summary)
+            files = {f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys} | files
+            write_archive(staged, files, summary, user_files)
         rename(staged, file)
     report(f"settings and {len(keys)} keys and certificates")
+    if user_files:
+        report(f"configuration files and manifests: {len(user_files)}")
     return summary
 
 

@@ -5,9 +5,9 @@ rather than the directories, since each may be a mount point. `file_move_journal
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -21,7 +21,7 @@ from component_base.durability import make_directories, write_private
 from component_base.pki import CertificateAuthority, spki_hash
 from contracts.revocations import RevocationList
 from kubeclient.kubeconfig import APISERVERS_FILE
-from skiff.backup import archive, datastore, file_move_journal, snapshot_rewrite, volume_data
+from skiff.backup import archive, config_files, datastore, file_move_journal, snapshot_rewrite, volume_data
 from skiff.backup.archive import (
     CUSTOM_ENCRYPTION_CONFIG,
     KEYS,
@@ -81,7 +81,7 @@ class RestorePlan:
     #: Whether the cluster gets new CAs, since its original may still be running elsewhere.
     is_new_incarnation: bool = False
     #: What the user must know about changes to the backup's contents.
-    messages: Sequence[str] = ()
+    messages: list[str] = field(default_factory=list)
 
 
 @contextmanager
@@ -209,10 +209,14 @@ def _restored_settings(
 def plan_file_moves(plan: RestorePlan, layout: Layout) -> list[Move]:
     """Returns the (source, target) file moves that replace the node's data with the restored backup.
 
-    The node must be stopped.
+    The node must be stopped. Adds to `plan.messages`.
     """
     staged = plan.backup.directory
-    settings.save(staged / SETTINGS, plan.config)
+    keeps_settings = plan.is_same_cluster and current_settings(layout) is not None
+    spare = plan.replaced_directory / "from-backup"
+    user_files = config_files.stage(staged, plan.backup.config, plan.config, layout, spare, keeps_settings)
+    plan.messages.extend(user_files.messages)
+    settings.save(staged / SETTINGS, user_files.config)
     old = _datastore_entries(layout)
     new = _entries(staged / "etcd")
     if plan.keeps_keys:
@@ -226,9 +230,10 @@ def plan_file_moves(plan: RestorePlan, layout: Layout) -> list[Move]:
     if not plan.is_same_cluster:  # under its new identity, this node would rotate the original's backups
         old.append(layout.backup_repository)
     old = [path for path in (*old, layout.settings) if path.exists()]
-    for private in (layout.pki, *([layout.before_restore] if old else [])):
+    for private in (layout.pki, *([layout.before_restore] if old or user_files.moves else [])):
         private.mkdir(mode=0o700, exist_ok=True)
     return [
+        *user_files.moves,
         *((path, plan.replaced_directory / path.relative_to(layout.state)) for path in old),
         *((path, layout.state / path.relative_to(staged)) for path in (*new, staged / SETTINGS)),
     ]

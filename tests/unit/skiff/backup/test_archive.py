@@ -100,7 +100,20 @@ def test_corrupt_backup_is_rejected_cleanly(saved: Path, tmp_path: Path, damage:
     assert not list((tmp_path / "mounted").iterdir())
 
 
-@pytest.mark.parametrize("name", ["pki/../../outside", "/outside", "pki", "pki//x", "kubelet/x", "../outside"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "pki/../../outside",
+        "/outside",
+        "pki",
+        "pki//x",
+        "kubelet/x",
+        "../outside",
+        "manifests/../../outside",
+        "manifests",
+        "config.yaml/x",
+    ],
+)
 def test_archive_path_traversal_is_rejected(tmp_path: Path, name: str) -> None:
     (tmp_path / "new").mkdir()
     with pytest.raises(BackupArchiveError, match="unexpected file"):
@@ -119,5 +132,5 @@ def test_only_plain_files_are_taken(tmp_path: Path, kind: bytes) -> None:
 
 def test_a_later_format_is_named(tmp_path: Path) -> None:
     created = crafted(tmp_path / "made", tarfile.TarInfo("pki/ca.key"), archive.FORMAT + 1)
-    with pytest.raises(BackupArchiveError, match="it has format 2, and this skiff reads format 1"):
+    with pytest.raises(BackupArchiveError, match="it has format 3, and this skiff reads format 2"):
         archive.unpack(created, tmp_path / "new")

@@ -1,0 +1,187 @@
+"""Backs up and restores the user's own files: config.yaml, containerd's drop-ins and the manifests directory.
+
+Each of the three is saved and restored whole or not at all: without one of its templates a chart would delete objects,
+and without its `.skip` file a manifest would be applied. They are restored only to their default paths, never to one
+that the backup names, and only where the host has nothing.
+"""
+
+import hashlib
+import os
+import shutil
+from collections.abc import Callable, Iterator, Mapping, Set
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import islice
+from pathlib import Path
+
+import yaml
+from msgspec.structs import replace
+
+from component_base.durability import make_directories, write_private
+from skiff.backup import file_move_journal
+from skiff.backup.archive import CONFIG_FILE, DROP_INS, MANIFESTS, MAX_BYTES
+from skiff.backup.file_move_journal import Move
+from skiff.manifests import files as manifest_files
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host.file_permissions import untrusted_writer
+
+#: The limits of one directory, which is held in memory.
+MAX_FILES, MAX_TOTAL_BYTES = 10_000, 64 << 20
+#: The keys of config.yaml that name the old host's addresses and paths, or say how it joined.
+HOST_KEYS = frozenset({
+    "node-ip", "node-external-ip", "state-dir", "volumes-dir", "manifests-dir", "kubeconfig", "acme-ca-file",
+    "etcd-certificates", "server", "control-plane", "token", "token-file", "token-ttl",
+    "certificate-key", "ca-hash", "ca-data", "wait-for-server",
+})  # fmt: skip
+
+
+def collect(
+    config: ClusterSettings, layout: Layout, report: Callable[[str], None]
+) -> tuple[dict[str, bytes], set[str]]:
+    """Returns the files' contents by their names in the archive, and a defect for each part that is left out."""
+    files: dict[str, bytes] = {}
+    defects = set()
+    for part, path in _paths(config, layout).items():
+        try:
+            contents = _read(path)
+            if part == MANIFESTS and config.manifests_dir and not path.is_dir():
+                raise OSError("there is no such directory")
+            for name, content in contents.items():
+                is_applied = part == CONFIG_FILE and _digest(content) == config.config_digest
+                # After a restore the file would belong to root, and be trusted.
+                if not is_applied and (problem := untrusted_writer(path / name)):
+                    raise OSError(problem)
+            files |= {str(part / name).encode().decode(): content for name, content in contents.items()}
+        except (OSError, UnicodeError) as error:
+            report(f"warning: {str(path)!r} is not in the backup: {str(error).encode(errors='replace').decode()}")
+            defects.add(f"no-{part}")
+    return files, defects
+
+
+def _paths(config: ClusterSettings, layout: Layout) -> dict[str, Path]:
+    is_named = config.config_file and not config.config_file.startswith(("/dev/", "/proc/"))
+    return {
+        CONFIG_FILE: Path(config.config_file) if is_named else layout.config_file,
+        DROP_INS: layout.containerd_drop_ins,
+        MANIFESTS: manifest_files.directory_of(config, layout),
+    }
+
+
+def _read(root: Path) -> dict[Path, bytes]:
+    """Returns the content of a file, or of a directory's files, by path relative to `root`. Raises OSError."""
+    paths = list(islice(_walk(root), MAX_FILES + 1)) if root.is_dir() else [root]
+    if len(paths) > MAX_FILES:
+        raise OSError(f"it has more than {MAX_FILES} files")
+    sizes = {path: path.stat().st_size for path in paths if path.is_file()}
+    if sum(sizes.values()) > MAX_TOTAL_BYTES or max(sizes.values(), default=0) > MAX_BYTES:
+        raise OSError(f"the limits are {MAX_BYTES >> 20} MiB for a file and {MAX_TOTAL_BYTES >> 20} MiB in total")
+    return {path.relative_to(root): path.read_bytes() for path in sizes}
+
+
+def _walk(root: Path) -> Iterator[Path]:
+    """Yields the files that skiff reads, some of them twice: charts may link to the same directory."""
+    for path in manifest_files.walk(root, into_charts=True):
+        yield path
+        if path.name == "Chart.yaml":
+            yield path.with_name(".helmignore")
+            yield from manifest_files.walk(path.parent, into_charts=True)
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
+
+
+@dataclass
+class StagedFiles:
+    #: The node's settings once the moves are done.
+    config: ClusterSettings
+    moves: list[Move] = field(default_factory=list)
+    messages: list[str] = field(default_factory=list)
+
+
+def stage(
+    unpacked: Path, saved: ClusterSettings, config: ClusterSettings, layout: Layout, spare: Path, keeps_settings: bool
+) -> StagedFiles:
+    """Prepares the restore of the files in the directory `unpacked`. Raises OSError.
+
+    `saved` are the backup's settings, and `config` those after the restore; with `keeps_settings` these are the host's
+    own, which older files must not undo. What is not restored, and differs from the host's, moves to `spare`.
+    """
+    # A remembered key would be reset as soon as a file without it is applied.
+    staged = StagedFiles(
+        config if keeps_settings else replace(config, config_file="", config_digest="", config_keys=())
+    )
+    for part, present in _paths(staged.config, layout).items():
+        source = unpacked / part
+        if not source.exists():
+            continue
+        is_own_directory = part == MANIFESTS and saved.node_name == config.node_name and not config.manifests_dir
+        try:
+            if not _is_vacant(present):
+                if _read(source) == _read(present):
+                    continue
+                reason = f"this host has its own {present}, which applies"
+            elif keeps_settings and not is_own_directory:
+                reason = "this node keeps its settings"
+            else:
+                _stage_part(staged, source, saved, layout)
+                continue
+        except (OSError, ValueError) as error:
+            reason = str(error)
+        staged.moves.append((source, spare / part))
+        staged.messages.append(f"warning: {part} is not restored: {reason}. The backup's version is {spare / part}")
+    return staged
+
+
+def _is_vacant(path: Path) -> bool:
+    return not os.path.lexists(path) or (path.is_dir() and not any(path.iterdir()))
+
+
+def _stage_part(staged: StagedFiles, source: Path, saved: ClusterSettings, layout: Layout) -> None:
+    """Copies a part next to its target, so that a read-only /etc fails here and not halfway through the moves."""
+    config = staged.config
+    target = _paths(replace(config, config_file="", manifests_dir=""), layout)[source.name]
+    copy = target.with_name(f".{target.name}.restored")
+    message = f"{target} is restored"
+    make_directories(target.parent, 0o755)
+    with suppress(FileNotFoundError):
+        target.rmdir()
+    file_move_journal.remove(copy)
+    if source.name == CONFIG_FILE:
+        if _digest(source.read_bytes()) != saved.config_digest:
+            raise ValueError("it had changes that were not applied")
+        keys = set(saved.config_keys) - HOST_KEYS
+        if config.extra_config != saved.extra_config:
+            keys.discard("extra-config")
+        content, dropped = _keep_keys(source.read_bytes(), keys)
+        write_private(copy, content)
+        config = replace(config, config_file=str(target), config_digest=_digest(content), config_keys=(*sorted(keys),))
+        if dropped:
+            message += f", with the keys of the old host commented out: {', '.join(dropped)}"
+    else:
+        source.chmod(0o700)
+        shutil.copytree(source, copy)
+        if source.name == MANIFESTS and config.manifests_dir:
+            message += f", and takes the place of {config.manifests_dir}"
+            config = replace(config, manifests_dir="")
+    staged.config = config
+    staged.moves.append((copy, target))
+    staged.messages.append(message)
+
+
+def _keep_keys(content: bytes, keys: Set[str]) -> tuple[bytes, list[str]]:
+    """Returns a YAML mapping with all other top-level keys commented out, and those keys. Raises ValueError."""
+    with suppress(yaml.YAMLError, RecursionError):
+        values = yaml.load(content, yaml.BaseLoader) or {}
+        if isinstance(values, Mapping):
+            entries = yaml.compose(content, yaml.BaseLoader).value if values else ()
+            starts = {key.start_mark.line: key.value in keys for key, _ in entries}
+            lines = []
+            is_kept = True
+            for number, line in enumerate(content.splitlines(keepends=True)):
+                is_kept = starts.get(number, is_kept)
+                lines.append(line if is_kept or line.strip()[:1] in b"#" else b"# " + line)
+            edited = b"".join(lines)
+            if (yaml.load(edited, yaml.BaseLoader) or {}) == {key: values[key] for key in values if key in keys}:
+                return edited, sorted(values.keys() - keys)
+    raise ValueError("the keys of the old host cannot be commented out")

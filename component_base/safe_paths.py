@@ -206,6 +206,20 @@ def disk_usage(path: str | os.PathLike[str]) -> tuple[int, int]:
     return total, inodes
 
 
+def longest_path(path: str | os.PathLike[str]) -> int:
+    """Returns how many bytes the longest path in a tree adds to `path`; too few if directories are moved meanwhile."""
+    #: For each directory that is being visited, the longest path below it so far.
+    lengths: dict[tuple[int, int], int] = {}
+    for parent, name in walk_tree(path):
+        if parent is not None:
+            with contextlib.suppress(FileNotFoundError):
+                info = os.stat(name, dir_fd=parent, follow_symlinks=False)
+                length = 1 + len(os.fsencode(name)) + lengths.pop((info.st_dev, info.st_ino), 0)
+                identity = _device_and_inode(parent)
+                lengths[identity] = max(lengths.get(identity, 0), length)
+    return max(lengths.values(), default=0)
+
+
 def remove_tree(path: str | os.PathLike[str]) -> None:
     """Removes a directory tree, but nothing that is mounted in or on it. Check afterwards whether it is gone."""
     with contextlib.suppress(OSError):

@@ -183,6 +183,7 @@ class KubeletService:
             agent.pleg.run,
             agent.pod_workers.run_housekeeping,
             agent.local_provisioner.run,
+            agent.local_provisioner.publish_volumes,
             lambda: agent.local_provisioner.expire_trash(settings.deleted_volume_retention),
             self._host_port_checker.run,
             agent.csi.unstager.run,

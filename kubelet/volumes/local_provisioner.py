@@ -15,7 +15,8 @@ from component_base.clock import Clock
 from component_base.durability import sync_directory
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.safe_paths import remove_tree
-from contracts import local_path_volumes
+from component_base.tasks import wait_for_first
+from contracts import local_path_volumes, stored_volumes
 from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REQUESTS
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient, node_path
@@ -27,6 +28,8 @@ log = logging.getLogger(__name__)
 RETRY = 5.0
 #: Seconds between two checks of the trash.
 PURGE_PERIOD = 30.0
+#: Seconds between two comparisons of the disk with the list in the Node.
+PUBLISH_PERIOD = 30.0
 
 
 class LocalProvisioner:
@@ -51,6 +54,9 @@ class LocalProvisioner:
         self._in_progress: set[str] = set()
         self._wake = asyncio.Event()
         self._removal_lock = asyncio.Lock()
+        #: The Node's annotation with the stored volumes, if it has one; None without a Node.
+        self._published: dict[str, str | None] | None = None
+        self._published_changed = asyncio.Event()
 
     def on_node_update(self, node: Obj | None) -> None:
         """Reads from an updated Node's annotations which local volumes the provisioner asks this kubelet to create or
@@ -64,6 +70,32 @@ class LocalProvisioner:
         }
         if self._requests:
             self._wake.set()
+        published = {stored_volumes.ANNOTATION: annotations.get(stored_volumes.ANNOTATION)} if node else None
+        if published != self._published:
+            self._published = published
+            self._published_changed.set()
+
+    async def publish_volumes(self) -> None:
+        """Keeps the Node's list of stored volumes current, until cancelled."""
+        while True:
+            await wait_for_first(self._published_changed.wait(), self._clock.sleep(PUBLISH_PERIOD))
+            self._published_changed.clear()
+            annotations = await self._list_volumes()
+            if annotations and self._published not in (None, annotations):
+                try:
+                    await self._api.patch(node_path(self._node), {"metadata": {"annotations": annotations}})
+                except failures() as error:
+                    log.warning("cannot publish the list of volumes: %s", error)
+                await self._clock.sleep(RETRY)  # another kubelet with this node's name would undo it at once
+
+    async def _list_volumes(self) -> dict[str, str]:
+        """Returns the annotation with the stored volumes; none if the disk cannot be read."""
+        try:
+            claims = await run_isolated(self.volumes_dir, self._volumes.newest_claims, stored_volumes.MAX_VOLUMES)
+        except OSError as error:
+            log.warning("cannot list the volumes: %s", error)
+            return {}
+        return {stored_volumes.ANNOTATION: stored_volumes.encode(claims)}
 
     async def run(self) -> None:
         """Handles volume creation and deletion requests until cancelled."""
@@ -121,7 +153,8 @@ class LocalProvisioner:
                     response = await run_isolated(self, self._remove, path, request == DISCARD)
             try:
                 if response:
-                    patch = {"metadata": {"annotations": {PREFIX + name: response}}}
+                    # In one write, so that the provisioner never acts on the response with an older list.
+                    patch = {"metadata": {"annotations": {PREFIX + name: response, **await self._list_volumes()}}}
                     await self._api.patch(node_path(self._node), patch)
                     break
             except failures() as error:

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import msgspec
 
+from component_base import mount_table
 from component_base.durability import make_directories, rename, sync_directory, sync_filesystem, write_private
-from component_base.safe_paths import remove_tree
+from component_base.safe_paths import longest_path, remove_tree
 from skiff.backup.archive import BackupSummary
 from skiff.errors import CommandError
 from skiff.node.config.settings import DELETE_HINT, Layout
@@ -104,6 +105,16 @@ def move(source: Path, target: Path) -> None:
     sync_directory(target.parent)
     remove(source)
     sync_directory(source.parent)
+
+
+def is_too_deep(source: Path, target: Path) -> bool:
+    """Returns whether moving a tree needs `copy`, and that would fail because a path exceeds PATH_MAX."""
+    ends = source.parent.resolve() / source.name, target.resolve()
+    table = mount_table.read()
+    existing = (next(filter(Path.exists, (end, *end.parents))) for end in ends)
+    if len({(mount_table.find_mount(str(path), table)[0], path.lstat().st_dev) for path in existing}) == 1:
+        return False
+    return max(len(os.fsencode(end)) for end in ends) + longest_path(source) >= os.pathconf("/", "PC_PATH_MAX")
 
 
 def copy(source: Path, target: Path) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 from apimachinery import Obj, timestamps
 from apiserver.encryption.offline import OfflineCodec
 from component_base.rpc import RpcError
-from contracts import bootstrap_tokens, revocations
+from contracts import bootstrap_tokens, revocations, stored_volumes
 from contracts.incarnation import ID_KEY, RESUME_COMMAND, SUSPENDED_NOTICE
 from contracts.pod_network import PEER_PREFIX
 from contracts.revocations import Revocation, RevocationList
@@ -68,6 +68,7 @@ async def rewrite(snapshot: Path, target: RestoreTarget, now: float) -> list[str
             editor.drop_join_tokens()
             await editor.merge_revocations()
             await editor.isolate()
+            await editor.forget_stored_volumes()
             await editor.reencrypt()
         values = editor.values
         edit_snapshot(
@@ -136,6 +137,14 @@ class _Editor:
                 "run `skiff down` and `skiff up` on it"
             )
         return [Revocation("node-uid", node["metadata"]["uid"])] if node else []
+
+    async def forget_stored_volumes(self) -> None:
+        """Marks each Node's list of volumes as unknown, since its disk may have newer ones."""
+        for key in self._keys(_NODES):
+            node = await self._read(key)
+            if stored_volumes.ANNOTATION in (annotations := node["metadata"].get("annotations") or {}):
+                annotations[stored_volumes.ANNOTATION] = stored_volumes.UNKNOWN
+                self._write(key, node)
 
     async def isolate(self) -> None:
         """Detaches the snapshot from its nodes, if it is of another incarnation than the restoring node."""

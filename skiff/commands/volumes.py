@@ -1,5 +1,6 @@
 """`skiff volumes`: lists, undeletes, purges and relocates this node's `standard` volumes."""
 
+import asyncio
 import os
 import uuid
 from pathlib import Path
@@ -14,8 +15,15 @@ from component_base.clock import SystemClock
 from component_base.safe_paths import disk_usage
 from contracts.local_path_volumes import PROVISIONER
 from contracts.volumes import PROVISIONED_BY, VOLUMES
-from kubeclient.rest import RestClient
-from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, TrashedVolume
+from kubeclient.kubeconfig import KubeConfigError
+from kubeclient.rest import MERGE_PATCH, RestClient
+from kubelet.volumes.local_path_store import (
+    DELETED,
+    ClaimRecord,
+    LocalPathVolumeStore,
+    TrashedVolume,
+    is_local_path_volume,
+)
 from skiff.backup import file_move_journal, inventory, volume_data
 from skiff.backup.schedules import backup_lock
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
@@ -30,6 +38,7 @@ from skiff.node.host import storage_checks
 from skiff.node.phases import startup, teardown
 from skiff.node.supervisor import launch
 
+LIST_TIMEOUT_SECONDS = 10.0
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 
 
@@ -44,12 +53,41 @@ def _open(layout: Layout) -> LocalPathVolumeStore:
     return LocalPathVolumeStore(storage_checks.volumes_directory(layout))
 
 
+def _volume_states(layout: Layout) -> tuple[dict[str, str], str]:
+    """Returns the states of the PersistentVolumes that this node can read, by name, and the state of all others."""
+    config = settings.require(layout)
+
+    async def read(client: RestClient) -> list[Obj]:
+        async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
+            if config.role != "worker":
+                return list((await client.get(VOLUMES))["items"])
+            pods = await inventory.list_active_node_pods(config.node_name, client)
+            return await inventory.bound_volumes(config, pods, client)
+
+    try:
+        known = inventory.call_api(config, layout, read)
+    except (CommandError, KubeConfigError, OSError):
+        return {}, "present"
+    states = {}
+    for volume in filter(is_local_path_volume, known):
+        node = inventory.volume_node_name(volume)
+        phase = volume["status"].get("phase", "Pending").lower()
+        states[volume["metadata"]["name"]] = phase if node == config.node_name else f"copy; the volume is on {node}"
+    return states, "present" if config.role == "worker" else "orphaned"
+
+
 @volumes.command("list")
 @STATE_DIR
 def list_volumes(state_dir: Path) -> None:
-    """List volumes, including deleted ones."""
-    local = _open(Layout.of(state_dir))
-    entries = [(name, "present", local.directory / name) for name in local.names()]
+    """List volumes, including deleted ones.
+
+    A `bound` volume belongs to its PVC, and an `orphaned` one has no PersistentVolume. `present` means that this node
+    cannot tell: the apiserver is down, or this is a worker and no pod uses the volume.
+    """
+    layout = Layout.of(state_dir)
+    local = _open(layout)
+    states, default = _volume_states(layout)
+    entries = [(name, states.get(name, default), local.directory / name) for name in local.names()]
     entries += [(old.volume, f"{old.reason} {timestamps.format(old.time)}", old.path) for old in local.trashed()]
     rows = [
         (str(local.claim(name)), state, f"{disk_usage(path)[0] / 1e6:.1f} MB", str(path))
@@ -98,7 +136,13 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
 
     async def create(client: RestClient) -> None:
         live_claim = await client.find(inventory.claim_path(str(claim)))
-        if live_claim and live_claim["spec"].get("volumeName") != volume:
+        if live_claim and not (pending := live_claim["spec"]).get("volumeName"):
+            objects[VOLUMES]["spec"] |= {
+                "accessModes": pending["accessModes"],
+                "capacity": {"storage": pending["resources"]["requests"]["storage"]},
+                "storageClassName": pending.get("storageClassName", ""),
+            }
+        elif live_claim and live_claim["spec"]["volumeName"] != volume:
             raise CommandError(f"PVC {claim} exists with another volume; delete it first, or pass --as")
         live = await client.find(f"{VOLUMES}/{volume}")
         if live and (
@@ -113,8 +157,11 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
                 f"{namespace}` brings back its own labels; otherwise set them with `kubectl label --overwrite`."
             )
         for collection, body in objects.items():
-            with tolerate(409):
-                await client.create(collection, body)
+            if collection == VOLUMES or live_claim is None:
+                with tolerate(409):
+                    await client.create(collection, body)
+        if live_claim:  # rejected if the PVC has got another volume meanwhile
+            await client.patch(inventory.claim_path(str(claim)), {"spec": {"volumeName": volume}}, MERGE_PATCH)
 
     if config.role == "worker":
         recover()
@@ -190,10 +237,25 @@ def move(directory: Path, state_dir: Path, yes: bool) -> None:
         try:
             _relocate(layout, directory, report)
         except OSError as error:
-            fail(f"the volumes stay where they were: {error}; `skiff up` starts the node")
+            if was_running and not launch.supervisor_pid(layout):
+                report(f"the move failed, so the node starts again: {error}")
+                startup.start_node(settings.require(layout), layout, report)
+            fail(f"the volumes stay where they were: {error}")
         report(f"the volumes are in {directory}")
         if was_running:
             startup.start_node(settings.require(layout), layout, report)
+
+
+def _check_path_lengths(local: LocalPathVolumeStore, staging: Path) -> None:
+    """Raises CommandError if a volume is nested too deeply to be copied to `staging`."""
+    trees = [(name, local.directory / name, "shorten them") for name in local.names()]
+    trees += [(entry.volume, entry.path, "run `skiff volumes purge`") for entry in local.trashed()]
+    for name, path, fix in trees:
+        if file_move_journal.is_too_deep(path, staging / path.relative_to(local.directory)):
+            raise CommandError(
+                f"nothing was moved: PVC {local.claim(name)} has paths in {path} that are too long to be copied to "
+                f"another filesystem; {fix} first"
+            )
 
 
 def _relocate(layout: Layout, directory: Path, report: workflow.Reporter) -> None:
@@ -213,6 +275,7 @@ def _relocate(layout: Layout, directory: Path, report: workflow.Reporter) -> Non
     storage_checks.check_volumes(layout)
     volume_data.check_new_directory(old, directory, layout)
     with volume_data.staging_directory(directory, layout) as staging:
+        _check_path_lengths(LocalPathVolumeStore(old), staging)
         if node_state.has_run(layout):
             teardown.stop_node(layout, report)
         moves = volume_data.relocate(old, staging, report)

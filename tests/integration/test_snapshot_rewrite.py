@@ -111,6 +111,9 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> Original:
             api.post(collection, json={"metadata": {"name": "x"}} | body).raise_for_status()
         pod = api.get(f"{DEFAULT}/pods/x").json() | {"status": {"podIP": POD_IP, "hostIP": NODE_IP}}
         api.put(f"{DEFAULT}/pods/x/status", json=pod).raise_for_status()
+        node = api.get("/api/v1/nodes/x").json()
+        node["metadata"].setdefault("annotations", {})["skiff.dev/stored-volumes"] = ""
+        api.put("/api/v1/nodes/x", json=node).raise_for_status()
         peers = {"peer.x": f'{{"address": "{NODE_IP}"}}'}
         api.post(SETTINGS, json={"metadata": {"name": "skiff-settings"}, "data": peers}).raise_for_status()
         for text in (KEPT, DELETED):
@@ -155,6 +158,7 @@ def test_a_copy_knows_no_old_address_and_deletes_no_foreign_volume(original: Ori
     assert [sum(ip in text for text in texts) for ip in (NODE_IP, POD_IP, OUTSIDE_IP)] == [0, 0, 2]
     assert objects["persistentvolumes/x"]["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
     assert objects["configmaps/kube-system/skiff-settings"]["data"].keys() == {"incarnation", "suspended"}
+    assert objects["minions/x"]["metadata"]["annotations"]["skiff.dev/stored-volumes"] == "unknown"
     assert stored["events/default/x"].lease, "Events still expire"
 
 

@@ -7,8 +7,8 @@ It behaves like an external provisioner, with the same annotations and events, a
 
 from collections.abc import Callable, Mapping
 
-from apimachinery import Obj
-from contracts import local_path_volumes, volumes
+from apimachinery import Obj, timestamps
+from contracts import local_path_volumes, stored_volumes, volumes
 from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
 from controller_manager.storage_protection import set_finalizer
 from controller_manager.views import Node
@@ -33,6 +33,10 @@ HOSTNAME_LABEL = "kubernetes.io/hostname"
 #: Upstream's finalizer: a volume with policy Delete stays until its data are deleted, whoever deletes the volume.
 FINALIZER = "external-provisioner.volume.kubernetes.io/finalizer"
 SUPPORTED_ACCESS_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
+#: After a restore, the age up to which a PVC waits for the nodes' lists of volumes. A downgraded kubelet writes none.
+LIST_WAIT_SECONDS = 300.0
+#: How often a PVC that may have earlier data is checked again.
+RECHECK_SECONDS = 15.0
 
 
 class LocalPathProvisioner(Controller):
@@ -50,6 +54,7 @@ class LocalPathProvisioner(Controller):
         self._nodes.add_index(
             "local volume", lambda node: list(local_path_volumes.parse_annotations(node.metadata.annotations))
         )
+        self._nodes.add_index("stored claim", _stored_claims)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._claims.add_key_handler(enqueue, _volumes_to_provision)
@@ -88,12 +93,36 @@ class LocalPathProvisioner(Controller):
         if claim is None or claim.spec.volumeName or claim.metadata.deletionTimestamp is not None:
             return Plan([_clean_up_other_nodes(key, states, "")])
         node_name = claim.metadata.annotations.get(volumes.SELECTED_NODE, "")
+        if reason := self._reason_to_wait(claim, node_name, now):
+            return Plan([[_failure_event(claim, reason)]], RECHECK_SECONDS)
         return Plan(
             [
                 _clean_up_other_nodes(key, states, node_name),
                 *self._provision(claim, node_name, states.get(node_name, "")),
             ]
         )
+
+    def _reason_to_wait(self, claim: volumes.PersistentVolumeClaim, node_name: str, now: float) -> str:
+        """Returns why a new, empty volume might hide this PVC's data, or ""."""
+        meta = claim.metadata
+        if meta.annotations.get(stored_volumes.START_EMPTY) == "true":
+            return ""
+        digest = stored_volumes.claim_digest(meta.key)
+        for holder in (node.metadata for node in self._nodes.by_index("stored claim", digest)):
+            for name, last_user in stored_volumes.decode(holder.annotations).items():
+                if last_user != digest or (name, holder.name) == (volume_name(claim), node_name):
+                    continue
+                volume = self._volumes.get(name)
+                if volume is None:
+                    choice = stored_volumes.how_to_choose(meta.key, holder.name, name)
+                    return f"an earlier volume of this PVC has no PersistentVolume; {choice}"
+                reference = volume.spec.claimRef
+                if reference is not None and reference.refers_to(claim):
+                    return f"PersistentVolume {name} is reserved for this PVC, and is bound if its size and modes fit"
+        for node in self._nodes.by_index("stored claim", stored_volumes.UNKNOWN):
+            if not node.is_unreachable and now < timestamps.parse(meta.creationTimestamp or "") + LIST_WAIT_SECONDS:
+                return f'waiting for node "{node.metadata.name}" to list its volumes after the restore'
+        return ""
 
     def _provision(self, claim: volumes.PersistentVolumeClaim, node_name: str, state: str) -> list[list[Action]]:
         """Returns the next provisioning step for a PVC. `node_name` is "" until the scheduler has selected a node."""
@@ -197,6 +226,12 @@ def request_node_volume_operation(node: str, volume: str, operation: str | None)
     It uses the status subresource, through which the node's spec cannot be changed.
     """
     return Patch(f"{NODES}/{node}/status", {"metadata": {"annotations": {PREFIX + volume: operation}}}, MERGE_PATCH)
+
+
+def _stored_claims(node: Node) -> list[str]:
+    if node.metadata.annotations.get(stored_volumes.ANNOTATION) == stored_volumes.UNKNOWN:
+        return [stored_volumes.UNKNOWN]
+    return list(set(stored_volumes.decode(node.metadata.annotations).values()))
 
 
 def _volume_states(node: Node | None) -> Mapping[str, str]:

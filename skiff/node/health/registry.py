@@ -15,7 +15,7 @@ from skiff.manifests.report import check_manifests
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import diagnosis
-from skiff.node.health import api, components, datastore, disks, isolation, local, version_skew
+from skiff.node.health import api, components, datastore, disks, isolation, local, orphaned_volumes, version_skew
 from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader, HealthReport, Result, not_checked
 from skiff.node.host import interoperability, preflight
 from skiff.node.host.preflight import Finding
@@ -55,6 +55,7 @@ CHECKS = [
     Check("version skew", version_skew.check_versions),
     Check("revocations", version_skew.check_revocations),
     Check("restored copy", api.check_suspension),
+    Check(orphaned_volumes.SUBJECT, orphaned_volumes.check),
     Check("configuration", lambda node, _layout, _clock: check_config_file(node), offline=True),
     Check("manifests", check_manifests),
     Check("CNI and standard paths", lambda node, layout, _clock: interoperability.inspect(node, layout)),

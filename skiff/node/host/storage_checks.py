@@ -63,10 +63,21 @@ def check_mounts(layout: Layout) -> None:
 
 def missing_mounts(layout: Layout) -> list[str]:
     """Returns the required mount points that are not mounted. Without a record, /etc/fstab says which are required."""
-    required = created_resources.names(layout, created_resources.REQUIRED_MOUNT)
+    recorded = created_resources.names(layout, created_resources.REQUIRED_MOUNT)
+    required = [point for point in recorded if not _is_deleted_volume(layout, Path(point))]
     if not created_resources.exists(layout):
         required = _holding_data(layout, mount_table.fstab_mount_points(read_text_or_empty(FSTAB)))
     return sorted(set(required) - set(_data_mounts(layout, required)))
+
+
+def _is_deleted_volume(layout: Layout, point: Path) -> bool:
+    """Returns whether this was the mount point of a volume that is gone. Unmounting alone leaves the directory."""
+    if not point.name.startswith("pvc-") or point.parent != volumes_directory(layout).resolve():
+        return False
+    try:
+        return point.name not in os.listdir(point.parent)  # stat(2) would also fail on a broken mount
+    except OSError:
+        return False
 
 
 def check_state(layout: Layout) -> None:

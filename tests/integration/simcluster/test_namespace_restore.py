@@ -10,6 +10,7 @@ from click.testing import CliRunner
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
+from contracts import stored_volumes
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.backup import namespace_restore, namespace_restore_plan
@@ -126,3 +127,32 @@ async def test_an_open_ingress_waits_for_the_protected_ones(client: RestClient, 
     admin.body["metadata"]["annotations"] = {"nginx.ingress.kubernetes.io/auth-type": "basic"}
     assert (await restore(client, public, admin, pod("a")))[1] == ["a"]
     assert [item["metadata"]["name"] for item in (await client.get(public.collection))["items"]] == restored
+
+
+def test_a_waiting_pvc_gets_its_orphaned_volume(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def run(*words: str) -> str:
+        result = CliRunner().invoke(volumes.volumes, [*words, f"--state-dir={tmp_path}"], catch_exceptions=False)
+        assert result.exit_code == 0, result.output
+        return result.output
+
+    layout, key = Layout.of(tmp_path), f"{cluster.namespace}/data"
+    (layout.default_volumes / "pvc-1").mkdir(parents=True)
+    settings.save(layout.settings, ClusterSettings(node_name="node-2"))
+    monkeypatch.setattr(Layout, "own_kubeconfig", lambda *_: cluster.kubeconfig)
+    cluster.add_nodes(1)
+    annotations = {stored_volumes.ANNOTATION: stored_volumes.encode({"pvc-1": key})}
+    cluster.patch("node/node-2", {"metadata": {"annotations": annotations}})
+    spec = {"accessModes": ["ReadWriteOncePod"], "resources": {"requests": {"storage": "5Gi"}}}
+    cluster.create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec})
+    app = pod("app", volumes=[{"name": "a", "persistentVolumeClaim": {"claimName": "data"}}])
+    cluster.patch("node/node-2", {"spec": {"taints": [{"key": "a", "effect": "PreferNoSchedule"}]}})
+    cluster.create(app.body | {"metadata": {"name": "app"}})
+    cluster.wait("pvc/data", lambda claim: "node-1" in claim["metadata"].get("annotations", {}).values())
+    cluster.wait_until_idle()
+    assert " orphaned " in run("list")
+    run("undelete", "pvc-1", f"--as={key}")
+    cluster.wait("pod/app", lambda app: app["spec"].get("nodeName") == "node-2")
+    assert " bound " in run("list")
+    assert len(cluster.list("persistentvolumes")) == 1

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from contracts import local_path_volumes
+from contracts import local_path_volumes, stored_volumes
 from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
-from kubelet.volumes.local_path_store import REPLACED, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import REPLACED, ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
 from kubelet.volumes.persistent_volumes import _with_current_path
 from kubelet.volumes.projected_files import VolumeError
@@ -140,3 +140,16 @@ def test_only_a_directory_is_mounted_as_a_volume(tmp_path: Path) -> None:
     volume = {"metadata": {"name": NAME}, "spec": {"capacity": {"storage": "1Gi"}}}
     with pytest.raises(VolumeError, match="not a directory"):
         _with_current_path(volume, LocalPathVolumeStore(tmp_path))
+
+
+async def test_the_node_lists_its_volumes_until_they_are_deleted(bench: ProvisionerHarness) -> None:
+    def listed() -> dict[str, str]:
+        return stored_volumes.decode(bench.api.objects[NODE]["metadata"]["annotations"])
+
+    await bench.ask(MAKE)
+    bench.volumes.record_claim(NAME, ClaimRecord("wiki", "data"))
+    publishing = asyncio.create_task(bench.directories.publish_volumes())
+    await until(lambda: listed() == {NAME: stored_volumes.claim_digest("wiki/data")})
+    publishing.cancel()
+    assert await bench.ask(REMOVE) == GONE
+    assert not listed()

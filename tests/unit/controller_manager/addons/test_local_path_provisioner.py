@@ -6,10 +6,12 @@ from typing import Any
 
 import pytest
 
-from contracts import local_path_volumes
+from apimachinery import timestamps
+from contracts import local_path_volumes, stored_volumes
 from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
 from contracts.volumes import CLAIMS, CLASSES, SELECTED_NODE, VOLUMES
 from controller_manager.addons.local_path.provisioner import FINALIZER, HOSTNAME_LABEL, NODES, LocalPathProvisioner
+from skiff.node.health import orphaned_volumes
 from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.harness import merge
 from tests.unit.controller_manager.test_volumes import Storage
@@ -275,3 +277,39 @@ def test_deleting_a_bound_pv_keeps_its_data_until_the_pvc_is_gone() -> None:
     assert world.order() == ""
     world.release()
     assert world.order() == REMOVE
+
+
+@pytest.mark.parametrize("volume", ["pvc-earlier", VOLUME])
+def test_a_pvc_with_orphaned_data_on_any_node_waits_for_a_choice(volume: str) -> None:
+    def findings() -> list[bool]:
+        objects = (list(world.all(collection).values()) for collection in (NODES, CLAIMS, VOLUMES))
+        return [finding.fatal for finding in orphaned_volumes.evaluate(*objects)]
+
+    world = ProvisionerHarness()
+    world.note(NODES, "b", stored_volumes.ANNOTATION, stored_volumes.encode({volume: "x/data"}))
+    world.claim(storageClassName="standard")
+    world.select("a")
+    world.reconcile_all()
+    assert (world.order(), findings()) == ("", [True])
+    assert f"`skiff volumes undelete {volume}` on node b" in dict(world.events)["ProvisioningFailed"]
+    world.note(CLAIMS, "data", stored_volumes.START_EMPTY, "true")
+    world.reconcile_all()
+    assert (world.order(), findings()) == (MAKE, [])
+
+
+def test_its_own_directory_and_those_of_other_pvcs_hold_no_pvc_back() -> None:
+    world = ProvisionerHarness()
+    world.note(NODES, "a", stored_volumes.ANNOTATION, stored_volumes.encode({VOLUME: "x/data", "pvc-2": "y/data"}))
+    world.provision()
+
+
+@pytest.mark.parametrize(("age", "ready", "order"), [(0, "True", ""), (301, "True", MAKE), (0, "Unknown", MAKE)])
+def test_after_a_restore_reachable_nodes_list_their_volumes_first(age: float, ready: str, order: str) -> None:
+    world = ProvisionerHarness()
+    world.note(NODES, "b", stored_volumes.ANNOTATION, stored_volumes.UNKNOWN)
+    world.put(NODES, {**world.objects[NODES, "b"], "status": {"conditions": [{"type": "Ready", "status": ready}]}})
+    world.claim(storageClassName="standard")
+    world.now = timestamps.parse(world.objects[CLAIMS, "data"]["metadata"]["creationTimestamp"]) + age
+    world.select("a")
+    world.reconcile_all()
+    assert world.order() == order

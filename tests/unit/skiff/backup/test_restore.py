@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import itertools
+import os
 import shutil
 import socket
 import subprocess
@@ -18,6 +19,7 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 
+from component_base import mount_table, safe_paths
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from component_base.pki import spki_hash
@@ -288,6 +290,45 @@ def test_an_interrupted_move_of_volumes_resumes(template: Path, tmp_path: Path, 
         shutil.rmtree(disk)
         assert (node.default_volumes / "pvc-1/file").read_text() == "data"
         assert settings.require(node).volumes_dir == ""
+
+
+@pytest.fixture
+def running(node: Layout, monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Records the calls of `stop` and `start`."""
+    calls = Mock()
+    write_private(node.status, b"{}")
+    monkeypatch.setattr("skiff.node.supervisor.launch.supervisor_pid", lambda _: int(not calls.stop.called))
+    monkeypatch.setattr("skiff.node.phases.teardown.stop_node", calls.stop)
+    monkeypatch.setattr("skiff.node.phases.startup.start_node", calls.start)
+    return calls
+
+
+def test_a_tree_too_deep_to_copy_does_not_stop_the_node(node: Layout, tmp_path: Path, running: Mock) -> None:
+    os.close(safe_paths.open_beneath(node.default_volumes / "pvc-1", ["d" * 199] * 21, 0o700))
+    assert safe_paths.longest_path(node.default_volumes / "pvc-1") == 4200
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(mount_table, "find_mount", lambda path, _: (path, []))
+        assert "too long" in skiff(node, "volumes", "move", tmp_path / "disk", "--yes", code=1).output
+    assert not running.stop.called
+    skiff(node, "volumes", "move", tmp_path / "disk", "--yes")  # a rename has no limit
+
+
+def test_the_node_starts_again_after_a_failed_copy(
+    node: Layout, tmp_path: Path, running: Mock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(volume_data, "relocate", Mock(side_effect=OSError("No space left")))
+    assert "No space left" in skiff(node, "volumes", "move", tmp_path / "disk", "--yes", code=1).output
+    assert [call[0] for call in running.mock_calls] == ["stop", "start"]
+
+
+def test_the_mount_of_a_deleted_volume_is_not_required(node: Layout) -> None:
+    mounts = [str(node.default_volumes / "pvc-1")]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(mount_table, "storage_mount_points", lambda _: mounts)
+        storage_checks.accept_current_storage(node)
+    assert storage_checks.missing_mounts(node) == mounts
+    LocalPathVolumeStore(node.default_volumes).delete("pvc-1", 0)
+    assert storage_checks.missing_mounts(node) == []
 
 
 def test_volumes_do_not_move_among_other_files(node: Layout, tmp_path: Path) -> None:

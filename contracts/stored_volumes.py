@@ -1,0 +1,42 @@
+"""The Node annotation in which a kubelet lists the `standard` volumes on its disk, with the PVC that last used each.
+
+A restore makes the API forget newer volumes. This list keeps their PVCs from getting new, empty ones.
+"""
+
+import hashlib
+from collections.abc import Mapping
+
+from contracts.local_path_volumes import VOLUME_NAME
+
+#: Comma-separated `VOLUME=DIGEST`; see `claim_digest`. Kubelets of earlier versions write none.
+ANNOTATION = "skiff.dev/stored-volumes"
+#: Its value from a restore until the kubelet writes it again.
+UNKNOWN = "unknown"
+#: The newest ones are listed, in a quarter of the space for a Node's annotations.
+MAX_VOLUMES = 1000
+#: "true" on a PVC that is to get a new volume anyway.
+START_EMPTY = "skiff.dev/start-empty"
+
+
+def claim_digest(claim: str) -> str:
+    """Returns a stand-in of fixed length for a PVC's NAMESPACE/NAME."""
+    return hashlib.sha256(claim.encode()).hexdigest()[:16]
+
+
+def encode(claims: Mapping[str, str]) -> str:
+    """Returns the annotation's value, given each volume's PVC as NAMESPACE/NAME."""
+    return ",".join(f"{volume}={claim_digest(claim)}" for volume, claim in sorted(claims.items()))
+
+
+def decode(annotations: Mapping[str, str]) -> dict[str, str]:
+    """Returns the digest of the PVC by volume, from a Node's annotations. Ignores invalid entries."""
+    entries = (entry.partition("=") for entry in annotations.get(ANNOTATION, "").split(",")[:MAX_VOLUMES])
+    return {volume: digest for volume, _, digest in entries if VOLUME_NAME.fullmatch(volume)}
+
+
+def how_to_choose(claim: str, node: str, volume: str) -> str:
+    namespace, _, name = claim.partition("/")
+    return (
+        f"run `skiff volumes undelete {volume}` on node {node} to use that volume, or "
+        f"`kubectl annotate pvc -n {namespace} {name} {START_EMPTY}=true` to do without it"
+    )

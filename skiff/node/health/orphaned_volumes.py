@@ -1,0 +1,53 @@
+"""Finds PVCs whose earlier data are on a node but have no PersistentVolume, as after the restore of an older backup."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator, Sequence
+
+from apimachinery import Obj
+from component_base.clock import Clock
+from contracts import stored_volumes
+from contracts.volumes import CLAIMS, VOLUMES
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
+from kubeclient.rest import RestClient
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.report import REQUEST_SECONDS, describe_error, not_checked
+from skiff.node.host.preflight import Finding
+
+SUBJECT = "orphaned volumes"
+
+
+async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Finding]:
+    """Checks the volumes of all nodes. Workers may not list them."""
+    if node.role == "worker":
+        return
+    try:
+        config = KubeConfig.load(layout.super_admin_kubeconfig)
+        async with asyncio.timeout(3 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
+            nodes, claims, volumes = [(await client.get(path))["items"] for path in ("/api/v1/nodes", CLAIMS, VOLUMES)]
+    except failures(KubeConfigError) as error:
+        yield not_checked(SUBJECT, describe_error(error))
+        return
+    for finding in evaluate(nodes, claims, volumes):
+        yield finding
+
+
+def evaluate(nodes: Sequence[Obj], claims: Sequence[Obj], volumes: Sequence[Obj]) -> Iterator[Finding]:
+    """Yields a problem for each PVC that waits for a choice, and a warning for each that has another volume."""
+    known = {volume["metadata"]["name"] for volume in volumes}
+    orphans: dict[str, list[tuple[str, str]]] = {}
+    for metadata in (node["metadata"] for node in nodes):
+        for volume, digest in stored_volumes.decode(metadata.get("annotations") or {}).items():
+            if volume not in known:
+                orphans.setdefault(digest, []).append((metadata["name"], volume))
+    for claim in claims:
+        metadata = claim["metadata"]
+        if (metadata.get("annotations") or {}).get(stored_volumes.START_EMPTY) == "true":
+            continue
+        key = f"{metadata['namespace']}/{metadata['name']}"
+        for node, volume in orphans.get(stored_volumes.claim_digest(key), ()):
+            hint = stored_volumes.how_to_choose(key, node, volume)
+            if claim["spec"].get("volumeName"):
+                yield Finding(SUBJECT, False, f"PVC {key} is bound, but has other data on node {node}", hint, False)
+            else:
+                yield Finding(SUBJECT, False, f"PVC {key} is pending, and has earlier data on node {node}", hint)

@@ -174,7 +174,7 @@ def _keep_keys(content: bytes, keys: Set[str]) -> tuple[bytes, list[str]]:
     with suppress(yaml.YAMLError, RecursionError):
         values = yaml.load(content, yaml.BaseLoader) or {}
         if isinstance(values, Mapping):
-            entries = yaml.compose(content, yaml.BaseLoader).value if values else ()
+            entries = root.value if (root := yaml.compose(content, yaml.BaseLoader)) else ()
             starts = {key.start_mark.line: key.value in keys for key, _ in entries}
             lines = []
             is_kept = True

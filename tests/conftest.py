@@ -6,10 +6,12 @@ no time limit. RANDOM_EXAMPLES=1 generates new ones; add those that fail as test
 
 from __future__ import annotations
 
+import fcntl
+import gc
 import os
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -35,6 +37,24 @@ os.environ["PATH"] += os.pathsep + os.path.dirname(sys.executable)
 
 #: Skips that are allowed in CI: they depend on the host's kernel and runtime.
 EXCUSED = ("this host has no", "this runc does not know")
+#: As in the apiserver and the datastore. Python's default of 700 costs the most in tests that build large structures.
+GC_THRESHOLD = 50_000
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Makes collection cheap, and keeps its millions of long-lived objects out of later garbage collections."""
+    gc.disable()
+    try:
+        with open(__file__, "rb") as lock:
+            if "PYTEST_XDIST_WORKER" in os.environ and not sys.dont_write_bytecode:
+                # One worker rewrites the assertions, and the others load its bytecode.
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(GC_THRESHOLD)
+        gc.enable()
 
 
 @pytest.fixture(autouse=True)

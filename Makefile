@@ -63,10 +63,10 @@ down:                 ## stop the cluster, keep its state
 	@.venv/bin/skiff down
 
 test: setup           ## the default suites, or SUITE=name
-	@$(PY) -m tools.gate test $(SUITE)
+	@$(PY) -m tools.gate test $(SUITE) $(CORES:%=--cores=%)
 
 verify: setup         ## every suite that this host can run, or those that the changes SINCE=commit touch; resumes
-	@$(PY) -m tools.gate verify $(SUITE) $(if $(SINCE),--since=$(SINCE))
+	@$(PY) -m tools.gate verify $(SUITE) $(CORES:%=--cores=%) $(if $(SINCE),--since=$(SINCE))
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
 	@$(PY) -m tools.gate test $@

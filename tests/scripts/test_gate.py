@@ -1,20 +1,25 @@
 """`make test` and `make verify` do not report success for tests that did not run."""
 
+import os
 import re
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from tests.support.waiting import eventually
 from tools.gate.__main__ import main
 from tools.gate.results import FAILED, NOT_RUN, PASSED, evaluate, format_table
-from tools.gate.suites import LIST
+from tools.gate.schedule import next_suite
+from tools.gate.suites import LIST, Suite
 
 CASE = "<testcase/>"
 SUITES = {
-    "first": 'stage = 1\ncovers = ["a"]\ncommand = "echo ran >> build/first"',
-    "flaky": 'stage = 2\ncovers = ["ab"]\ncommand = "test -e build/fixed; true"',
+    "first": 'default = true\ncovers = ["a"]\ncommand = "echo ran >> build/first"',
+    "flaky": 'default = true\ncovers = ["ab"]\ncommand = "test -e build/fixed; true"',
     "external": 'covers = []\nvariables = ["UNSET_SOURCES"]\ncommand = "true"',
 }
 Gate = Callable[..., tuple[int, dict[str, str]]]
@@ -95,3 +100,58 @@ def test_verify_selects_by_changed_paths(gate: Gate) -> None:
     assert gate("verify", "--since=HEAD") == (1, {"flaky": FAILED})
     with pytest.raises(SystemExit, match="nonsense"):
         gate("verify", "--since=nonsense")
+
+
+@pytest.mark.parametrize(
+    ("waiting", "running", "expected"),
+    [
+        ("short long", "", "long"),
+        ("long build later", "", "build"),
+        ("later short", "build", "short"),
+        ("later", "", "later"),
+        ("long short", "later", "short"),
+        ("build", "long short", None),
+        ("optional short", "", "short"),
+        ("optional", "short", None),
+        ("alone", "optional", None),
+        ("optional", "alone", None),
+        ("alone", "", "alone"),
+    ],
+)
+def test_schedule(waiting: str, running: str, expected: str | None) -> None:
+    keys: dict[str, dict[str, Any]] = {
+        "short": {"minutes": 1, "cores": 1, "default": True},
+        "long": {"minutes": 5, "cores": 2, "default": True},
+        "build": {"minutes": 2, "cores": 1, "default": True},
+        "later": {"minutes": 9, "cores": 2, "default": True, "after": ["build"]},
+        "optional": {"minutes": 20, "cores": 1},
+        "alone": {"minutes": 20},
+    }
+
+    def suites(names: str) -> list[Suite]:
+        return [Suite(name=name, description="", command="", covers=(), **keys[name]) for name in names.split()]
+
+    chosen = next_suite(suites(waiting), suites(running), cores=2)
+    assert (chosen.name if chosen else None) == expected
+
+
+def test_a_cycle_is_reported(gate: Gate) -> None:
+    add_suite("loop", 'covers = []\nafter = ["loop"]\ncommand = "true"')
+    with pytest.raises(SystemExit, match="cycle: loop"):
+        gate("test", "loop")
+
+
+@pytest.mark.usefixtures("gate")
+@pytest.mark.parametrize("action", ["test", "verify"])
+def test_suites_overlap_and_clean_up_when_the_gate_is_terminated(action: str, pytestconfig: pytest.Config) -> None:
+    for name in ("x", "y"):
+        script = f"trap ': > {name}.ended; exit' INT; : > {name}.started; for _ in $(seq 900); do sleep 0.1; done"
+        add_suite(name, f'covers = []\ncores = 1\ncommand = "{script}"')
+    command = [sys.executable, "-m", "tools.gate", action, "x", "y", "--cores=2"]
+    with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": str(pytestconfig.rootpath)}) as process:
+        try:
+            eventually(lambda: len(list(Path().glob("*.started"))) == 2)
+        finally:
+            process.terminate()
+    assert process.returncode == 130
+    assert len(list(Path().glob("*.ended"))) == 2

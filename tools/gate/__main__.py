@@ -5,51 +5,64 @@ import hashlib
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, replace
-from itertools import groupby
 from pathlib import Path
 
 from tools.gate.listings import help_text
 from tools.gate.results import FAILED, NOT_RUN, PASSED, Result, format_table
-from tools.gate.runner import run_suite
+from tools.gate.runner import REPORTS, run_suites
 from tools.gate.suites import Suite, load_suites
 
 VERIFY_DIRECTORY = Path("build/verify")
 
 
-def test(suites: list[Suite]) -> int:
-    """Runs suites with their output on the terminal. Returns 0 if all passed; with ALLOW_SKIPS=1, if none failed."""
-    results: dict[str, Result] = {}
-    for stage, members in groupby(suites, key=lambda suite: suite.stage):
-        group = list(members)
-        with ThreadPoolExecutor(2 if stage else 1) as pool:
-            results.update(zip((suite.name for suite in group), pool.map(run_suite, group), strict=True))
-    counts = _report(results)
+def test(suites: list[Suite], cores: float) -> int:
+    """Runs suites. Returns 0 if all passed; with ALLOW_SKIPS=1, if none failed.
+
+    A single suite writes to the terminal. Of several, only the output of those that fail is printed.
+    """
+    results = dict.fromkeys((suite.name for suite in suites), Result(NOT_RUN, "interrupted"))
+    logs = REPORTS if len(suites) > 1 else None
+
+    def on_result(suite: Suite, result: Result) -> None:
+        results[suite.name] = result
+        if logs and result.status == FAILED:
+            print((logs / f"{suite.name}.log").read_text(errors="replace"))
+        print(f"{suite.name}: {result.status}  {result.detail}", flush=True)
+
+    try:
+        run_suites(suites, cores, logs, on_result)
+    finally:
+        counts = _report(results)
     if counts[NOT_RUN]:
         print("INCOMPLETE: provide what is missing (as root on Debian or Ubuntu), or accept this with ALLOW_SKIPS=1.")
     return int(bool(counts[FAILED] or (counts[NOT_RUN] and os.environ.get("ALLOW_SKIPS") != "1")))
 
 
-def verify(suites: list[Suite]) -> int:
+def verify(suites: list[Suite], cores: float) -> int:
     """Runs the suites that have not yet passed with these sources. Returns 0 if some passed and none failed."""
     VERIFY_DIRECTORY.mkdir(parents=True, exist_ok=True)
     results = dict.fromkeys((suite.name for suite in suites), Result(NOT_RUN, "interrupted"))
+    records = {suite.name: VERIFY_DIRECTORY / f"{suite.name}.{_fingerprint(suite)}.json" for suite in suites}
+    for name, record in records.items():
+        if record.exists():
+            earlier = Result(**json.loads(record.read_text()))
+            results[name] = replace(earlier, detail=f"{earlier.detail} (in an earlier run)".lstrip())
+
+    def on_result(suite: Suite, result: Result) -> None:
+        results[suite.name] = result
+        # After an edit during the run, it is unknown which sources have passed.
+        if result.status == PASSED and _fingerprint(suite) in records[suite.name].name:
+            records[suite.name].write_text(json.dumps(asdict(result)))
+        print(f"{suite.name}: {result.status}  {result.detail}", flush=True)
+
     try:
-        for number, suite in enumerate(suites, 1):
-            record = VERIFY_DIRECTORY / f"{suite.name}.{_fingerprint(suite)}.json"
-            log = VERIFY_DIRECTORY / f"{suite.name}.log"
-            print(f"[{number}/{len(suites)}] {suite.name}: about {suite.minutes} min, output in {log}", flush=True)
-            if record.exists():
-                result = Result(**json.loads(record.read_text()))
-                result = replace(result, detail=f"{result.detail} (in an earlier run)".lstrip())
-            elif (result := run_suite(suite, log)).status == PASSED:
-                record.write_text(json.dumps(asdict(result)))
-            results[suite.name] = result
-            print(f"    {result.status}  {result.detail}", flush=True)
+        remaining = [suite for suite in suites if results[suite.name].status != PASSED]
+        run_suites(remaining, cores, VERIFY_DIRECTORY, on_result)
     finally:
         counts = _report(results)
     return int(bool(counts[FAILED] or not counts[PASSED]))
@@ -88,6 +101,8 @@ def main() -> int:
     parser.add_argument("action", choices=("help", "test", "verify"))
     parser.add_argument("names", nargs="*")
     parser.add_argument("--since", help="for verify: only the suites that the changes since this commit touch")
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else 0
+    parser.add_argument("--cores", type=float, default=cores, help="the cores to fill; 0 runs one suite at a time")
     arguments = parser.parse_args()
     suites = load_suites()
     if unknown := [name for name in arguments.names if name not in suites]:
@@ -97,16 +112,19 @@ def main() -> int:
         print(help_text())
         return 0
     if arguments.action == "test":
-        return test(selected or sorted((suite for suite in suites.values() if suite.stage), key=lambda s: s.stage))
+        return test(selected or [suite for suite in suites.values() if suite.default], arguments.cores)
     selected = selected or list(suites.values())
     if arguments.since:
         changed = _changed_files(arguments.since)
         selected = [suite for suite in selected if suite.is_touched_by(changed)]
         print(f"The changes since {arguments.since} touch: {' '.join(suite.name for suite in selected) or 'no suite'}")
-    return verify(selected) if selected else 0
+    return verify(selected, arguments.cores) if selected else 0
 
 
 if __name__ == "__main__":
+    for signum in (signal.SIGTERM, signal.SIGHUP):  # they do not reach suites in other sessions
+        if signal.getsignal(signum) != signal.SIG_IGN:
+            signal.signal(signum, signal.default_int_handler)
     try:
         sys.exit(main())
     except KeyboardInterrupt:

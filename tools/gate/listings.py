@@ -12,7 +12,7 @@ def help_text() -> str:
     lines = ["Suites, for `make test SUITE=name`; `make test` runs those with a star; ONLY=pattern selects tests:"]
     for suite in load_suites().values():
         notes = ", ".join([f"{suite.minutes} min", *suite.prerequisites])
-        lines.append(f"{'*' if suite.stage else ' '} {suite.name:<26}{suite.description} ({notes})")
+        lines.append(f"{'*' if suite.default else ' '} {suite.name:<26}{suite.description} ({notes})")
     lines += ["", "Benchmarks, for `make bench NAME=name`:"]
     return "\n".join(lines + [f"  {name:<26}{text}" for name, text in load_benchmarks().items()])
 
@@ -20,9 +20,9 @@ def help_text() -> str:
 def render_files(root: Path) -> dict[Path, str]:
     """Returns the text of each file that repeats the list, with its generated parts brought up to date."""
     suites = load_suites(root / LIST).values()
-    push = [suite.name for suite in suites if suite.stage or suite.on_push]
+    push = [suite.name for suite in suites if suite.default or suite.on_push]
     matrices = {"push": push, "weekly": [suite.name for suite in suites if not (suite.variables or suite.name in push)]}
-    matrices["default"] = [suite.name for suite in suites if suite.stage]
+    matrices["default"] = [suite.name for suite in suites if suite.default]
     files = {
         root / name: re.sub(
             r"\[.*\]( # generated: (\w+))",
@@ -33,7 +33,7 @@ def render_files(root: Path) -> dict[Path, str]:
     }
     rows = ["| Suite | Tests | Minutes | Needs |\n", "|---|---|---|---|\n"]
     for suite in suites:
-        name = f"**{suite.name}**" if suite.stage else suite.name
+        name = f"**{suite.name}**" if suite.default else suite.name
         summary = suite.description.partition(";")[0]
         rows.append(f"| {name} | {summary} | {suite.minutes} | {', '.join(suite.prerequisites)} |\n")
     guide = root / "CONTRIBUTING.md"

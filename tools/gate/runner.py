@@ -1,4 +1,4 @@
-"""Installs the prerequisites of one suite and runs it, in the clone that is the current directory."""
+"""Installs the prerequisites of suites and runs them, in the clone that is the current directory."""
 
 import os
 import re
@@ -7,31 +7,40 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from tools.gate.results import NOT_RUN, Result, evaluate
+from tools.gate.schedule import next_suite
 from tools.gate.suites import Suite
 
 REPORTS = Path("build/test-reports")
 PRELUDE = """set -eo pipefail
 python() { "$GATE_PYTHON" "$@"; }
 pytest() { python -m pytest -q --junitxml="$REPORTS/$RANDOM$RANDOM.xml" $GATE_FLAGS ${ONLY:+-k "$ONLY"} "$@"; }
+# Lets the `cluster` fixture run alongside others. A kubelet removes empty cgroups of pods that it does not know.
+isolate_cluster() {
+  export SKIFF_E2E_NAMESPACE=skiff-$1 SKIFF_E2E_FLAGS="--extra-config=kubelet.cgroup-root=skiff-$1 $SKIFF_E2E_FLAGS"
+}
 """
 #: An unattended suite is interrupted after this many times its usual duration, but not before the minimum.
 TIMEOUT_FACTOR, MIN_TIMEOUT_MINUTES = 6, 30
+POLL_SECONDS = 0.05
 
 
 def _environment(suite: Suite) -> dict[str, str]:
     tools = os.path.abspath(os.environ.get("TOOLS") or f"build/tools/{suite.name}")
     # A `make test` inside a suite must not inherit the selection.
     inherited = {name: value for name, value in os.environ.items() if name not in ("SUITE", "SINCE", "MAKEFLAGS")}
+    # Tests start thousands of processes, each of which would compile the modules that have changed since `make setup`.
+    inherited.pop("PYTHONDONTWRITEBYTECODE", None)
     return inherited | {
         "TOOLS": tools,
         "PATH": os.environ["PATH"] + (f":{tools}/bin" if suite.conda else ""),
         "REPORTS": str((REPORTS / suite.name).absolute()),
         "GATE_PYTHON": sys.executable,
         # Opt-in tests take minutes by design, which is no reason to print their stacks.
-        "GATE_FLAGS": "" if suite.stage else "-o faulthandler_timeout=0",
+        "GATE_FLAGS": "" if suite.default else "-o faulthandler_timeout=0",
     }
 
 
@@ -62,31 +71,65 @@ def _prepare(suite: Suite, environment: dict[str, str]) -> list[str]:
     ]
 
 
-def run_suite(suite: Suite, log: Path | None = None) -> Result:
-    """Runs a suite. With `log`, it runs unattended: its output goes to that file, and its time is limited."""
-    environment = _environment(suite)
-    if missing := _prepare(suite, environment):
-        return Result(NOT_RUN, f"needs {'; '.join(missing)}")
-    reports = REPORTS / suite.name
-    shutil.rmtree(reports, ignore_errors=True)
-    reports.mkdir(parents=True)
-    command = ["bash", "-c", PRELUDE + suite.command]
-    started = time.monotonic()
-    if log is None:
-        code = subprocess.run(command, env=environment).returncode
-    else:
-        code = _run_unattended(command, environment, log, max(MIN_TIMEOUT_MINUTES, TIMEOUT_FACTOR * suite.minutes))
-    texts = [path.read_text() for path in reports.glob("*.xml")]
-    return evaluate(code, texts, bool(re.search(r"\bpytest\b", suite.command)), time.monotonic() - started)
+class _Run:
+    """A started suite. With `log`, it runs unattended: its output goes to that file, and its time is limited."""
+
+    def __init__(self, suite: Suite, log: Path | None) -> None:
+        self.suite = suite
+        self._reports = REPORTS / suite.name
+        shutil.rmtree(self._reports, ignore_errors=True)
+        self._reports.mkdir(parents=True)
+        self._started = time.monotonic()
+        command = ["bash", "-c", PRELUDE + suite.command]
+        if log is None:
+            self.process = subprocess.Popen(command, env=_environment(suite))
+            return
+        print(f"{suite.name}: started, about {suite.minutes} min, output in {log}", flush=True)
+        minutes = max(MIN_TIMEOUT_MINUTES, TIMEOUT_FACTOR * suite.minutes)
+        with log.open("wb") as output:
+            self.process = subprocess.Popen(
+                # SIGINT lets the tests remove their clusters. `timeout` passes it on to its process group.
+                ["timeout", "--verbose", "--signal=INT", "--kill-after=5m", f"{minutes}m", *command],
+                env=_environment(suite),
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                # Linux may share the CPU among sessions (sched(7)), and each component of a cluster has its own.
+                start_new_session=True,
+            )
+
+    def result(self) -> Result:
+        texts = [path.read_text() for path in self._reports.glob("*.xml")]
+        expects_reports = bool(re.search(r"\bpytest\b", self.suite.command))
+        return evaluate(self.process.returncode, texts, expects_reports, time.monotonic() - self._started)
 
 
-def _run_unattended(command: list[str], environment: dict[str, str], log: Path, minutes: float) -> int:
-    # SIGINT lets the tests remove their clusters. `timeout` sends it to its own process group, which Ctrl-C misses.
-    limited = ["timeout", "--verbose", "--signal=INT", "--kill-after=5m", f"{minutes}m", *command]
-    with log.open("wb") as output:
-        process = subprocess.Popen(limited, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+def run_suites(
+    suites: Sequence[Suite], cores: float, logs: Path | None, on_result: Callable[[Suite, Result], None]
+) -> None:
+    """Runs as many suites at a time as fit on `cores`. Output goes to NAME.log in `logs`, or else to the terminal.
+
+    After an exception such as KeyboardInterrupt, interrupts the running suites and waits until they have cleaned up.
+    """
+    waiting = list(suites)
+    runs: list[_Run] = []
     try:
-        return process.wait()
+        while waiting or runs:
+            if suite := next_suite(waiting, [run.suite for run in runs], cores):
+                waiting.remove(suite)
+                if missing := _prepare(suite, _environment(suite)):
+                    on_result(suite, Result(NOT_RUN, f"needs {'; '.join(missing)}"))
+                else:
+                    runs.append(_Run(suite, logs / f"{suite.name}.log" if logs else None))
+            elif not runs:
+                sys.exit(f"the `after` keys of these suites form a cycle: {' '.join(suite.name for suite in waiting)}")
+            elif ended := next((run for run in runs if run.process.poll() is not None), None):
+                runs.remove(ended)
+                on_result(ended.suite, ended.result())
+            else:
+                time.sleep(POLL_SECONDS)
     finally:
-        process.send_signal(signal.SIGINT)
-        process.wait()
+        for run in runs:
+            run.process.send_signal(signal.SIGINT)
+        for run in runs:
+            run.process.wait()

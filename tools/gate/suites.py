@@ -1,5 +1,6 @@
 """Reads the list of suites and benchmarks, and selects the suites that a change touches."""
 
+import math
 import re
 import tomllib
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,9 +20,13 @@ class Suite:
     command: str
     #: Files and directories whose changes call for this suite, in addition to those that the command names.
     covers: Sequence[str]
-    #: If set, `make test` runs the suite. Stages run in order, and the suites of one stage two at a time.
-    #: Unit tests see the sources; `integration` compiles modules, which later stages use too.
-    stage: int = 0
+    #: Whether `make test` runs the suite.
+    default: bool = False
+    #: The cores to reserve for it: at least its average use. Without this key it runs alone, which it must if it
+    #: measures time, or shares a network namespace, cgroup or port with another suite.
+    cores: float = math.inf
+    #: Suites that end before this one starts, if they are selected too.
+    after: Sequence[str] = ()
     #: Whether the hosted workflows run it for each push, although `make test` does not.
     on_push: bool = False
     root: bool = False

@@ -82,7 +82,7 @@ def load_section(name: str, **values: object) -> list[tuple[str, Obj]]:
 
     text = Template(Path(__file__).with_name("objects.yaml").read_text()).safe_substitute(values)
     result = []
-    for body in yaml.safe_load(text)[name]:
+    for body in yaml.load(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))[name]:
         body["metadata"]["labels"] = LABELS | body["metadata"].get("labels", {})
         namespace = body["metadata"].get("namespace")
         version = body["apiVersion"]

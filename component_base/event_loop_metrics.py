@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from types import FrameType
 from typing import Any
 
+from component_base.backoff import next_delay
 from component_base.clock import Clock
 from component_base.metric_types import DurationHistogram, Gauge
 
@@ -128,7 +129,7 @@ async def monitor_loop_lag(clock: Clock, cpu_time: Callable[[], float] = time.pr
         await clock.sleep(interval)
         LAG.observe(max(0.0, clock.monotonic() - due))
         interval = (
-            min(2 * interval, IDLE_SAMPLE_SECONDS)
+            next_delay(interval, SAMPLE_SECONDS, IDLE_SAMPLE_SECONDS)
             if cpu_time() - cpu_before < IDLE_CPU_SHARE * interval
             else SAMPLE_SECONDS
         )

@@ -12,6 +12,7 @@ from contextlib import suppress
 from itertools import takewhile
 from typing import Any, TypeVar
 
+from component_base.backoff import Backoff
 from component_base.clock import Clock, SystemClock
 from component_base.error_isolation import ErrorIsolator
 from component_base.event_loop_metrics import monitor_long_steps
@@ -135,7 +136,7 @@ async def run_until(stop: asyncio.Event, *work: Awaitable[None]) -> None:
 
 async def restart_on_failure(work: Callable[[], Awaitable[None]], name: str, clock: Clock) -> None:
     """Runs a long-lived task and restarts it with backoff if it fails, so that it cannot take down its TaskGroup."""
-    delay = FIRST_DELAY
+    backoff = Backoff(FIRST_DELAY, MAX_DELAY)
     while True:
         started_at = clock.monotonic()
         try:
@@ -144,9 +145,8 @@ async def restart_on_failure(work: Callable[[], Awaitable[None]], name: str, clo
             _task_errors.record_error(name)
         if clock.monotonic() - started_at > MAX_DELAY:
             _task_errors.clear_error(name)
-            delay = FIRST_DELAY
-        await clock.sleep(delay)
-        delay = min(delay * 2, MAX_DELAY)
+            backoff.reset()
+        await clock.sleep(backoff.step())
 
 
 async def wait_at_most(timeout: float | None, event: asyncio.Event, clock: Clock) -> None:

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from apimachinery import Obj
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.pki import KeyPair, private_pem, subject_alt_names, subject_name
 
@@ -87,7 +88,7 @@ async def request_certificate(
 
 async def _wait_for_certificate(api: CSRClient, clock: Clock, name: str, timeout: float) -> bytes:
     deadline = clock.monotonic() + timeout
-    delay = 0.1
+    backoff = Backoff(0.1, 5.0, factor=1.5)
     while clock.monotonic() < deadline:
         status = (await api.get(f"{COLLECTION}/{name}")).get("status") or {}
         for condition in status.get("conditions") or ():
@@ -95,6 +96,5 @@ async def _wait_for_certificate(api: CSRClient, clock: Clock, name: str, timeout
                 raise CertificateRequestError(f"{name}: {condition['type']}: {condition.get('message', '')}")
         if status.get("certificate"):
             return base64.b64decode(status["certificate"])
-        await clock.sleep(delay)
-        delay = min(delay * 1.5, 5.0)
+        await clock.sleep(backoff.step())
     raise CertificateRequestError(f"CSR {name} is still pending; approve it with: kubectl certificate approve {name}")

@@ -12,6 +12,7 @@ import itertools
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel
 from component_base.rpc import ClientTls, RpcError
@@ -73,7 +74,7 @@ class EtcdEndpoints:
         self._isolated_until = float("-inf")
         self._failback_task: asyncio.Task[None] | None = None
         self._failed_back_at = float("-inf")
-        self._failback_delay = FAILBACK_SECONDS
+        self._failback_backoff = Backoff(FAILBACK_SECONDS, MAX_FAILBACK_SECONDS)
         self._first_failure = float("-inf")
 
     async def close(self) -> None:
@@ -171,10 +172,10 @@ class EtcdEndpoints:
         if channel is self._local:
             self._failed_back_at = now
         elif self.active is self._local:
-            was_short = now - self._failed_back_at < MAX_FAILBACK_SECONDS
-            self._failback_delay = (
-                min(2 * self._failback_delay, MAX_FAILBACK_SECONDS) if was_short else FAILBACK_SECONDS
-            )
+            if now - self._failed_back_at < MAX_FAILBACK_SECONDS:
+                self._failback_backoff.step()
+            else:
+                self._failback_backoff.reset()
         self.active = channel
         self._on_switch()
         if self._local not in (None, channel) and (self._failback_task is None or self._failback_task.done()):
@@ -184,7 +185,7 @@ class EtcdEndpoints:
         local = self._local
         assert local is not None
         while self.active is not local:
-            await self._clock.sleep(self._failback_delay)
+            await self._clock.sleep(self._failback_backoff.delay)
             if self.failover_task is None and await _has_leader(local):
                 self._switch_to(local)
 

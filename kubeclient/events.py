@@ -16,6 +16,7 @@ import msgspec
 
 from apimachinery import Obj, names, timestamps
 from apimachinery.errors import StatusError, tolerate
+from component_base.backoff import exponential_delay
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.rng import uuid4
@@ -200,7 +201,7 @@ class EventRecorder:
                 return
             except failures() as error:
                 log.debug("event %s, try %d: %s", body["reason"], attempt, error)
-                await self._clock.sleep(min(2.0**attempt, MAX_RETRY_DELAY))
+                await self._clock.sleep(exponential_delay(attempt, 1.0, MAX_RETRY_DELAY))
             except Exception:  # noqa: BLE001 - one odd event must not stop those about others
                 self._errors.record_error(body["involvedObject"].get("name", ""))
                 return

@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from component_base.backoff import Backoff
 from component_base.deadlines import TimeoutTracker
 from component_base.lazy_httpx import httpx
 from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool, StreamedResponse
@@ -92,7 +93,7 @@ class FailoverRoundTripper:
         self._create_pool = create_pool
         self._pools: dict[str, ConnectionPool] = {}
         self._active = first
-        self._connect_timeout = INITIAL_CONNECT_SECONDS
+        self._connect_timeout = Backoff(INITIAL_CONNECT_SECONDS, CONNECT_SECONDS)
         self._probe_deadlines: TimeoutTracker[_Request] = TimeoutTracker(PROBE_AFTER_SECONDS, self._on_overdue)
         self._overdue: set[_Request] = set()
         self._probe_task: asyncio.Task[None] | None = None
@@ -129,7 +130,7 @@ class FailoverRoundTripper:
                         raise
                 await self._close_pool(server)
                 if not self._select_untried_server(server, failed):
-                    self._connect_timeout = min(CONNECT_SECONDS, self._connect_timeout * 2)
+                    self._connect_timeout.step()
                     raise
             except httpx.TransportError as error:
                 if server == self._active:
@@ -138,7 +139,7 @@ class FailoverRoundTripper:
                 if not (was_closed and method == "GET" and self._select_untried_server(server, failed)):
                     raise
             else:
-                self._connect_timeout = INITIAL_CONNECT_SECONDS
+                self._connect_timeout.reset()
                 if server in self._timed_out_at and response.status not in UNHEALTHY_CODES:
                     now = asyncio.get_running_loop().time()
                     if now < self._timed_out_at[server] + OVERLOADED_SECONDS:
@@ -180,7 +181,7 @@ class FailoverRoundTripper:
         return is_overloaded or self._servers_after(self._active) == [self._active]
 
     def _connect_seconds(self) -> float:
-        return CONNECT_SECONDS if self._must_stay() else self._connect_timeout
+        return CONNECT_SECONDS if self._must_stay() else self._connect_timeout.delay
 
     def _servers_after(self, server: str) -> list[str]:
         """All servers, from the one after `server` on; `server` comes last."""

@@ -19,6 +19,7 @@ from typing import Any, Generic, Protocol, TypeVar
 import msgspec
 
 from apimachinery.errors import StatusError
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.lazy_httpx import httpx
@@ -288,7 +289,7 @@ class Informer(Generic[V]):
 
     async def run(self) -> None:
         """Lists and watches until cancelled, retrying with backoff."""
-        delay = FIRST_DELAY
+        backoff = Backoff(FIRST_DELAY, MAX_DELAY)
         can_resume = True
         while True:
             try:
@@ -297,13 +298,13 @@ class Informer(Generic[V]):
                 else:
                     await self._relist(can_resume and self.synced.is_set() and self._resource_version not in ("", "0"))
                 self.is_served = True
-                delay = FIRST_DELAY
+                backoff.reset()
                 can_resume = True
                 empty_watches = 0
                 while self.synced.is_set():
                     start_version, short_watch_end = self._resource_version, self._clock.monotonic() + FIRST_DELAY
                     await self._watch()
-                    delay = FIRST_DELAY
+                    backoff.reset()
                     empty_watches = (
                         empty_watches + 1
                         if self._resource_version == start_version and self._clock.monotonic() < short_watch_end
@@ -316,28 +317,33 @@ class Informer(Generic[V]):
                 continue
             except Exception as error:  # a component cannot work without its cache, so always retry
                 if getattr(error, "code", 0) == 404 and await self._sync_as_unserved():
-                    await self._clock.sleep(delay)
-                    delay = min(delay * 2, MAX_DELAY)
+                    await self._clock.sleep(backoff.step())
                     continue
                 level = logging.INFO if isinstance(error, httpx.TransportError) else logging.WARNING
                 expected = isinstance(error, StatusError | httpx.HTTPError | OSError | msgspec.DecodeError)
                 reason = str(error) or type(error).__name__
                 log.log(
-                    level, "failed to watch %s, retry in %.1f s: %s", self.path, delay, reason, exc_info=not expected
+                    level,
+                    "failed to watch %s, retry in %.1f s: %s",
+                    self.path,
+                    backoff.delay,
+                    reason,
+                    exc_info=not expected,
                 )
                 # After a long outage, any successful request ends the backoff: a partitioned node must soon learn which
                 # pods it may no longer run.
-                backoff = delay * (1 + self._rng.random())
+                pause = backoff.step() * (1 + self._rng.random())
                 if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
                     await self._clock.sleep(FIRST_DELAY)
-                    await wait_at_most(backoff - FIRST_DELAY, self._client.reachable, self._clock)
+                    await wait_at_most(pause - FIRST_DELAY, self._client.reachable, self._clock)
                 else:
-                    await self._clock.sleep(backoff)
-                delay = min(delay * 2, MAX_DELAY)
+                    await self._clock.sleep(pause)
                 # Thousands of nodes must not list everything after an apiserver's restart. But after a long silence or
                 # many attempts, a restored store may have come to this revision again, with other objects.
                 is_unreachable = isinstance(error, httpx.TransportError) and not isinstance(error, httpx.ReadTimeout)
-                can_resume = can_resume and (is_unreachable or getattr(error, "code", 0) == 429) and delay < MAX_DELAY
+                can_resume = (
+                    can_resume and (is_unreachable or getattr(error, "code", 0) == 429) and backoff.delay < MAX_DELAY
+                )
 
     async def _sync_as_unserved(self) -> bool:
         """Handles a 404 response, and returns whether the resource is known not to be served."""
@@ -494,10 +500,9 @@ class Informer(Generic[V]):
                 self._errors.clear_error(key)
 
     async def _retry_failed_calls(self) -> None:
-        delay = FIRST_DELAY
+        backoff = Backoff(FIRST_DELAY, MAX_RETRY_DELAY)
         while self._failed_calls:
-            await self._clock.sleep(delay)
-            delay = min(delay * 2, MAX_RETRY_DELAY)
+            await self._clock.sleep(backoff.step())
             for key, handler_index in list(self._failed_calls):
                 self._call_handler(handler_index, key, None, self._objects.get(key))
 

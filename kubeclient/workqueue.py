@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 
+from component_base.backoff import exponential_delay
 from component_base.clock import Clock
 from component_base.prometheus import Counter, Gauge, Histogram
 from component_base.tasks import spawn
@@ -81,7 +82,7 @@ class WorkQueue(Generic[K]):
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         RETRIES.labels(self._name).inc()
-        self.add_after(key, min(BASE_DELAY * 2.0 ** min(failures, 60), self._max_delay))
+        self.add_after(key, exponential_delay(failures, BASE_DELAY, self._max_delay))
 
     def forget(self, key: K) -> None:
         """Resets a work queue key's retry backoff, so that its next failure counts as the first."""

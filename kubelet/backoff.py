@@ -3,10 +3,12 @@
 Pure: the caller passes the clock. An entry expires after ten minutes without another failure.
 """
 
+from component_base.backoff import next_delay
+
 INITIAL_BACKOFF, MAX_BACKOFF = 10.0, 300.0
 
 
-class Backoff:
+class KeyedBackoff:
     """Exponential back-off by key, for container restarts and image pulls."""
 
     def __init__(self, initial: float = INITIAL_BACKOFF, maximum: float = MAX_BACKOFF) -> None:
@@ -33,7 +35,7 @@ class Backoff:
 
     def next(self, key: str, event_at: float, now: float) -> None:
         """Increases the back-off for the next failure. Call it on each retry."""
-        self._entries[key] = (min(2 * self.delay(key, min(event_at, now)), self._maximum) or self._initial, now)
+        self._entries[key] = (next_delay(self.delay(key, min(event_at, now)), self._initial, self._maximum), now)
 
     def forget(self, key: str) -> None:
         self._entries.pop(key, None)

@@ -20,6 +20,7 @@ from enum import Enum
 from itertools import count
 from math import inf
 
+from component_base.backoff import exponential_delay
 from scheduler.pod_info import PodInfo
 
 UNSCHEDULABLE_SECONDS = 300.0
@@ -99,7 +100,7 @@ class SchedulingQueue:
         if queued is None or queued.state is not QueueState.IN_FLIGHT:
             return
         initial, maximum = self.backoff
-        queued.backoff_until = now + min(maximum, initial * 2.0 ** min(queued.attempts - 1, 30))  # more may overflow
+        queued.backoff_until = now + exponential_delay(queued.attempts - 1, initial, maximum)
         queued.blocked_by = blocked_by
         queued.hint_evaluations = 0
         queued.diagnosed_at = now if is_diagnosed else queued.diagnosed_at

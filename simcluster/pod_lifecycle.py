@@ -6,7 +6,7 @@ from operator import attrgetter
 from apimachinery import Obj, timestamps
 from component_base.durations import format_duration
 from kubeclient.reconcile_plan import min_delay
-from kubelet.backoff import Backoff
+from kubelet.backoff import KeyedBackoff
 from simcluster.pod_behavior import TERMINAL_STATES, Container, Pod, PodBehavior
 
 #: How long a failed pull shows as ErrImagePull before it shows as ImagePullBackOff, as in the kubelet.
@@ -36,7 +36,7 @@ class PodLifecycle:
     is_ready: bool = False
     #: The end of the present back-off.
     backoff_until: float = 0.0
-    backoff: Backoff = field(default_factory=Backoff)
+    backoff: KeyedBackoff = field(default_factory=KeyedBackoff)
     #: When the node first wrote a status.
     start_time: str = ""
     #: The status of each condition, and since when it has had it.

@@ -18,6 +18,7 @@ from apiserver.aggregation.forwarding import BackendTransport, BackendUnreachabl
 from apiserver.interfaces import InternalObjectClient, User
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.webhooks.service_resolver import SERVICE_LABEL, SERVICES, SLICES
+from component_base.backoff import next_delay
 from component_base.clock import Clock
 from component_base.metric_types import Counter, Gauge
 from kinds.apiregistration.api_service import LOCAL_AVAILABLE_CONDITION
@@ -153,12 +154,8 @@ class AvailabilityController:
         last_check = self._last_checks.get(backend.name)
         retry = CHECK_INTERVAL_SECONDS
         if condition["reason"] == "FailedDiscoveryCheck":
-            retry = min(
-                CHECK_INTERVAL_SECONDS,
-                last_check.retry_delay * 2
-                if last_check and last_check.retry_delay < CHECK_INTERVAL_SECONDS
-                else FIRST_RETRY_SECONDS,
-            )
+            previous = last_check.retry_delay if last_check and last_check.retry_delay < CHECK_INTERVAL_SECONDS else 0.0
+            retry = next_delay(previous, FIRST_RETRY_SECONDS, CHECK_INTERVAL_SECONDS)
         self._last_checks[backend.name] = _LastCheck(fingerprint, self._clock.monotonic() + retry, retry)
         await self._update_condition(backend.name, condition)
         self._checking.remove(backend.name)

@@ -20,6 +20,7 @@ from apiserver.discovery.serve import resource_list_to_aggregated
 from apiserver.openapi.documents import V2Fragment
 from apiserver.openapi.schemas import reachable_schemas, referenced_names
 from apiserver.openapi.v2_document import hash_definition
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 
 log = logging.getLogger(__name__)
@@ -75,11 +76,13 @@ class RemoteDiscovery:
                 await self._backends.changed.wait()
 
     async def _refresh_loop(self, backend: AggregatedServer) -> None:
-        backoff = RETRY_SECONDS
+        backoff = Backoff(RETRY_SECONDS, REFRESH_SECONDS)
         while True:
-            succeeded = await self._refresh(backend)
-            await self._clock.sleep(REFRESH_SECONDS if succeeded else backoff)
-            backoff = RETRY_SECONDS if succeeded else min(2 * backoff, REFRESH_SECONDS)
+            if await self._refresh(backend):
+                backoff.reset()
+                await self._clock.sleep(REFRESH_SECONDS)
+            else:
+                await self._clock.sleep(backoff.step())
 
     async def _refresh(self, backend: AggregatedServer) -> bool:
         key = (backend.group, backend.version)

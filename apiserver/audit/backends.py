@@ -18,6 +18,7 @@ from apiserver.audit.log_file import RotatedFile, StdoutAuditLog
 from apiserver.audit.policy import VERSION
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import KubeconfigWebhook
+from component_base.backoff import exponential_delay
 from component_base.clock import Clock
 from component_base.metric_types import Counter
 from component_base.tasks import spawn, wait_at_most
@@ -227,7 +228,7 @@ class WebhookBackend:
             except WebhookError as error:
                 problem = str(error)
             if attempt + 1 < MAX_ATTEMPTS:
-                await self._clock.sleep(self._initial_backoff * BACKOFF_FACTOR**attempt)
+                await self._clock.sleep(exponential_delay(attempt, self._initial_backoff, factor=BACKOFF_FACTOR))
         ERRORS.add(self.name, by=len(batch))
         log.error("audit webhook: %d events are lost: %s", len(batch), problem)
 

@@ -14,6 +14,7 @@ import orjson
 from apimachinery import Obj, errors
 from apiserver.webhooks.client import WebhookError, json_object
 from apiserver.webhooks.service_resolver import DEADLINE_EXCEEDED, describe_dial_error
+from component_base.backoff import exponential_delay
 from component_base.clock import Clock
 from component_base.durations import format_duration
 from component_base.lazy_httpx import httpx
@@ -88,7 +89,7 @@ class ReviewClient:
         """
         for attempt in range(MAX_ATTEMPTS):
             if attempt:
-                await self._clock.sleep(self._initial_backoff * BACKOFF_FACTOR ** (attempt - 1))
+                await self._clock.sleep(exponential_delay(attempt - 1, self._initial_backoff, factor=BACKOFF_FACTOR))
             try:
                 async with asyncio.timeout(self._timeout):
                     return await self._send_once(review, status_type)

@@ -17,6 +17,7 @@ from urllib.parse import unquote
 from google.protobuf.descriptor import ServiceDescriptor
 
 from component_base import linux, rpc
+from component_base.backoff import Backoff
 from component_base.deadlines import TimeoutTracker
 from component_base.http2 import headers as hpack
 from component_base.http2.connection import (
@@ -257,7 +258,7 @@ class Http2Channel:
         """
         self._max_message_bytes = max_message_bytes
         self._dead_peer_timeout = dead_peer_timeout
-        self._connect_timeout = dead_peer_timeout or _CONNECT_SECONDS
+        self._connect_timeout = Backoff(dead_peer_timeout or _CONNECT_SECONDS, _CONNECT_SECONDS)
         self._target = target
         self._tls = tls
         # On a unix socket no pings are needed, since the kernel closes the socket of a dead process. Those of grpc-go,
@@ -398,18 +399,18 @@ class Http2Channel:
         loop = asyncio.get_running_loop()
         self._connection = None
         try:
-            async with asyncio.timeout(self._connect_timeout):
+            async with asyncio.timeout(self._connect_timeout.delay):
                 self._connection = await self._open()
             self._open_connections = [
                 connection for connection in (*self._open_connections, self._connection) if not connection.is_closed
             ]
             self._last_failure = None
-            self._connect_timeout = self._dead_peer_timeout or _CONNECT_SECONDS
+            self._connect_timeout.reset()
         except (OSError, ValueError) as error:
             reason = f"{_CONNECT_FAILED}; last: {self._target}: {str(error) or type(error).__name__}"
             self._last_failure = (loop.time() + _RETRY_SECONDS, reason)
             if isinstance(error, TimeoutError):  # maybe this host is busy
-                self._connect_timeout = min(_CONNECT_SECONDS, self._connect_timeout * 2)
+                self._connect_timeout.step()
 
     async def _open(self) -> _ClientConnection:
         loop = asyncio.get_running_loop()

@@ -10,6 +10,7 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from component_base.backoff import next_delay
 from controller_manager import conditions, controller_revisions
 from controller_manager.daemonset import placement
 from controller_manager.daemonset.placement import HASH_LABEL, DaemonSet, new_daemon_pod, target_node_name
@@ -192,7 +193,7 @@ class DaemonSetController(Controller):
         retry_at, delay = self._failed_pod_backoff.get(backoff_key, (0.0, 0.0))
         if now < retry_at:
             return retry_at - now
-        delay = min(delay * 2, MAX_BACKOFF) or INITIAL_BACKOFF
+        delay = next_delay(delay, INITIAL_BACKOFF, MAX_BACKOFF)
         self._failed_pod_backoff[backoff_key] = (now + delay, delay)
         return 0.0
 

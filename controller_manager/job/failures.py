@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from apimachinery import timestamps
+from component_base.backoff import exponential_delay
 from controller_manager.job.views import INDEX_FAILURE_COUNT, INDEX_IGNORED_FAILURE_COUNT, ExitCodes, FailurePolicy, Job
 from controller_manager.views import Pod, find_condition, int_annotation
 
@@ -106,7 +107,7 @@ def remaining_backoff(failures: int, last_failure: float, now: float) -> float:
     """Returns the remaining seconds of the exponential backoff (10, 20, 40, …) after the last failure."""
     if failures == 0:
         return 0.0
-    backoff: float = min(INITIAL_BACKOFF * 2 ** min(failures - 1, 10), MAX_BACKOFF)
+    backoff = exponential_delay(failures - 1, INITIAL_BACKOFF, MAX_BACKOFF)
     return max(backoff - (now - last_failure), 0.0)
 
 

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from component_base import tasks as background
+from component_base.backoff import Backoff
 from component_base.rpc import RpcError
 from cri_shim import linux_syscalls
 from cri_shim.cgroups import CgroupReader
@@ -39,20 +40,19 @@ class ContainerdEvents:
         """Handles containerd's events until cancelled. After a disconnect, resubscribes and reconciles with the task
         list.
         """
-        delay = RETRY_SECONDS
+        backoff = Backoff(RETRY_SECONDS, MAX_RETRY_SECONDS)
         while True:
             try:
                 async for envelope in self._subscribe():
                     if envelope.topic == MARK_TOPIC:
                         await self.reconcile()
                         self.connected.set()
-                        delay = RETRY_SECONDS
+                        backoff.reset()
                     else:
                         self._dispatch(envelope)
             except RpcError as error:
-                logger.warning("containerd event stream failed (%s); retrying in %.1f s", error.message, delay)
-            await self._shim.clock.sleep(delay)
-            delay = min(delay * 2, MAX_RETRY_SECONDS)
+                logger.warning("containerd event stream failed (%s); retrying in %.1f s", error.message, backoff.delay)
+            await self._shim.clock.sleep(backoff.step())
 
     async def _subscribe(self) -> AsyncIterator[pb.Envelope]:
         """Yields containerd's events, including our own marker event once. After the marker, none can be missed."""
@@ -124,15 +124,14 @@ class ContainerdEvents:
             await self._delete_task(sandbox_id)
 
     async def _delete_task(self, task_id: str) -> None:
-        delay = RETRY_SECONDS
+        backoff = Backoff(RETRY_SECONDS)
         for _ in range(5):
             try:
                 await self._containerd.delete_task(task_id)
                 return
             except RpcError as error:
                 logger.warning("cannot delete exited task %s, retrying: %s", task_id, error.message)
-            await self._shim.clock.sleep(delay)
-            delay *= 2
+            await self._shim.clock.sleep(backoff.step())
 
     async def reconcile(self) -> None:
         """Reconciles the shim's records with containerd's tasks."""

@@ -7,6 +7,7 @@ import signal
 from typing import Any
 
 from component_base import tasks
+from component_base.backoff import Backoff
 from component_base.rpc import RpcError, ignore_missing
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
@@ -36,7 +37,7 @@ class DockerEvents:
 
     async def watch(self) -> None:
         """Handles Docker's events until cancelled. After a reconnect, reconciles all records with its containers."""
-        delay = RETRY_SECONDS
+        backoff = Backoff(RETRY_SECONDS, MAX_RETRY_SECONDS)
         while True:
             # Request the last second, too, so that no event is missed before Docker begins to send them.
             since = int(self._shim.clock.now()) - 1
@@ -49,14 +50,13 @@ class DockerEvents:
                     if not chunk:
                         await self.reconcile()
                         self.connected.set()
-                        delay = RETRY_SECONDS
+                        backoff.reset()
                     *lines, partial_line = (partial_line + chunk).split(b"\n")
                     for line in filter(None, lines):
                         self._dispatch(json.loads(line))
             except RpcError as error:
-                logger.warning("Docker event stream failed (%s); retrying in %.1f s", error.message, delay)
-            await self._shim.clock.sleep(delay)
-            delay = min(delay * 2, MAX_RETRY_SECONDS)
+                logger.warning("Docker event stream failed (%s); retrying in %.1f s", error.message, backoff.delay)
+            await self._shim.clock.sleep(backoff.step())
 
     def _dispatch(self, event: dict[str, Any]) -> None:
         container_id = event["Actor"]["ID"]

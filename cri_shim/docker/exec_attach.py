@@ -7,6 +7,7 @@ import signal
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from component_base.backoff import Backoff
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
 from cri_shim.docker.engine_api import DockerEngineClient
@@ -72,7 +73,7 @@ class DockerExecBackend:
 
     async def _wait_for_exit(self, record: ContainerRecord, exec_id: str, copy_task: asyncio.Task[None]) -> int | None:
         """Waits for an exec process to exit. Returns the exit code, or None if it never started."""
-        delay = FIRST_POLL_SECONDS
+        backoff = Backoff(FIRST_POLL_SECONDS, MAX_POLL_SECONDS)
         while True:
             await asyncio.wait([copy_task], timeout=DRAIN_SECONDS)
             state = await self._docker.call("GET", f"/exec/{exec_id}/json")
@@ -82,8 +83,7 @@ class DockerExecBackend:
                 # Docker notices the exit a little later, and a process may close its output and keep running.
                 if record.finished_at:
                     return SIGKILL_EXIT_CODE
-                await self._clock.sleep(delay)
-                delay = min(2 * delay, MAX_POLL_SECONDS)
+                await self._clock.sleep(backoff.step())
 
     async def _resize(self, path: str, width: int, height: int) -> None:
         await self._docker.call("POST", f"{path}/resize", {"w": width, "h": height})

@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel, RequestStream
 from component_base.metric_types import Counter, DurationHistogram
@@ -291,7 +292,7 @@ class _Peer:
         #: Problems that were logged since the connection last worked, so that each is logged only once.
         self._logged_errors: set[str] = set()
         self._snapshots: set[asyncio.Task[bool]] = set()
-        self._snapshot_backoff = INITIAL_BACKOFF
+        self._snapshot_backoff = Backoff(INITIAL_BACKOFF, MAX_BACKOFF)
         self.task = spawn(self._run(), f"peer-{member:x}")
 
     def send(self, message: Message) -> None:
@@ -465,13 +466,12 @@ class _Peer:
             parts = iter_snapshot_parts(first, self._transport.source.chunks(file))
             await call_peer(self.url, self._transport.tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS)
             log.info("member %x has received a snapshot of %d bytes", self._member, file.size)
-            self._snapshot_backoff = INITIAL_BACKOFF
+            self._snapshot_backoff.reset()
             return True
         except RpcError as error:
             log.warning("cannot send a snapshot to member %x: %s", self._member, error)
         except (OSError, CorruptionError) as error:
             log.warning("cannot read the snapshot for member %x, so a new one is written: %s", self._member, error)
             self._transport.run_on_node_thread(self._transport.listener.snapshot_unreadable)
-        pause, self._snapshot_backoff = self._snapshot_backoff, min(2 * self._snapshot_backoff, MAX_BACKOFF)
-        await self._transport.clock.sleep(pause)
+        await self._transport.clock.sleep(self._snapshot_backoff.step())
         return False

@@ -9,7 +9,7 @@ from component_base.durations import format_duration
 from component_base.rpc import Code
 from component_base.task_groups import background_tasks
 from kubelet import metrics
-from kubelet.backoff import Backoff
+from kubelet.backoff import KeyedBackoff
 from kubelet.config_object_cache import FetchedSecret
 from kubelet.cri.client import CriClient, CriError
 from kubelet.events import NORMAL, WARNING, KubeletEventRecorder, pod_reference
@@ -58,7 +58,7 @@ class ImagePuller:
         self._clock = clock
         self._node_credentials = node_credentials
         self._semaphore = asyncio.Semaphore(max_parallel_pulls)
-        self._backoff = Backoff()
+        self._backoff = KeyedBackoff()
         self._last_failures: dict[str, tuple[float, str]] = {}
 
     async def ensure_image(

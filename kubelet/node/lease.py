@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient
@@ -26,7 +27,7 @@ class NodeLease:
 
     async def run(self, node_uid: Callable[[], str]) -> None:
         """Renews the node's Lease until cancelled. Pauses while its owner, the Node, does not exist (UID "")."""
-        delay = FIRST_DELAY
+        backoff = Backoff(FIRST_DELAY, MAX_DELAY)
         while True:
             try:
                 if uid := node_uid():
@@ -35,13 +36,12 @@ class NodeLease:
                         await self.renew(uid)
             except failures() as error:
                 reason = str(error) or type(error).__name__
-                log.warning("cannot renew the node's lease, retrying in %.1f s: %s", delay, reason)
+                log.warning("cannot renew the node's lease, retrying in %.1f s: %s", backoff.delay, reason)
                 if isinstance(error, StatusError) and error.code != 429:  # or a busy server gets twice the requests
                     self._lease = None
-                await self._clock.sleep(delay)
-                delay = min(delay * 2, MAX_DELAY)
+                await self._clock.sleep(backoff.step())
                 continue
-            delay = FIRST_DELAY
+            backoff.reset()
             period = self._lease_duration / 4
             # Align with the renewals of this host's scheduler and controllers, so that they share a datastore fsync.
             await self._clock.sleep(period - self._clock.monotonic() % period)

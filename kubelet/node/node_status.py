@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from apimachinery import Obj
 from apimachinery.errors import tolerate
 from apimachinery.selectable import PEER_ANNOTATION
+from component_base.backoff import Backoff
 from component_base.nft_monitor import watch_chain
 from component_base.source_version import source_hash
 from component_base.tasks import wait_at_most
@@ -244,7 +245,7 @@ class NodeStatusManager:
         )
 
     async def _register(self) -> None:
-        delay = 0.1
+        backoff = Backoff(0.1, 7.0)
         while True:
             try:
                 await self._register_once()
@@ -254,9 +255,8 @@ class NodeStatusManager:
             except failures(CriError) as error:
                 self._is_cidr_unverified = False  # static pods start without an apiserver, too
                 await self._update_runtime_status()
-                log.warning("cannot register the node, retrying in %.1f s: %s", delay, error)
-                await self._clock.sleep(delay)
-                delay = min(delay * 2, 7.0)
+                log.warning("cannot register the node, retrying in %.1f s: %s", backoff.delay, error)
+                await self._clock.sleep(backoff.step())
 
     async def _register_once(self) -> None:
         body = node_object.new_node(await self._collect_status_inputs(), self._clock.now())

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from apimachinery.errors import StatusError
 from component_base.processes import read_text_or_empty
 from kubelet import metrics
-from kubelet.backoff import Backoff
+from kubelet.backoff import KeyedBackoff
 from kubelet.containers.cgroups import pod_cgroup_path
 from kubelet.containers.config import log_directory, sandbox_config
 from kubelet.containers.config_inputs import ContainerConfigError
@@ -65,7 +65,9 @@ class PodActionExecutor:
         self._deps = deps
         self._launcher = ContainerLauncher(deps)
 
-    async def execute(self, pod: Pod, runtime_pod: RuntimePod, actions: PodActions, backoff: Backoff) -> SyncResult:
+    async def execute(
+        self, pod: Pod, runtime_pod: RuntimePod, actions: PodActions, backoff: KeyedBackoff
+    ) -> SyncResult:
         """Executes the planned actions of a pod sync: kills containers, creates the sandbox and starts containers.
 
         The result says which containers could not start. Stopping a finished pod is left to its pod worker.
@@ -182,7 +184,7 @@ class PodActionExecutor:
         runtime_pod: RuntimePod,
         actions: PodActions,
         context: SandboxContext,
-        backoff: Backoff,
+        backoff: KeyedBackoff,
         result: SyncResult,
     ) -> None:
         resized = {kill.container_id for kill in actions.kills if kill.cause == CAUSE_RESIZE}

@@ -8,7 +8,7 @@ only the next step (one regular init container at a time).
 from dataclasses import dataclass, field
 
 from component_base.durations import format_duration
-from kubelet.backoff import Backoff
+from kubelet.backoff import KeyedBackoff
 from kubelet.containers.config import container_hash
 from kubelet.containers.resources import resize_requires_restart, serialize_resources
 from kubelet.pod import Container, Pod
@@ -160,7 +160,7 @@ def backoff_key(container: Container) -> str:
 
 
 def compute_pod_actions(
-    pod: Pod, runtime_pod: RuntimePod, *, now: float, backoff: Backoff, probe_results: ProbeResults | None = None
+    pod: Pod, runtime_pod: RuntimePod, *, now: float, backoff: KeyedBackoff, probe_results: ProbeResults | None = None
 ) -> PodActions:
     """Returns the actions that move a pod towards its spec. Upstream: computePodActions."""
     probe_results = probe_results or ProbeResults()
@@ -226,7 +226,7 @@ class _PlanBuilder:
     runtime_pod: RuntimePod
     sandbox: RuntimeSandbox
     now: float
-    backoff: Backoff
+    backoff: KeyedBackoff
     probe_results: ProbeResults
     #: When a container exit last triggered RestartAllContainers. Earlier attempts do not count.
     restart_time: float = 0.0

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import dataclass, replace
 
+from component_base.backoff import next_delay
 from kubelet import metrics
 from kubelet.containers.cgroups import pod_cgroup_path
 from kubelet.containers.resources import pod_cgroup
@@ -48,7 +49,7 @@ class MountEventBackoff:
             return MountEventBackoff(message, VOLUME_RETRY, now + VOLUME_RETRY)
         if now < self.next_event_at:
             return None
-        interval = min(2 * self.interval, MAX_EVENT_INTERVAL)
+        interval = next_delay(self.interval, VOLUME_RETRY, MAX_EVENT_INTERVAL)
         return MountEventBackoff(message, interval, now + interval)
 
 

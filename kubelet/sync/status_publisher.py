@@ -5,6 +5,7 @@ import logging
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.tasks import spawn
 from kubeclient.request_errors import failures
@@ -142,7 +143,7 @@ class StatusPublisher:
         await self._flushed.wait()
 
     async def _send(self) -> None:
-        delay = FIRST_DELAY
+        backoff = Backoff(FIRST_DELAY, MAX_DELAY)
         try:
             while not self.gone and self._desired is not None and self._desired != self._sent:
                 if self._sent is self._accepted.status:
@@ -158,7 +159,7 @@ class StatusPublisher:
                         desired if _owned_fields(response.status) == _owned_fields(expected) else response.status
                     )
                     self._accepted = response
-                    delay = FIRST_DELAY
+                    backoff.reset()
                 except failures() as error:
                     code = error.code if isinstance(error, StatusError) else 0
                     if self._uid and code in (404, 409) and await self._is_gone():  # 403 may be transient
@@ -169,9 +170,8 @@ class StatusPublisher:
                         # it may be permanent, and pods must still terminate
                         if code in (400, 422) and desired is self._desired:
                             self._flushed.set()
-                        log.warning("cannot send %s, retrying in %.1f s: %s", self._path, delay, error)
-                        await self._clock.sleep(delay)
-                        delay = min(delay * 2, MAX_DELAY)
+                        log.warning("cannot send %s, retrying in %.1f s: %s", self._path, backoff.delay, error)
+                        await self._clock.sleep(backoff.step())
                 self._detect_overwrite()  # also after an error: the patch may have arrived
         finally:
             self._is_sending = False

@@ -17,6 +17,7 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.errors import tolerate
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.safe_paths import remove_tree
@@ -24,7 +25,7 @@ from component_base.tasks import spawn, wait_at_most
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubelet import metrics
 from kubelet.api import node_path, pod_path
-from kubelet.backoff import Backoff
+from kubelet.backoff import KeyedBackoff
 from kubelet.containers.config import log_directory
 from kubelet.containers.resources import qos_class
 from kubelet.cri.client import CriError
@@ -118,7 +119,7 @@ class PodWorker:
         self._executor = PodActionExecutor(deps)
         self._resizer = InPlacePodResizer(deps)
         self._publisher = StatusPublisher(deps.api, deps.clock, pod)
-        self._backoff = Backoff(*deps.settings.restart_delays)
+        self._backoff = KeyedBackoff(*deps.settings.restart_delays)
         #: Why containers are not running yet, by name.
         self._waiting: dict[str, ContainerWaitingState] = {}
         #: The timeout scope around the current sync; expiring it cancels the sync.
@@ -129,7 +130,7 @@ class PodWorker:
         self.cleaned_up = asyncio.Event()
         self._failure: PodFailure | None = None
         #: Seconds until the next sync if this one fails.
-        self._retry_delay = RETRY_DELAY
+        self._retry_backoff = Backoff(RETRY_DELAY, MAX_RETRY_DELAY)
         self._first_seen_at = deps.clock.monotonic()
 
     @property
@@ -226,7 +227,7 @@ class PodWorker:
                 state = self.state
                 async with asyncio.timeout(None) as self._cancel_scope:
                     await self._sync_once()
-                    self._retry_delay = RETRY_DELAY
+                    self._retry_backoff.reset()
                 _error_isolator.clear_error(self.pod.full_name)
                 metrics.WORKER_SECONDS.labels(state.value).observe(self._deps.clock.monotonic() - start)
             except Exception as error:  # noqa: BLE001 - isolate the failure to this pod, and retry
@@ -234,8 +235,7 @@ class PodWorker:
                     self._timer.fire()
                     continue
                 self._report_error(error)
-                self._requeue_after(self._retry_delay)
-                self._retry_delay = min(self._retry_delay * 2, MAX_RETRY_DELAY)
+                self._requeue_after(self._retry_backoff.step())
             finally:
                 self._cancel_scope = None
 

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from component_base.backoff import exponential_delay
 from component_base.clock import Clock
 from component_base.tasks import wait_for_first
 from kubeclient.leader_election import LeaderElectionTiming, LeaderElector
@@ -70,7 +71,7 @@ class ChartRunner:
     def _is_due(self, failure: HelmFailure | None) -> bool:
         if failure is None:
             return True
-        backoff = min(MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS * 2 ** min(failure.count - 1, 10))
+        backoff = exponential_delay(failure.count - 1, MIN_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS)
         return abs(self._clock.now() - failure.time) >= backoff
 
     async def _deploy(self, name: str, chart: Chart, helm_input: HelmInput, previous: HelmFailure | None) -> None:

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import msgspec
 from cryptography import x509
 
+from component_base.backoff import exponential_delay
 from contracts.ingress_settings import AcmeSettings
 from controller_manager.views import Secret
 
@@ -74,13 +75,13 @@ def read_status(secret: Secret, settings: AcmeSettings) -> OrderStatus:
 
 def begin_attempt(status: OrderStatus, namespace: str, now: float, is_renewal: bool) -> OrderStatus:
     """Returns the status to store before an order. It assumes a failure, so that crashes back off too."""
-    backoff = FIRST_BACKOFF * BACKOFF_FACTOR ** min(status.failures, 10)
+    maximum = MAX_RENEWAL_BACKOFF if is_renewal else MAX_BACKOFF
     return msgspec.structs.replace(
         status,
         namespace=namespace,
         attempts=(*(time for time in status.attempts if time > now - BUDGET_SECONDS), now),
         failures=status.failures + 1,
-        retry_at=now + min(backoff, MAX_RENEWAL_BACKOFF if is_renewal else MAX_BACKOFF),
+        retry_at=now + exponential_delay(status.failures, FIRST_BACKOFF, maximum, BACKOFF_FACTOR),
         error="",
     )
 

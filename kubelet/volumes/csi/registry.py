@@ -13,6 +13,7 @@ from stat import S_ISSOCK
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.grpcio.channel import GrpcioChannel
 from component_base.linux import watch_directories
@@ -212,14 +213,13 @@ class PluginManager:
                     yield str(entry), file_stat.st_ino, file_stat.st_mtime_ns
 
     async def _register_with_retry(self, socket: SocketId) -> None:
-        delay = RETRY
+        backoff = Backoff(RETRY, MAX_RETRY)
         logged = ""
         while failure := await self._register(socket):
             if failure != logged:
                 logged = failure
                 log.warning("cannot register the plugin at %s, trying again: %s", socket[0], failure)
-            await self._clock.sleep(delay)
-            delay = min(delay * 2, MAX_RETRY)
+            await self._clock.sleep(backoff.step())
 
     async def _register(self, socket: SocketId) -> str:
         """Runs the registration handshake. Returns a retryable error message, or "" when done."""

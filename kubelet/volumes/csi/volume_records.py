@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 import msgspec
 
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.durability import write_private
 from component_base.isolated_io import run_isolated
@@ -138,16 +139,15 @@ class CsiVolumeUnstager:
         self._wake = asyncio.Event()
 
     async def run(self) -> None:
-        delay = INITIAL_RETRY_DELAY
+        backoff = Backoff(INITIAL_RETRY_DELAY, MAX_RETRY_DELAY)
         while True:
             if not self.pending:
                 self._wake.clear()
                 await self._wake.wait()
-                delay = INITIAL_RETRY_DELAY
-            await self._clock.sleep(delay)
+                backoff.reset()
+            await self._clock.sleep(backoff.step())
             for staging in list(self.pending):
                 await self.unstage(staging)
-            delay = min(2 * delay, MAX_RETRY_DELAY)
 
     async def enqueue(self, record: CsiVolumeRecord) -> None:
         """Queues a volume for unstaging after its last pod has unpublished it. The caller holds the volume's lock."""

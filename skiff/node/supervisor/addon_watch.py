@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from contracts import addons
 from contracts.pod_network import BACKEND_KEY, SETTINGS
@@ -28,10 +29,9 @@ Reconfigure = Callable[[], Awaitable[bool]]
 
 async def run(node: ClusterSettings, layout: Layout, clock: Clock, reconfigure: Reconfigure) -> None:
     """Watches the cluster's settings until cancelled. `node` has the settings with which the components run."""
-    delay = MIN_RETRY_SECONDS
+    backoff = Backoff(MIN_RETRY_SECONDS, MAX_RETRY_SECONDS, factor=1.3)
     while True:
-        await clock.sleep(delay)
-        delay = min(delay * 1.3, MAX_RETRY_SECONDS)
+        await clock.sleep(backoff.step())
         try:
             # Read for each connection, since a rotation replaces it.
             config = KubeConfig.load(layout.kubeconfigs / "kube-proxy.conf")
@@ -41,7 +41,7 @@ async def run(node: ClusterSettings, layout: Layout, clock: Clock, reconfigure: 
                         continue
                     if not await follow(msgspec.json.decode(event.object).get("data") or {}, node, layout, reconfigure):
                         break  # the next watch starts with the current version
-                    delay = MIN_RETRY_SECONDS
+                    backoff.reset()
         except failures(KubeConfigError, CommandError, OSError, msgspec.MsgspecError) as error:
             log.debug("following ConfigMap %s: %s", SETTINGS, error)
 

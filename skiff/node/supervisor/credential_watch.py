@@ -8,6 +8,7 @@ import msgspec
 
 from component_base import subprocesses
 from component_base.async_subprocesses import start_subprocess
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from contracts import revocations
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -56,9 +57,9 @@ async def _sync(layout: Layout) -> bool:
 async def _watch(name: str, settings: ClusterSettings, layout: Layout, clock: Clock, due: asyncio.Event) -> None:
     """Sets `due` for each new version of a ConfigMap that concerns this node."""
     seen = ""
-    delay = MIN_RETRY_SECONDS
+    backoff = Backoff(MIN_RETRY_SECONDS, MAX_RETRY_SECONDS, factor=1.3)
     while True:
-        await clock.sleep(delay)
+        await clock.sleep(backoff.delay)
         started = clock.monotonic()
         # Components report an unreachable apiserver already.
         with suppress(KubeConfigError, msgspec.MsgspecError):
@@ -75,8 +76,11 @@ async def _watch(name: str, settings: ClusterSettings, layout: Layout, clock: Cl
                         if version != seen and (name != ROTATION or settings.node_name in active):
                             due.set()
                         seen = version
-                        delay = MIN_RETRY_SECONDS
+                        backoff.reset()
             except failures() as error:
                 log.debug("watching ConfigMap %s: %s", name, error)
         was_connected = clock.monotonic() - started > MAX_RETRY_SECONDS
-        delay = MIN_RETRY_SECONDS if was_connected else min(delay * 1.3, MAX_RETRY_SECONDS)
+        if was_connected:
+            backoff.reset()
+        else:
+            backoff.step()

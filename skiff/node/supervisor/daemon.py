@@ -21,6 +21,7 @@ import msgspec
 
 from component_base import logs, privileges, subprocesses
 from component_base.async_subprocesses import start_subprocess
+from component_base.backoff import Backoff, exponential_delay
 from component_base.clock import Clock, SystemClock
 from component_base.file_locks import file_lock
 from component_base.flags import FlagSet
@@ -48,7 +49,7 @@ log = logging.getLogger(__name__)
 
 
 def backoff_seconds(failures: int) -> float:
-    return min(MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS * 2.0 ** min(failures, 20))
+    return exponential_delay(failures, MIN_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS)
 
 
 class Supervisor:
@@ -249,10 +250,9 @@ class Supervisor:
         return child.pid, asyncio.ensure_future(wait_for_exit())
 
     async def _probe(self, process: ComponentProcess, state: status.ProcessStatus) -> None:
-        delay = MIN_PROBE_INTERVAL_SECONDS
+        backoff = Backoff(MIN_PROBE_INTERVAL_SECONDS, MAX_PROBE_INTERVAL_SECONDS, factor=1.2)
         while not await self._prober.is_ready(process.probe):
-            await self._clock.sleep(delay)
-            delay = min(MAX_PROBE_INTERVAL_SECONDS, delay * 1.2)
+            await self._clock.sleep(backoff.step())
         self._set_state(state, "ready")
         self._ready[process.name].set()
 

@@ -12,6 +12,7 @@ from ipaddress import ip_address
 
 from component_base import subprocesses
 from component_base.async_subprocesses import start_subprocess
+from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.privileges import set_oom_score_adj
 from component_base.tasks import restart_on_failure, wait_for_clock_jump, wait_for_first
@@ -80,7 +81,8 @@ async def apply_manifests(layout: Layout, clock: Clock) -> None:
     """
     seen: object = None
     applied: object = None
-    due = delay = 0.0
+    due = 0.0
+    backoff = Backoff(2 * MANIFESTS_POLL_SECONDS, MANIFESTS_RESYNC_SECONDS)
     while True:
         await clock.sleep(MANIFESTS_POLL_SECONDS)
         node = settings.require(layout)  # a new --manifests-dir restarts nothing
@@ -94,7 +96,9 @@ async def apply_manifests(layout: Layout, clock: Clock) -> None:
         if not (seen or node.manifests_dir or manifests_report.load(layout).results) or not _accepts_manifests(layout):
             continue
         await _run_skiff(layout, "manifests", "apply", "--scheduled")
-        delay = min(2 * (delay if seen == applied else MANIFESTS_POLL_SECONDS), MANIFESTS_RESYNC_SECONDS)
+        if seen != applied:
+            backoff.reset()
+        delay = backoff.step()
         has_failed = any(result.state == "Failed" for result in manifests_report.load(layout).results)
         due = clock.monotonic() + (delay if has_failed else MANIFESTS_RESYNC_SECONDS)
         applied = seen

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubelet.backoff import Backoff
+from kubelet.backoff import KeyedBackoff
 from kubelet.pod import Pod
 from kubelet.runtime_state import ProbeResults, RuntimePod
 from kubelet.sync.pod_actions import ContainerToStart, PodActions, backoff_key, compute_pod_actions
@@ -268,7 +268,7 @@ CASES = {
 def test_plan(name: str) -> None:
     case = CASES[name]
     actions = compute_pod_actions(
-        case.pod, case.seen(case.pod), now=1000.0, backoff=Backoff(), probe_results=case.probed
+        case.pod, case.seen(case.pod), now=1000.0, backoff=KeyedBackoff(), probe_results=case.probed
     )
     assert [(s.name, s.attempt) for s in actions.starts] == list(case.starts)
     assert [k.message for k in actions.kills] == list(case.kills)
@@ -279,7 +279,7 @@ def test_plan(name: str) -> None:
 
 def test_future_finish_time_does_not_block() -> None:
     """The clock was set back in the meantime."""
-    pod, backoff = make_pod(), Backoff()
+    pod, backoff = make_pod(), KeyedBackoff()
     assert _restart(backoff, pod, at=9999.0, now=1000.0).starts == (ContainerToStart("a", 1, "container"),)
     backoff.next(backoff_key(pod.spec.containers[0]), 9990.0, 9991.0)
     assert _restart(backoff, pod, at=9999.0, now=10000.0).waiting
@@ -288,14 +288,14 @@ def test_future_finish_time_does_not_block() -> None:
     assert _restart(backoff, pod, at=9999.0, now=1001.0).waiting, "the runtime's clock is ahead"
 
 
-def _restart(backoff: Backoff, pod: Pod, at: float, now: float) -> PodActions:
+def _restart(backoff: KeyedBackoff, pod: Pod, at: float, now: float) -> PodActions:
     return compute_pod_actions(pod, seen(pod, exited(pod, "a", 1, at=at)), now=now, backoff=backoff)
 
 
 def test_restarts_back_off_from_ten_seconds_to_five_minutes() -> None:
     pod = make_pod("a")
     key = backoff_key(pod.spec.containers[0])
-    backoff = Backoff()
+    backoff = KeyedBackoff()
     now, delays = 1000.0, []
     for _ in range(8):
         waiting = _restart(backoff, pod, at=now, now=now)
@@ -313,6 +313,6 @@ def test_restarts_back_off_from_ten_seconds_to_five_minutes() -> None:
 
 def test_a_container_that_ran_long_restarts_at_once() -> None:
     pod = make_pod("a")
-    backoff = Backoff()
+    backoff = KeyedBackoff()
     backoff.next(backoff_key(pod.spec.containers[0]), 0.0, 0.0)
     assert _restart(backoff, pod, at=700.0, now=700.0).starts

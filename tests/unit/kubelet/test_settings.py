@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kubelet.backoff import Backoff
+from kubelet.backoff import KeyedBackoff
 from kubelet.settings import KubeletSettings, flags, from_flags
 
 
@@ -33,7 +33,7 @@ def test_image_credential_policy_defaults_to_upstream() -> None:
 def test_containers_restart_sooner_with_upstreams_feature() -> None:
     gate = "--feature-gates=ReduceDefaultCrashLoopBackOffDecay=true"
     delays = from_flags(flags().parse(["--kubeconfig=k", gate]), "n").restart_delays
-    backoff, found = Backoff(*delays), []
+    backoff, found = KeyedBackoff(*delays), []
     for _ in range(8):
         backoff.next("a", 0.0, 0.0)
         found.append(backoff.delay("a", 0.0))

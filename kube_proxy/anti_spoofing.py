@@ -9,27 +9,25 @@ pods is dropped, except for neighbour discovery.
 """
 
 import asyncio
-import errno
 import logging
 import socket
 import struct
 from collections.abc import Iterator, Set
 from ipaddress import ip_address
 
+from component_base import links
 from component_base.clock import Clock
-from component_base.nft_monitor import watch_chain
-from component_base.tasks import wait_at_most
-from kube_proxy.netlink_messages import (
+from component_base.netlink_messages import (
     FAMILIES,
     NETFILTER,
-    Attributes,
-    attribute,
     connect,
     dump,
     iter_attributes,
     parse_attributes,
     string_attr,
 )
+from component_base.nft_monitor import watch_chain
+from component_base.tasks import wait_at_most
 from kube_proxy.nft import GET_SET_ELEMENTS, NftablesClient, NftError
 from kube_proxy.rules import transaction
 from kube_proxy.rules.desired_table import ElementChange, TableChange
@@ -80,12 +78,6 @@ def table_script(v6: bool) -> str:
 
 DELETE_TABLE_SCRIPT = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n"
 
-#: rtnetlink message types and attributes.
-_RTM_GETLINK, _RTM_GETADDR = 18, 22
-_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_LINK, _IFLA_MASTER, _IFLA_LINK_NETNSID, _IFLA_TARGET_NETNSID = 1, 3, 5, 10, 37, 46
-_IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
-_SOL_NETLINK, _STRICT = 270, 12  # NETLINK_GET_STRICT_CHK
-
 
 class AntiSpoofingFilter:
     def __init__(self, nft: NftablesClient, bridge: str, families: Set[str]) -> None:
@@ -133,21 +125,21 @@ class AntiSpoofingFilter:
         """Returns the nft script that updates the sets, or "" if they are current."""
         with connect(NETFILTER) as sock:
             current = {name: set(_list_set_elements(sock, name)) for name in self._sets}
-        with connect(socket.NETLINK_ROUTE) as sock:
-            sock.setsockopt(_SOL_NETLINK, _STRICT, 1)  # otherwise the kernel ignores the target namespace
-            devices = dict(_bridge_ports(sock, self._bridge))
-            added: dict[str, set[str]] = {name: set() for name in self._sets}
-            for name in devices.keys() - current[DEVICES]:
-                macs, addresses = _veth_peer_addresses(sock, devices[name])
-                families = {"ip6" if ":" in address else "ip" for address in addresses if address[:4] != "fe80"}
-                if self._families <= families:  # otherwise CNI is not ready
-                    added[DEVICES].add(name)
-                    added[MAC_ADDRESSES] |= {f"{name} . {mac}" for mac in macs}
-                    for address in addresses:
-                        for kind in (ADDRESSES_6, ND_TARGETS) if ":" in address else (ADDRESSES,):
-                            added.get(kind, set()).add(f"{name} . {address}")
+        # nft cannot quote a name with a quotation mark, and CNI never chooses one.
+        devices = {name: peer for name, peer in links.bridge_ports(self._bridge).items() if '"' not in name}
+        added: dict[str, set[str]] = {name: set() for name in self._sets}
+        for name in devices.keys() - current[DEVICES]:
+            mac = links.mac_address(devices[name])
+            addresses = [address.ip for address in links.addresses(devices[name])]
+            families = {"ip6" if ":" in address else "ip" for address in addresses if address[:4] != "fe80"}
+            if mac and self._families <= families:  # otherwise CNI is not ready, or the pod has exited
+                added[DEVICES].add(name)
+                added[MAC_ADDRESSES].add(f"{name} . {mac}")
+                for address in addresses:
+                    for kind in (ADDRESSES_6, ND_TARGETS) if ":" in address else (ADDRESSES,):
+                        added.get(kind, set()).add(f"{name} . {address}")
         # A dump may miss a device while others are added or removed.
-        removed_devices = {name for name in current[DEVICES] - devices.keys() if not _interface_index(name)}
+        removed_devices = {name for name in current[DEVICES] - devices.keys() if not links.index_of(name)}
         changes = []
         for name, kind in self._sets.items():
             stale = tuple(element for element in current[name] if element.partition(" ")[0] in removed_devices)
@@ -177,41 +169,3 @@ def _list_set_elements(sock: socket.socket, name: str) -> Iterator[str]:
                 yield f"{device} . {rest[:6].hex(':')}"
             else:
                 yield f"{device} . {ip_address(rest)}" if rest else device
-
-
-def _bridge_ports(sock: socket.socket, bridge: str) -> Iterator[tuple[str, Attributes]]:
-    bridge_index = _interface_index(bridge)  # the bridge is created with the first pod
-    link_filter = attribute(_IFLA_MASTER, struct.pack("=I", bridge_index))
-    for _, link in dump(sock, _RTM_GETLINK, bytes(16), link_filter) if bridge_index else ():
-        if b'"' not in link[_IFLA_IFNAME]:  # nft cannot quote such a name, and CNI never chooses one
-            yield link[_IFLA_IFNAME].rstrip(b"\0").decode(), link
-
-
-def _interface_index(device: str) -> int:
-    """Returns an interface's index, or 0 if it does not exist."""
-    try:
-        return socket.if_nametoindex(device)
-    except OSError:
-        return 0
-
-
-def _veth_peer_addresses(sock: socket.socket, device: Attributes) -> tuple[list[str], list[str]]:
-    """Returns the MAC and IP addresses of the pod's end of a veth pair."""
-    if _IFLA_LINK_NETNSID not in device or _IFLA_LINK not in device:
-        return [], []
-    netns_id = device[_IFLA_LINK_NETNSID]
-    index = device[_IFLA_LINK]
-    links = dump(sock, _RTM_GETLINK, bytes(16), attribute(_IFLA_TARGET_NETNSID, netns_id))
-    try:
-        macs = [link[_IFLA_ADDRESS].hex(":") for header, link in links if header[4:8] == index]
-        entries = list(dump(sock, _RTM_GETADDR, bytes(8), attribute(_IFA_TARGET_NETNSID, netns_id)))
-    except OSError as error:
-        if error.errno != errno.EINVAL:
-            raise
-        return [], []  # the pod has just ended, and its namespace with it
-    # Only IPv4 addresses have IFA_LOCAL, which takes precedence.
-    return macs, [
-        str(ip_address(attrs.get(_IFA_LOCAL) or attrs[_IFA_ADDRESS]))
-        for header, attrs in entries
-        if header[4:8] == index
-    ]

@@ -12,7 +12,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from component_base.async_subprocesses import run_subprocess
-from kube_proxy.netlink_messages import (
+from component_base.netlink_messages import (
     FAMILIES,
     NETFILTER,
     connect,

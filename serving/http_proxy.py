@@ -13,6 +13,7 @@ from contextlib import closing, suppress
 import h11
 
 from apimachinery.errors import StatusError
+from component_base.http1_messages import encode_response
 from component_base.tasks import wait_for_first
 from serving.byte_streams import CHUNK, BackendStream, ClientStream, Connection
 from serving.splice import splice
@@ -101,9 +102,8 @@ class _ProxiedRequest:
         if self._has_responded:
             return
         body = json.dumps(error.body()).encode()
-        head = b"HTTP/1.1 %d \r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
         with suppress(OSError):
-            await self._client.write(head % (error.code, len(body)) + body)
+            await self._client.write(encode_response(error.code, "application/json", body))
 
     async def _forward_body(self) -> None:
         """Forwards the request's body and holds back what follows it. Returns when the client disconnects."""

@@ -15,7 +15,9 @@ from functools import partial
 from http import HTTPStatus
 from typing import Protocol
 
+from websockets.datastructures import Headers
 from websockets.exceptions import WebSocketException
+from websockets.http11 import Response
 
 from component_base.clock import Clock
 from component_base.hosts import join_host_port
@@ -170,10 +172,8 @@ class StreamingServer:
         if version is None:
             await _send_error(connection, 403, f"none of the stream protocols {', '.join(offered)} is known")
             return
-        await connection.send(
-            f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
-            f"X-Stream-Protocol-Version: {version}\r\n\r\n".encode()
-        )
+        headers = {"Connection": "Upgrade", "Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": version}
+        await _respond(connection, 101, headers)
         if request.kind == "portforward":
             await self._serve_port_forward(connection, request)
             return
@@ -209,8 +209,10 @@ class StreamingServer:
 
 async def _send_error(connection: ConnectionPipe, code: int, message: str) -> None:
     body = message.encode() + b"\n"
-    await connection.send(
-        f"HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: text/plain\r\nConnection: close\r\n"
-        f"Content-Length: {len(body)}\r\n\r\n".encode()
-        + body
-    )
+    headers = {"Content-Type": "text/plain", "Connection": "close", "Content-Length": str(len(body))}
+    await _respond(connection, code, headers, body)
+
+
+async def _respond(connection: ConnectionPipe, code: int, headers: dict[str, str], body: bytes = b"") -> None:
+    # websockets encodes this server's other responses, too; h11 would be one more library in memory.
+    await connection.send(Response(code, HTTPStatus(code).phrase, Headers(headers), body).serialize())

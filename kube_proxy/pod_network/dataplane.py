@@ -5,12 +5,11 @@ Calls block, and need a thread without a running event loop, since pyroute2 has 
 
 from collections.abc import Iterable
 
-from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
-
+from component_base import links
+from component_base.links import RouteSocket
 from contracts import pod_network
 from contracts.pod_network import HOST_GW, VXLAN, VXLAN_DEVICE, WIREGUARD, PeerStatus, PodNetworkStatus
-from kube_proxy.pod_network import links, vxlan
+from kube_proxy.pod_network import devices, vxlan
 from kube_proxy.pod_network.plan import NetworkPlan, NextHop, PeerPath, encapsulation_overhead
 from kube_proxy.pod_network.routes import Route, reconcile_routes
 from kube_proxy.pod_network.wireguard import WireGuardDevice
@@ -22,13 +21,13 @@ class Dataplane:
         self.wireguard = wireguard
         self._min_mtu = pod_network.MIN_IPV6_MTU if has_ipv6 else pod_network.MIN_MTU
         self._fixed_mtu = pod_mtu
-        self._mtu = pod_mtu or links.DEFAULT_MTU
+        self._mtu = pod_mtu or devices.DEFAULT_MTU
 
     def devices(self) -> dict[str, int]:
         """Returns the interface indexes of the VXLAN and WireGuard devices by transport name; 0 for a missing
         device.
         """
-        return {VXLAN: links.interface_index(VXLAN_DEVICE), WIREGUARD: links.interface_index(self.wireguard.name)}
+        return {VXLAN: links.index_of(VXLAN_DEVICE), WIREGUARD: links.index_of(self.wireguard.name)}
 
     def apply(self, plan: NetworkPlan, is_filtered: bool) -> PodNetworkStatus:
         """Configures the kernel's tunnel devices and routes from `plan`, continuing after errors, and returns a status
@@ -38,7 +37,7 @@ class Dataplane:
         """
         errors, peers = set(plan.errors), list[PeerStatus]()
         try:
-            with IPRoute() as kernel:
+            with RouteSocket() as kernel:
                 self._mtu = self._fixed_mtu or self._detect_mtu(kernel, plan)
                 peers = [self._status(path) for path in plan.paths]
                 for transport, name in ((VXLAN, VXLAN_DEVICE), (WIREGUARD, self.wireguard.name)):
@@ -46,52 +45,52 @@ class Dataplane:
                         if plan.hops_by(transport) and (is_filtered or transport != VXLAN):
                             self._set_up(kernel, plan, transport)
                         else:
-                            links.delete(kernel, name)
-                    except (NetlinkError, OSError) as error:
+                            devices.delete(kernel, name)
+                    except OSError as error:
                         errors.add(f"cannot set up the {transport} device {name}: {error.args[-1]}")
                 errors |= reconcile_routes(kernel, self._routes(plan, peers))
                 for address in plan.own.tunnel_ips if plan.is_relay else ():
-                    links.enable_forwarding(":" in address)
-        except (NetlinkError, OSError) as error:
+                    devices.enable_forwarding(":" in address)
+        except OSError as error:
             errors.add(f"cannot configure the pod network: {error.args[-1]}")
         return PodNetworkStatus(plan.backend, self._mtu, tuple(peers), tuple(sorted(errors)), plan.warnings)
 
     def remove(self) -> set[str]:
         """Deletes the pod network's tunnel devices and routes from this host, and returns the error messages."""
         try:
-            with IPRoute() as kernel:
-                links.delete(kernel, VXLAN_DEVICE)
-                links.delete(kernel, self.wireguard.name)
+            with RouteSocket() as kernel:
+                devices.delete(kernel, VXLAN_DEVICE)
+                devices.delete(kernel, self.wireguard.name)
                 return reconcile_routes(kernel, {})
-        except (NetlinkError, OSError) as error:
+        except OSError as error:
             return {f"cannot remove the pod network: {error.args[-1]}"}
 
-    def _detect_mtu(self, kernel: IPRoute, plan: NetworkPlan) -> int:
+    def _detect_mtu(self, kernel: RouteSocket, plan: NetworkPlan) -> int:
         """Returns what fits both the tunnel over the node IP's device and the default route."""
         address = plan.record.address
-        mtu = links.link_mtu(kernel, address) - encapsulation_overhead(
+        mtu = devices.link_mtu(kernel, address) - encapsulation_overhead(
             WIREGUARD if plan.record.behindNAT else plan.backend, address
         )
-        default_route = links.path_mtu("2001:db8::1" if ":" in address else "192.0.2.1")
+        default_route = devices.path_mtu("2001:db8::1" if ":" in address else "192.0.2.1")
         return max(self._min_mtu, min(mtu, default_route or mtu, pod_network.MAX_MTU))
 
     def _status(self, path: PeerPath) -> PeerStatus:
         peer, hop = path.peer, path.hop
         # A peer's MTU limits only the routes to it, so one node cannot slow down the others.
         limits = [host.record.podMTU for host in (peer, hop.peer) if host.record and host.record.podMTU]
-        if hop.endpoint and not self._fixed_mtu and (underlay := links.path_mtu(hop.endpoint)):
+        if hop.endpoint and not self._fixed_mtu and (underlay := devices.path_mtu(hop.endpoint)):
             limits.append(underlay - encapsulation_overhead(hop.transport, hop.endpoint))
         mtu = max(self._min_mtu, min([self._mtu, *limits]))
         relay = hop.peer.name if hop.peer.name != peer.name else ""
         return PeerStatus(peer.name, hop.transport, hop.endpoint, peer.tunnel_ips, mtu, relay)
 
-    def _set_up(self, kernel: IPRoute, plan: NetworkPlan, transport: str) -> None:
+    def _set_up(self, kernel: RouteSocket, plan: NetworkPlan, transport: str) -> None:
         if transport == WIREGUARD:
-            links.configure(kernel, self.wireguard.ensure_device(kernel), self._mtu, plan.own.tunnel_ips)
+            devices.configure(kernel, self.wireguard.ensure_device(kernel), self._mtu, plan.own.tunnel_ips)
             self.wireguard.reconcile_peers(plan)
             return
         index = vxlan.ensure_device(kernel, plan.own.name, plan.record.address)
-        links.configure(kernel, index, self._mtu, plan.own.tunnel_ips)
+        devices.configure(kernel, index, self._mtu, plan.own.tunnel_ips)
         gateways = {
             vxlan.gateway(cidr, path.hop.peer.name): path.hop.peer.name
             for path in plan.paths
@@ -101,13 +100,13 @@ class Dataplane:
         vxlan.reconcile_peers(kernel, index, gateways, {hop.peer.name: hop.endpoint for hop in plan.hops_by(VXLAN)})
 
     def _routes(self, plan: NetworkPlan, peers: list[PeerStatus]) -> dict[str, Route]:
-        devices, routes = self.devices(), dict[str, Route]()
+        indexes, routes = self.devices(), dict[str, Route]()
 
         def add(cidr: str, hop: NextHop, mtu: int, is_fallback: bool = False) -> None:
             if hop.transport == HOST_GW:
                 if gateway := _same_family(cidr, (*hop.peer.node_ips, hop.endpoint)):
                     routes[cidr] = Route(gateway, mtu=mtu)
-            elif (device := devices[hop.transport]) and (source := _same_family(cidr, plan.own.tunnel_ips)):
+            elif (device := indexes[hop.transport]) and (source := _same_family(cidr, plan.own.tunnel_ips)):
                 gateway = vxlan.gateway(cidr, hop.peer.name) if hop.transport == VXLAN else ""
                 routes[cidr] = Route(gateway, device, source, mtu, is_fallback)
 

@@ -8,9 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
-
+from component_base.links import RouteSocket
 from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.pod_network.peers import is_ip_in_cidrs
 
@@ -29,7 +27,7 @@ class Route:
     is_fallback: bool = field(default=False, compare=False)
 
 
-def reconcile_routes(kernel: IPRoute, desired: Mapping[str, Route]) -> set[str]:
+def reconcile_routes(kernel: RouteSocket, desired: Mapping[str, Route]) -> set[str]:
     """Updates the kernel's pod network routes to match `desired`, which is keyed by destination CIDR.
 
     Returns an error message for each route that failed.
@@ -46,8 +44,8 @@ def reconcile_routes(kernel: IPRoute, desired: Mapping[str, Route]) -> set[str]:
     changes += [("replace", cidr, route) for cidr, route in routes.items() if ours.get(cidr) != route]
     for command, cidr, route in changes:
         try:
-            kernel.route(command, dst=cidr, proto=ROUTE_PROTOCOL, **_arguments(route))
-        except (NetlinkError, OSError) as error:
+            kernel.request("route", command, dst=cidr, proto=ROUTE_PROTOCOL, **_arguments(route))
+        except OSError as error:
             text = f"cannot {'delete' if command == 'del' else 'set'} the route to the pods {cidr}: {error.args[-1]}"
             if route.gateway and not route.device:
                 text += f"; host-gw needs {route.gateway} in the same subnet, otherwise use --network-backend=vxlan"
@@ -55,11 +53,11 @@ def reconcile_routes(kernel: IPRoute, desired: Mapping[str, Route]) -> set[str]:
     return errors
 
 
-def _read(kernel: IPRoute) -> tuple[dict[str, Route], set[str]]:
+def _read(kernel: RouteSocket) -> tuple[dict[str, Route], set[str]]:
     """Returns our routes, and the destinations of all others except default routes."""
     ours, foreign = dict[str, Route](), set[str]()
     for family in (socket.AF_INET, socket.AF_INET6):
-        for entry in kernel.get_routes(family=family, table=MAIN_TABLE):
+        for entry in kernel.dump("routes", family=family, table=MAIN_TABLE):
             cidr = f"{entry.get_attr('RTA_DST')}/{entry['dst_len']}"
             if entry["proto"] == ROUTE_PROTOCOL and entry["dst_len"]:
                 source, metrics = entry.get_attr("RTA_PREFSRC") or "", entry.get_attr("RTA_METRICS")

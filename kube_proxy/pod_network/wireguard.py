@@ -12,13 +12,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
-
-from component_base import subprocesses
+from component_base import links, subprocesses
 from component_base.hosts import join_host_port
+from component_base.links import RouteSocket
 from contracts.pod_network import WIREGUARD, WIREGUARD_PORT
-from kube_proxy.pod_network import links
 from kube_proxy.pod_network.plan import NetworkPlan
 
 KEEPALIVE_SECONDS = 15
@@ -104,25 +101,25 @@ class WireGuardDevice:
     def connected(self, now: float) -> set[str]:
         """Returns the public keys of the peers whose tunnels work. `now` is monotonic."""
         peers: dict[str, PeerState] = {}
-        if links.interface_index(self.name):
+        if links.index_of(self.name):
             with suppress(OSError):  # `reconcile_peers` reports it
                 _, peers = self._dump()
         self._connected = self._liveness.connected(peers, now)
         return self._connected
 
-    def ensure_device(self, kernel: IPRoute) -> int:
+    def ensure_device(self, kernel: RouteSocket) -> int:
         """Creates the device if it is missing, and returns its index.
 
         wireguard-go detaches, so traffic continues while kube-proxy restarts. It exits when its device is deleted.
         """
-        if not links.interface_index(self.name):
+        if not links.index_of(self.name):
             try:
-                kernel.link("add", ifname=self.name, kind="wireguard")
-            except NetlinkError as error:
-                if error.code != errno.EOPNOTSUPP:
+                kernel.request("link", "add", ifname=self.name, kind="wireguard")
+            except OSError as error:
+                if error.errno != errno.EOPNOTSUPP:
                     raise
                 _run("wireguard-go", self.name)
-        return links.interface_index(self.name)
+        return links.index_of(self.name)
 
     def reconcile_peers(self, plan: NetworkPlan) -> None:
         """Updates the WireGuard device's peers to match `plan`.

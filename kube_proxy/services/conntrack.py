@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from component_base.clock import Clock
-from kube_proxy.netlink_messages import (
+from component_base.netlink_messages import (
     NETFILTER,
     REQUEST,
     attribute,

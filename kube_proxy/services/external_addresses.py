@@ -9,12 +9,12 @@ Users choose `externalIPs` freely, and so could hijack other traffic. Therefore 
 A node also serves load balancers on its secondary addresses, such as that of a VPN, unless a local process listens.
 """
 
-import socket
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import cached_property
 from ipaddress import ip_address, ip_network
 
+from component_base import links
 from component_base.hosts import is_local_ip
 from component_base.port_owners import WILDCARD_ADDRESSES, listening_sockets
 from kube_proxy.intervals import cidr_span
@@ -64,13 +64,7 @@ class ReservedAddresses:
 
     @cached_property
     def _host_addresses(self) -> list[str]:
-        from pyroute2 import IPRoute  # imported late: large
-
-        with IPRoute() as iproute:
-            entries = [entry for family in (socket.AF_INET, socket.AF_INET6) for entry in iproute.get_addr(family)]
-        # On a point-to-point device, IFA_ADDRESS is the peer.
-        addresses = {entry.get_attr("IFA_LOCAL") or entry.get_attr("IFA_ADDRESS") for entry in entries}
-        return sorted(self._outside_cidrs(addresses))
+        return sorted(self._outside_cidrs({address.ip for address in links.addresses()}))
 
     def _outside_cidrs(self, addresses: Iterable[str]) -> Iterable[str]:
         for address in addresses:

@@ -13,7 +13,9 @@ from collections.abc import Collection, Iterable, Iterator
 from ipaddress import ip_address, ip_network
 from typing import Any
 
+from component_base import links
 from component_base.arp import ETHERNET, build_gratuitous_arp
+from component_base.links import IFA_F_NODAD, IFF_UP, RouteSocket
 from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.views import Service
 
@@ -21,9 +23,8 @@ log = logging.getLogger(__name__)
 
 #: Marks our IPv4 addresses.
 ADDRESS_LABEL = "lo:skiff"
-_IFF_UP = 0x1
 #: From linux/if_addr.h.
-_IFA_F_NODAD, _FOREVER = 0x02, 0xFFFFFFFF
+_FOREVER = 0xFFFFFFFF
 
 
 def desired_ips(services: Iterable[Service], node: str, v6: bool) -> frozenset[str]:
@@ -50,54 +51,52 @@ class LoadBalancerIPs:
         """Adds and removes IPs to match `addresses`, and announces them by ARP or NDP. Errors are logged; the next call
         retries.
         """
-        from pyroute2 import IPRoute  # imported late: large
-        from pyroute2.netlink.exceptions import NetlinkError
 
         self._announced.intersection_update(addresses)
         try:
-            with IPRoute() as iproute:
+            with RouteSocket() as kernel:
                 current = {
                     str(addr.get_attr("IFA_ADDRESS")): addr["index"]
-                    for addr in iproute.get_addr(family=self._family)
+                    for addr in kernel.dump("addr", family=self._family)
                     if addr.get_attr("IFA_LABEL") == ADDRESS_LABEL or addr.get_attr("IFA_PROTO") == ROUTE_PROTOCOL
                 }
                 for address in current.keys() - set(addresses):
-                    iproute.addr("delete", index=current[address], address=address, prefixlen=self._length)
+                    kernel.request("addr", "delete", index=current[address], address=address, prefixlen=self._length)
                 for address in sorted(set(addresses) - current.keys()):
-                    index = iproute.link_lookup(ifname="lo")[0]
+                    index = links.index_of("lo")
                     options: dict[str, Any] = {"label": ADDRESS_LABEL}
                     if self._family == socket.AF_INET6:
-                        index = next((link["index"] for link in self._links_for_ip(iproute, address)), index)
-                        options = {"proto": ROUTE_PROTOCOL, "flags": _IFA_F_NODAD, "preferred": 0, "valid": _FOREVER}
+                        index = next((link["index"] for link in self._links_for_ip(kernel, address)), index)
+                        options = {"proto": ROUTE_PROTOCOL, "flags": IFA_F_NODAD, "preferred": 0, "valid": _FOREVER}
                     try:
-                        iproute.addr("add", index=index, address=address, prefixlen=self._length, **options)
+                        kernel.request("addr", "add", index=index, address=address, prefixlen=self._length, **options)
                         log.info("added load balancer IP %s to this node", address)
-                    except NetlinkError as error:  # such as an address that the host has already
+                    except OSError as error:  # such as an address that the host has already
                         log.warning("failed to add load balancer IP %s: %s", address, error)
                         addresses = set(addresses) - {address}
                 # Includes IPs that an earlier process added: it may have exited before announcing them.
                 for address in sorted(set(addresses) - self._announced):
-                    if self._announce(iproute, address):
+                    if self._announce(kernel, address):
                         self._announced.add(address)
-        except (NetlinkError, OSError) as error:
+        except OSError as error:
             log.warning("failed to sync load balancer IPs %s: %s", sorted(addresses), error)
 
-    def _links_for_ip(self, iproute: Any, address: str) -> Iterator[Any]:
+    def _links_for_ip(self, kernel: RouteSocket, address: str) -> Iterator[Any]:
         """The devices whose network contains the address."""
-        for link in iproute.get_links():
+        for link in kernel.dump("links"):
             # Skip interfaces that are down, and tunnels, which have no ARP and mostly no MAC address.
-            if link["ifi_type"] != ETHERNET or not link["flags"] & _IFF_UP:
+            if link["ifi_type"] != ETHERNET or not link["flags"] & IFF_UP:
                 continue
-            addrs = iproute.get_addr(family=self._family, index=link["index"])
+            addrs = kernel.dump("addr", family=self._family, index=link["index"])
             addrs = (addr for addr in addrs if addr["prefixlen"] < self._length)
             networks = [f"{addr.get_attr('IFA_ADDRESS')}/{addr['prefixlen']}" for addr in addrs]
             if any(ip_address(address) in ip_network(cidr, strict=False) for cidr in networks):
                 yield link
 
-    def _announce(self, iproute: Any, address: str) -> bool:
+    def _announce(self, kernel: RouteSocket, address: str) -> bool:
         """Announces the IP on each interface whose subnet contains it. Returns whether all succeeded."""
         all_announced = True
-        for link in self._links_for_ip(iproute, address):
+        for link in self._links_for_ip(kernel, address):
             name = link.get_attr("IFLA_IFNAME")
             try:
                 _send_announcement(name, bytes.fromhex(link.get_attr("IFLA_ADDRESS").replace(":", "")), address)

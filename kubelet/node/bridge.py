@@ -4,26 +4,19 @@ The CNI plugin sets the bridge up only for a new pod, so running pods would stay
 """
 
 import asyncio
-import json
 import logging
 import os
-import socket
-import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from ipaddress import ip_address, ip_interface, ip_network
+from ipaddress import ip_interface, ip_network
 from pathlib import Path
 from typing import Any
 
-from component_base.async_subprocesses import run_subprocess
+from component_base import links
 from kubelet.entry import BRIDGE
 
 log = logging.getLogger(__name__)
 
-# From rtnetlink(7).
-RTM_NEWADDR, RTM_GETADDR, DUMP_REQUEST = 20, 22, 0x301
-IFA_ADDRESS, IFA_TARGET_NETNSID = 1, 10
-SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
 
 #: An entry of `ip -json address`.
 Link = dict[str, Any]
@@ -40,12 +33,12 @@ async def repair_pod_bridge(pod_cidrs: Sequence[str], cluster_cidrs: Sequence[st
     except FileNotFoundError:
         return  # no pod has used the bridge, as with another CNI plugin
     try:
-        links: list[Link] = json.loads(await _run_ip("-json address"))
-        bridge = next((link for link in links if link["ifname"] == BRIDGE), None)
-        detached = await asyncio.to_thread(_detached_ports, links, pod_ips)
+        devices = await links.run_ip_async("address")
+        bridge = next((link for link in devices if link["ifname"] == BRIDGE), None)
+        detached = await asyncio.to_thread(_detached_ports, devices, pod_ips)
         for command in _repair_commands(bridge, detached, pod_cidrs, cluster_cidrs):
             log.warning("repairing the pods' bridge: ip %s", command)
-            await _run_ip(command)
+            await links.run_ip_async(*command.split())
         if detached:
             await _announce_new_mac()
     except OSError as error:
@@ -82,43 +75,15 @@ async def _announce_new_mac() -> None:
     for sysctl in (f"ipv4/conf/{BRIDGE}/arp_notify", f"ipv6/conf/{BRIDGE}/ndisc_notify"):
         with suppress(OSError):
             await asyncio.to_thread(Path("/proc/sys/net", sysctl).write_text, "1")
-    await _run_ip(f"link set {BRIDGE} address 02:{os.urandom(5).hex(':')}")
+    await links.run_ip_async("link", "set", BRIDGE, "address", f"02:{os.urandom(5).hex(':')}")
 
 
-def _detached_ports(links: Sequence[Link], pod_ips: set[str]) -> list[str]:
+def _detached_ports(devices: Sequence[Link], pod_ips: set[str]) -> list[str]:
     """Returns the veth devices outside any bridge whose peer has the IP of one of our pods."""
-    candidates = [link for link in links if link["ifname"].startswith("veth") and "master" not in link]
+    candidates = [link for link in devices if link["ifname"].startswith("veth") and "master" not in link]
     return [
         link["ifname"]
         for link in candidates
-        if "link_netnsid" in link and pod_ips.intersection(_addresses(link["link_netnsid"], link["link_index"]))
+        if "link_netnsid" in link
+        and any(entry.ip in pod_ips for entry in links.addresses(links.Peer(link["link_netnsid"], link["link_index"])))
     ]
-
-
-def _addresses(netnsid: int, index: int) -> Iterator[str]:
-    """Yields the addresses of a device in another network namespace, which `ip` can only do by entering it."""
-    for family in (socket.AF_INET, socket.AF_INET6):
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
-            netlink.settimeout(5.0)
-            netlink.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
-            body = struct.pack("B3xIHHi", family, index, 8, IFA_TARGET_NETNSID, netnsid)
-            netlink.send(struct.pack("IHH8x", 16 + len(body), RTM_GETADDR, DUMP_REQUEST) + body)
-            response = netlink.recv(65536)
-        for message in _payloads(response, "IH10x", RTM_NEWADDR):
-            yield from (str(ip_address(packed)) for packed in _payloads(message[8:], "HH", IFA_ADDRESS))
-
-
-def _payloads(data: bytes, header: str, kind: int) -> Iterator[bytes]:
-    """Yields the payloads of netlink messages or attributes of one type. Their header begins with length and type."""
-    while data:
-        length, entry_type = struct.unpack_from(header, data)
-        if entry_type == kind:
-            yield data[struct.calcsize(header) : length]
-        data = data[(length + 3) & ~3 :]
-
-
-async def _run_ip(arguments: str) -> bytes:
-    result = await run_subprocess(["ip", *arguments.split()])
-    if result.code != 0:
-        raise OSError(f"ip {arguments}: {result.stderr.decode(errors='replace').strip()}")
-    return result.stdout

@@ -2,11 +2,13 @@
 
 import asyncio
 import errno
-import re
 import socket
 import ssl
 from urllib.parse import quote
 
+import h11
+
+from component_base.http1_messages import GetRequest
 from diagnostics.trace.attempts import TIMEOUT_SECONDS, Attempt, Request
 
 RESPONSE_TIMEOUT_SECONDS = 8
@@ -28,7 +30,7 @@ async def probe_from_here(request: Request, verify: bool = True) -> Attempt:
         return Attempt("was refused")
     except OSError as error:
         return Attempt("found no route" if error.errno in (errno.EHOSTUNREACH, errno.ENETUNREACH) else "failed")
-    except asyncio.IncompleteReadError:
+    except h11.ProtocolError:
         return Attempt("failed")
 
 
@@ -48,8 +50,8 @@ async def _send(request: Request, verify: bool) -> Attempt:
                 await writer.start_tls(tls, server_hostname=request.host)
             host = f"[{request.host}]" if ":" in request.host else request.host
             path = quote(request.path, safe="/%:@!$&'()*+,;=")
-            writer.write(f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
-            status = re.fullmatch(rb"HTTP/1\.\d (\d{3})", await reader.readexactly(len("HTTP/1.1 200")))
-        return Attempt("succeeded", int(status[1]), peer=peer) if status else Attempt("failed")
+            get = GetRequest(host, path)
+            writer.write(get.encoded)
+            return Attempt("succeeded", await get.read_status(reader), peer=peer)
     finally:
         writer.transport.abort()

@@ -1,4 +1,4 @@
-"""Product code starts Python and writes files in one way each. ruff bans the other ways to start a process."""
+"""Product code does each basic operation in one way. ruff bans the other ways to start a process."""
 
 import ast
 import re
@@ -31,7 +31,7 @@ WRITES_IN_PLACE = {
     "cri_shim/docker/oom_watch.py": KERNEL,
     "cri_shim/linux_syscalls.py": KERNEL,
     "kube_proxy/services/conntrack.py": KERNEL,
-    "kube_proxy/pod_network/links.py": KERNEL,
+    "kube_proxy/pod_network/devices.py": KERNEL,
     "kubelet/containers/cgroups.py": KERNEL,
     "kubelet/node/network.py": KERNEL,
     "skiff/node/host/fallback_address.py": KERNEL,
@@ -49,6 +49,23 @@ WRITES_IN_PLACE = {
     "skiff/node/sandbox/": REGENERATED,
     "skiff/node/supervisor/daemon.py": REGENERATED,
 }
+GROWS_DELAYS = {
+    "component_base/backoff.py": "the formulas",
+    "apiserver/flowcontrol/queues.py": "Retry-After also shrinks, by upstream's rule",
+}
+USES_RTNETLINK = {
+    "component_base/links.py": "the module",
+    "skiff/node/support_bundle/collection.py": "collects the output of commands, for people",
+}
+WRITES_HTTP = {
+    "component_base/http2/plain.py": "the datastore's HTTP/1.1 server",
+    "serving/request_cycle.py": "the components' HTTP/1.1 server",
+    "kubeclient/connection_pool.py": "the components' HTTP/1.1 client",
+    "serving/http2_cycle.py": "input for a parser, never sent",
+    "component_base/listening/tls.py": "a constant, for clients that do not speak TLS",
+    "kube_proxy/ingress/haproxy.py": "a constant, for HAProxy's error file",
+}
+DELAY = re.compile("delay|backoff|retry|retries|attempt|failure|interval|timeout|pause|wait", re.IGNORECASE)
 
 
 def starts_python(node: ast.AST) -> bool:
@@ -75,19 +92,64 @@ def writes_in_place(node: ast.AST) -> bool:
     return False
 
 
+def grows_delay(node: ast.AST) -> bool:
+    match node:
+        case ast.BinOp(_, ast.Pow() | ast.LShift(), exponent) if not isinstance(exponent, ast.Constant):
+            return bool(DELAY.search(ast.unparse(node)))
+        case ast.AugAssign(target, ast.Mult()):
+            return bool(DELAY.search(ast.unparse(target)))
+        case ast.Call(ast.Name("min"), arguments):
+            return any(map(multiplies_delay, arguments))
+    return False
+
+
+def multiplies_delay(node: ast.AST) -> bool:
+    match node:
+        case ast.BinOp(ast.Constant(), ast.Mult(), operand) | ast.BinOp(operand, ast.Mult(), ast.Constant()):
+            name = ast.unparse(operand)
+            return not name.isupper() and bool(DELAY.search(name))
+    return False
+
+
+def uses_rtnetlink(node: ast.AST) -> bool:
+    match node:
+        case ast.ImportFrom(str(name)) | ast.alias(name):
+            return name.startswith("pyroute2")
+        case ast.Attribute(_, "NETLINK_ROUTE" | "if_nametoindex" | "if_indextoname"):
+            return True
+        case (
+            ast.List([ast.Constant("ip"), *rest])
+            | ast.Tuple([ast.Constant("ip"), *rest])
+            | ast.Call(_, [ast.Constant("ip"), *rest])
+        ):
+            return any(re.match(r"\*|'(-|link|addr|route|neigh|rule)", ast.unparse(item)) for item in rest)
+    return False
+
+
+def writes_http(node: ast.AST) -> bool:
+    match node:
+        case ast.Constant(str() | bytes() as text):
+            return bool(re.search(r"^b?.HTTP/1\.[01] ([0-9%{]|.$)| HTTP/1\.[01]\\r", repr(text)))
+    return False
+
+
 @pytest.mark.parametrize(
     ("is_banned", "example", "exceptions", "advice"),
     [
         (starts_python, "[sys.executable, '-m', 'skiff']", STARTS_PYTHON, "subprocesses.python_command"),
         (renames, "partial.replace(path)", RENAMES, "durability.atomic_write or rename"),
         (writes_in_place, "path.write_text('')", WRITES_IN_PLACE, "durability.write_file"),
+        (grows_delay, "min(delay * 2, 7); delay *= 2; 2 ** attempt", GROWS_DELAYS, "backoff"),
+        (uses_rtnetlink, "import pyroute2; run(['ip', *words]); run('ip', 'link')", USES_RTNETLINK, "links"),
+        (writes_http, r"f'GET {path} HTTP/1.1\r\n'; f'HTTP/1.1 {code}'", WRITES_HTTP, "http1_messages or a client"),
     ],
-    ids=["python", "rename", "write"],
+    ids=["python", "rename", "write", "backoff", "links", "http"],
 )
 def test_the_shared_function_is_used(
     is_banned: Callable[[ast.AST], bool], example: str, exceptions: dict[str, str], advice: str
 ) -> None:
-    assert any(map(is_banned, ast.walk(ast.parse(example))))
+    for statement in ast.parse(example).body:
+        assert any(map(is_banned, ast.walk(statement)))
     violations = [
         f"{name}: {ast.unparse(node)}"
         for path in sources()

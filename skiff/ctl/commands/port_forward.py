@@ -6,13 +6,13 @@ import asyncio
 import contextlib
 import re
 from functools import partial
-from http import HTTPStatus
 from urllib.parse import unquote, urlsplit
 
 import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from component_base.http1_messages import encode_response
 from component_base.listening.connection_guard import ConnectionGuard
 from component_base.listening.listener import start_stream_server
 from component_base.listening.request_headers import InvalidRequestHeadError, read_head
@@ -137,7 +137,7 @@ async def _handle_proxy_request(
 
 def send_error_and_close(writer: asyncio.StreamWriter, status: int, text: str) -> None:
     """Sends an error response, and closes the connection."""
-    writer.write(f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nConnection: close\r\n\r\n{text}\n".encode())
+    writer.write(encode_response(status, "text/plain", f"{text}\n".encode()))
     writer.close()
 
 

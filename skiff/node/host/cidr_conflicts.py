@@ -53,7 +53,7 @@ def host_networks() -> list[HostNetwork]:
                 HostNetwork(ip_network(address.ip), description, interface),
                 HostNetwork(address.network, description, interface),
             ]
-    for route in interfaces.query("route", "show", "table", "all"):
+    for route in interfaces.routes():
         is_ours = route.get("protocol") in (str(ROUTE_PROTOCOL), str(service_routes.PROTOCOL))
         if is_ours or _is_ours(route.get("dev", "")) or route.get("type") in ("local", "broadcast", "throw"):
             continue

@@ -8,12 +8,12 @@ Linux would reply to ARP requests for a loopback address on all interfaces, alth
 another host. So the address gets scope `host`, for which `arp_ignore` = 3 suppresses replies (Linux ip-sysctl).
 """
 
-import json
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
-from component_base import subprocesses
+from component_base import links
 from component_base.clock import Clock
 from component_base.hosts import default_route_ip, is_local_ip
 from skiff.errors import CommandError
@@ -72,13 +72,14 @@ def reconcile(address: str = "") -> bool:
     fallbacks = {ip for ip, label in assigned if label == LABEL}
     desired = "" if any(ip == address and label != LABEL for ip, label in assigned) else address
     for ip in fallbacks - {desired}:
-        _run_ip_address("delete", ip)
+        with suppress(OSError):  # another process may have removed it
+            links.run_ip("address", "delete", f"{ip}/32", "dev", "lo")
         log.info("removed fallback address %s from the loopback interface", ip)
     if desired and desired not in fallbacks:
         prefix = f"this host has lost its node IP {desired} and"
         try:
             _swap_arp_ignore("0", "3")
-            _run_ip_address("add", desired, "scope", "host", "label", LABEL)
+            links.run_ip("address", "add", f"{desired}/32", "dev", "lo", "scope", "host", "label", LABEL)
         except OSError as error:
             raise CommandError(f"{prefix} cannot add it to the loopback interface: {error}") from None
         log.warning("%s keeps it on the loopback interface; see `skiff doctor`", prefix)
@@ -98,17 +99,5 @@ def _swap_arp_ignore(expected: str, value: str) -> None:
 
 
 def _list_addresses() -> set[tuple[str, str]]:
-    """Returns the host's IPv4 addresses with their labels, usually interface names.
-
-    Runs `ip`, since importing pyroute2 would increase the supervisor's memory use.
-    """
-    result = subprocesses.run(["ip", "-json", "-4", "address"], capture_output=True, check=False)
-    links = json.loads(result.stdout or "[]")
-    return {(entry["local"], entry.get("label", "")) for link in links for entry in link.get("addr_info", ())}
-
-
-def _run_ip_address(verb: str, address: str, *extra_args: str) -> None:
-    command = ["ip", "address", verb, f"{address}/32", "dev", "lo", *extra_args]
-    result = subprocesses.run(command, capture_output=True, text=True, check=False)
-    if result.returncode and verb == "add":
-        raise OSError(result.stderr.strip())
+    """Returns the host's IPv4 addresses with their labels, usually interface names."""
+    return {(address.ip, address.label) for address in links.addresses() if ":" not in address.ip}

@@ -1,31 +1,28 @@
-"""Reads the host's addresses and routes with ip(8); pyroute2 would stay in the supervisor's memory."""
+"""Looks up the host's interfaces, addresses and routes."""
 
-import json
 import socket
-from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
+from ipaddress import IPv4Interface, IPv6Interface, ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
-from component_base import subprocesses
+from component_base import links
 from component_base.hosts import source_ip_for
 
 
-def query(*arguments: str) -> list[dict[str, Any]]:
-    """Returns the entries that `ip -json ARGUMENTS` prints; none if it fails, as it does for a disabled IP family."""
+def routes() -> list[dict[str, Any]]:
+    """Returns the routes of all tables, as `ip -json` prints them; none if it fails or is not installed yet."""
     try:
-        result = subprocesses.run(["ip", "-json", *arguments], capture_output=True, check=False)
-        return list(json.loads(result.stdout))
-    except (FileNotFoundError, ValueError):
+        return links.run_ip("route", "show", "table", "all")
+    except OSError:
         return []
 
 
 def addresses() -> list[tuple[str, IPv4Interface | IPv6Interface]]:
     """Returns (interface, address) for all global addresses, except IPv6 privacy addresses, which expire."""
     return [
-        (link["ifname"], ip_interface(f"{entry['local']}/{entry['prefixlen']}"))
-        for link in query("address")
-        for entry in link.get("addr_info", ())
-        if entry.get("scope") == "global" and not entry.get("temporary")
+        (links.name_of(address.link_index), address.with_prefix)
+        for address in links.addresses()
+        if address.is_global and not address.is_temporary
     ]
 
 

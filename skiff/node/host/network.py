@@ -4,9 +4,9 @@ All nodes use the same names for them, so only the host record tells whether the
 """
 
 import shlex
-import socket
+from contextlib import suppress
 
-from component_base import subprocesses
+from component_base import links, subprocesses
 from contracts.pod_network import NFT_TABLE, VXLAN_DEVICE
 from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.services.load_balancer_ips import LoadBalancerIPs
@@ -34,7 +34,7 @@ def record_network_resources(layout: Layout, *, existing_bridge: bool = False) -
     is_managed = existing_bridge or BRIDGE in created_resources.names_owned_by_other_nodes(
         layout, created_resources.LINK
     )
-    if is_managed or BRIDGE not in (name for _, name in socket.if_nameindex()):
+    if is_managed or not links.index_of(BRIDGE):
         created_resources.add(layout, created_resources.LINK, BRIDGE)
     created_resources.add(layout, created_resources.NFT_TABLE, *TABLES, NFT_TABLE)
     created_resources.add(layout, created_resources.LABELLED, "addresses", "iptables-rules", "routes")
@@ -52,13 +52,15 @@ def release(layout: Layout) -> None:
     if is_used_by_another_node() or not created_resources.names(layout, created_resources.LABELLED):
         return
     for device in (VXLAN_DEVICE, layout.wireguard_device):  # wireguard-go exits with its device
-        _run("ip", "link", "delete", device)
+        with suppress(OSError):
+            links.run_ip("link", "delete", device)
     layout.pod_network_status.unlink(missing_ok=True)
     _remove_host_ports()
     for v6 in (False, True):
         LoadBalancerIPs(v6).reconcile(())
     for family, table in (("-4", "default"), ("-6", "main")):
-        _run("ip", family, "route", "flush", "table", table, "proto", str(service_routes.PROTOCOL))
+        with suppress(OSError):
+            links.run_ip(family, "route", "flush", "table", table, "proto", str(service_routes.PROTOCOL))
     fallback_address.reconcile()
 
 
@@ -74,7 +76,8 @@ def _remove_host_ports() -> None:
 def remove_bridge(layout: Layout) -> None:
     """Removes the pod bridge, if skiff has created it, and the host ports of its pods."""
     if BRIDGE in created_resources.names(layout, created_resources.LINK):
-        _run("ip", "link", "delete", BRIDGE)
+        with suppress(OSError):
+            links.run_ip("link", "delete", BRIDGE)
     _remove_host_ports()
 
 
@@ -83,14 +86,16 @@ def remove(layout: Layout) -> None:
     if is_used_by_another_node():
         return
     for link in created_resources.names(layout, created_resources.LINK):
-        _run("ip", "link", "delete", link)
+        with suppress(OSError):
+            links.run_ip("link", "delete", link)
     for table in created_resources.names(layout, created_resources.NFT_TABLE):
         # The table of upstream's kube-proxy has the same name, but not this chain, so the transaction fails for it.
         guard = f"flush chain {table} external-prerouting;" if table.endswith(" kube-proxy") else ""
         _run("nft", *f"{guard} delete table {table}".split())
     if created_resources.names(layout, created_resources.LABELLED):
         for family, binary in (("-4", "iptables"), ("-6", "ip6tables")):
-            _run("ip", family, "route", "flush", "proto", str(ROUTE_PROTOCOL))
+            with suppress(OSError):
+                links.run_ip(family, "route", "flush", "proto", str(ROUTE_PROTOCOL))
             for rule in _rules(binary, "filter", "FORWARD"):
                 if FIREWALL_RULE_COMMENT in rule:
                     _run(binary, "-w", "-D", *rule)

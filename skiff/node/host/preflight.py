@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from component_base import subprocesses
+from component_base import links, subprocesses
 from component_base.hosts import default_route_ip
 from kubelet.entry import BRIDGE
 from skiff.errors import CommandError
@@ -88,15 +88,11 @@ def primary_ip(version: int = 4, excluded: Sequence[str] = ()) -> str | None:
     """Returns the host's outbound address, or else the first global address of an interface not in `excluded`."""
     if outbound := default_route_ip(version):
         return outbound
-    from pyroute2 import IPRoute  # imported late: rarely needed, and slow to import
-
-    with IPRoute() as route:
-        for message in route.get_addr(family=socket.AF_INET if version == 4 else socket.AF_INET6):
-            address = str(message.get_attr("IFA_ADDRESS"))
-            is_local = address.startswith(("127.", "fe80:")) or address == "::1"
-            interface = message.get_attr("IFA_LABEL") or socket.if_indextoname(message["index"])
-            if not is_local and not interface.startswith(tuple(excluded)):
-                return address
+    for address in links.addresses():
+        is_local = address.ip.startswith(("127.", "fe80:")) or address.ip == "::1"
+        interface = address.label or links.name_of(address.link_index)
+        if address.with_prefix.version == version and not is_local and not interface.startswith(tuple(excluded)):
+            return address.ip
     return None
 
 

@@ -5,7 +5,7 @@ The kernel needs a route to a cluster IP before nftables can translate it. No pa
 
 import logging
 
-from component_base import subprocesses
+from component_base import links
 from component_base.clock import Clock
 from component_base.hosts import is_local_ip, source_ip_for
 from skiff.node.config.settings import ClusterSettings, parse_cidrs
@@ -37,8 +37,8 @@ def ensure(node: ClusterSettings) -> set[str]:
             continue
         # The table `default` is consulted last. IPv6 has no such table, and rejects what is routed to loopback.
         where = ("lo", "table", "default") if cidr.version == 4 else (interfaces.interface_with_address(address),)
-        command = ["ip", "route", "add", str(cidr), "dev", *where, "src", address, "proto", str(PROTOCOL)]
-        result = subprocesses.run(command, capture_output=True, text=True, check=False)
-        if result.returncode:
-            errors.add(f"{' '.join(command)}: {result.stderr.strip()}")
+        try:
+            links.run_ip("route", "add", str(cidr), "dev", *where, "src", address, "proto", str(PROTOCOL))
+        except OSError as error:
+            errors.add(str(error))
     return errors

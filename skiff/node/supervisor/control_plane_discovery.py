@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import cast
 from urllib.parse import urlsplit
 
+from component_base import links
 from component_base.clock import Clock
 from component_base.durability import write_file
 from kubeclient.failover import read_server_urls
@@ -210,9 +211,7 @@ class ControlPlaneDiscovery:
 
 def _interface_index(address: str) -> int:
     """Returns the index of the interface that has this IPv6 address. Raises OSError."""
-    packed = IPv6Address(address).packed.hex()
-    lines = map(str.split, Path("/proc/net/if_inet6").read_text().splitlines())
-    return next((int(line[1], 16) for line in lines if line[0] == packed), 0)
+    return next((entry.link_index for entry in links.addresses() if entry.ip == str(IPv6Address(address))), 0)
 
 
 def _matches_sender(url: str, host: str) -> bool:

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from component_base.clock import Clock
 from component_base.hosts import is_local_ip
+from component_base.http1_messages import GetRequest
 from component_base.processes import child_pids, start_ticks
 from kube_proxy.entry import ADMIN_SOCKET, http_proxy_pid
 from skiff.node.config.component_processes import Probe
@@ -98,8 +99,8 @@ async def component_responds(pid: int, probe: Probe) -> bool:
         return True
     if url.scheme == "https":  # TLS handshakes would be most of the probes' CPU time
         return await _exchange(asyncio.open_connection(url.hostname, url.port), b"")
-    request = f"GET /livez HTTP/1.1\r\nHost: {url.netloc}\r\nConnection: close\r\n\r\n"
-    return await _exchange(asyncio.open_connection(url.hostname, url.port), request.encode())
+    request = GetRequest(url.netloc, "/livez")
+    return await _exchange(asyncio.open_connection(url.hostname, url.port), request.encoded)
 
 
 async def _socket_responds(pid: int, path: Path, request: bytes) -> bool:

@@ -12,9 +12,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from kube_proxy import anti_spoofing as senders
+from component_base import links
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
-from kube_proxy.netlink_messages import Attributes
 from kube_proxy.nft import NftablesClient
 from tests.support.waiting import eventually
 from tests.unit.kube_proxy.network_namespaces import Place
@@ -143,16 +142,16 @@ def test_ipv6_spoofing_is_dropped_and_ndp_works(places: dict[str, Place]) -> Non
 
 
 def test_pod_exit_leaves_other_pods_guarded(places: dict[str, Place], monkeypatch: pytest.MonkeyPatch) -> None:
-    node, devices = places[NODE], senders._bridge_ports
+    node, devices = places[NODE], links.bridge_ports
     node.run("ip", "netns", "set", node.name, "auto")  # as after its first pod; or it would get the number of B
 
-    def listed_before_the_end(kernel: socket.socket, bridge: str) -> list[tuple[str, Attributes]]:
-        links = list(devices(kernel, bridge))
+    def listed_before_the_end(bridge: str) -> dict[str, links.Peer]:
+        ports = devices(bridge)
         places.pop(B).close()
-        eventually(lambda: "veth1" not in dict(devices(kernel, bridge)))
-        return links
+        eventually(lambda: "veth1" not in devices(bridge))
+        return ports
 
-    monkeypatch.setattr(senders, "_bridge_ports", listed_before_the_end)
+    monkeypatch.setattr(links, "bridge_ports", listed_before_the_end)
     node.do(lambda: asyncio.run(AntiSpoofingFilter(NftablesClient(), "cbr0", {"ip"}).sync()))
     table = ["nft", "list", "table", "bridge", "pod-senders"]
     assert f'"veth0" . {A}' in node.do(lambda: subprocess.run(table, capture_output=True, text=True, check=True).stdout)

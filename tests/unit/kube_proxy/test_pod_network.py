@@ -135,7 +135,7 @@ def test_nodes_with_the_same_private_address_each_keep_their_local_endpoint(own:
 
 
 def test_a_netlink_failure_is_reported_instead_of_raised(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dataplane, "IPRoute", Mock(side_effect=OSError(24, "Too many open files")))
+    monkeypatch.setattr(dataplane, "RouteSocket", Mock(side_effect=OSError(24, "Too many open files")))
     status = dataplane.Dataplane(WireGuardDevice("none", Path()), has_ipv6=False).apply(plan(node(0)), True)
     assert status.errors == ("cannot configure the pod network: Too many open files",)
 

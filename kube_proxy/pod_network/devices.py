@@ -5,47 +5,40 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-from pyroute2 import IPRoute
+from component_base import links
+from component_base.links import IFA_F_NODAD, IFF_LOOPBACK, IFF_UP, RouteSocket
 
 DEFAULT_MTU = 1500
-#: From ip(7), ipv6(7) and rtnetlink(7).
-IP_MTU, IPV6_MTU, IFF_UP, IFF_LOOPBACK, IFA_F_NODAD = 14, 24, 0x1, 0x8, 0x2
+#: From ip(7) and ipv6(7).
+IP_MTU, IPV6_MTU = 14, 24
 
 
-def interface_index(device: str) -> int:
-    """Returns a device's index, or 0 if it does not exist."""
-    try:
-        return socket.if_nametoindex(device)
-    except OSError:
-        return 0
+def delete(kernel: RouteSocket, device: str) -> None:
+    if index := links.index_of(device):
+        kernel.request("link", "del", index=index)
 
 
-def delete(kernel: IPRoute, device: str) -> None:
-    if index := interface_index(device):
-        kernel.link("del", index=index)
-
-
-def configure(kernel: IPRoute, index: int, mtu: int, addresses: Collection[str]) -> None:
+def configure(kernel: RouteSocket, index: int, mtu: int, addresses: Collection[str]) -> None:
     """Brings up the network interface with this index, and sets its MTU and exactly these global IP addresses."""
-    (link,) = kernel.link("get", index=index)
+    (link,) = kernel.request("link", "get", index=index)
     if link.get_attr("IFLA_MTU") != mtu or not link["flags"] & IFF_UP:
-        kernel.link("set", index=index, mtu=mtu, state="up")
-    entries = [entry for entry in kernel.get_addr(index=index) if entry["scope"] == 0]
-    present = {entry.get_attr("IFA_ADDRESS"): entry["prefixlen"] for entry in entries}
+        kernel.request("link", "set", index=index, mtu=mtu, state="up")
+    entries = [entry for entry in links.addresses() if entry.link_index == index and entry.is_global]
+    present = {entry.ip: entry.prefix_length for entry in entries}
     for address in present.keys() - addresses:
-        kernel.addr("del", index=index, address=address, prefixlen=present[address])
+        kernel.request("addr", "del", index=index, address=address, prefixlen=present[address])
     for address in set(addresses) - present.keys():
         if ":" in address:
-            kernel.addr("add", index=index, address=address, prefixlen=128, flags=IFA_F_NODAD)
+            kernel.request("addr", "add", index=index, address=address, prefixlen=128, flags=IFA_F_NODAD)
         else:
-            kernel.addr("add", index=index, address=address, prefixlen=32)
+            kernel.request("addr", "add", index=index, address=address, prefixlen=32)
 
 
-def link_mtu(kernel: IPRoute, address: str) -> int:
+def link_mtu(kernel: RouteSocket, address: str) -> int:
     """Returns the MTU of the device that has this address."""
-    for entry in list(kernel.get_addr(family=socket.AF_INET6 if ":" in address else socket.AF_INET)):
-        if (entry.get_attr("IFA_LOCAL") or entry.get_attr("IFA_ADDRESS")) == address:
-            (link,) = kernel.link("get", index=entry["index"])
+    for entry in links.addresses():
+        if entry.ip == address:
+            (link,) = kernel.request("link", "get", index=entry.link_index)
             if not link["flags"] & IFF_LOOPBACK:
                 return int(link.get_attr("IFLA_MTU"))
     return DEFAULT_MTU

@@ -1,0 +1,177 @@
+"""Reads and changes the network links, addresses and routes of the calling thread's network namespace.
+
+Addresses are read directly from the kernel. Other occasional requests run ip(8), which costs no resident memory.
+kube-proxy makes several for each peer, so it uses a `RouteSocket`. Failures raise OSError. See rtnetlink(7).
+"""
+
+import errno
+import json
+import socket
+import struct
+from collections.abc import Sequence
+from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
+from typing import Any, Literal, NamedTuple, Self
+
+from component_base import netlink_messages, subprocesses
+from component_base.async_subprocesses import run_subprocess
+
+IFF_UP, IFF_LOOPBACK = 0x1, 0x8
+IFA_F_NODAD = 0x2
+_IFA_F_TEMPORARY = 0x1
+_RTM_GETLINK, _RTM_GETADDR = 18, 22
+_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_LINK, _IFLA_MASTER, _IFLA_LINK_NETNSID, _IFLA_TARGET_NETNSID = 1, 3, 5, 10, 37, 46
+_IFA_ADDRESS, _IFA_LOCAL, _IFA_LABEL, _IFA_TARGET_NETNSID = 1, 2, 3, 10
+_SOL_NETLINK, _NETLINK_GET_STRICT_CHK = 270, 12
+_TIMEOUT_SECONDS = 30.0
+
+
+class Address(NamedTuple):
+    """An IP address of a link."""
+
+    ip: str
+    prefix_length: int
+    link_index: int
+    #: Only for IPv4; by default the link's name.
+    label: str
+    is_global: bool
+    #: An IPv6 privacy address, which expires.
+    is_temporary: bool
+
+    @property
+    def with_prefix(self) -> IPv4Interface | IPv6Interface:
+        return ip_interface((self.ip, self.prefix_length))
+
+
+class Peer(NamedTuple):
+    """The other end of a veth pair, in another network namespace."""
+
+    netnsid: int
+    link_index: int
+
+
+def index_of(name: str) -> int:
+    """Returns a link's index, or 0 if it does not exist."""
+    try:
+        return socket.if_nametoindex(name)
+    except OSError:
+        return 0
+
+
+def name_of(index: int) -> str:
+    """Returns a link's name, or "" if it does not exist."""
+    try:
+        return socket.if_indextoname(index)
+    except OSError:
+        return ""
+
+
+def addresses(peer: Peer | None = None) -> list[Address]:
+    """Returns the IP addresses of all links, ordered by link; or those of `peer`, which has none once it is gone."""
+    found = []
+    for header, attributes in _dump(_RTM_GETADDR, bytes(8), _IFA_TARGET_NETNSID, peer):
+        family, prefix_length, flags, scope, index = struct.unpack("=BBBBI", header)
+        if family in (socket.AF_INET, socket.AF_INET6):
+            # On a point-to-point link, IFA_ADDRESS is the remote end.
+            ip = str(ip_address(attributes.get(_IFA_LOCAL) or attributes[_IFA_ADDRESS]))
+            label = _text(attributes.get(_IFA_LABEL, b""))
+            is_temporary = family == socket.AF_INET6 and bool(flags & _IFA_F_TEMPORARY)
+            found.append(Address(ip, prefix_length, index, label, scope == 0, is_temporary))
+    return sorted(found, key=lambda address: address.link_index)
+
+
+def mac_address(peer: Peer) -> str:
+    """Returns a peer's MAC address, or "" if it is gone."""
+    entries = _dump(_RTM_GETLINK, bytes(16), _IFLA_TARGET_NETNSID, peer)
+    return next((attributes[_IFLA_ADDRESS].hex(":") for _, attributes in entries), "")
+
+
+def bridge_ports(bridge: str) -> dict[str, Peer]:
+    """Returns the peers of a bridge's ports that lead to other namespaces, by port name; none without the bridge."""
+    if not (index := index_of(bridge)):
+        return {}
+    master = netlink_messages.attribute(_IFLA_MASTER, struct.pack("=I", index))
+    with netlink_messages.connect(socket.NETLINK_ROUTE) as sock:
+        return {
+            _text(link[_IFLA_IFNAME]): Peer(*struct.unpack("=iI", link[_IFLA_LINK_NETNSID] + link[_IFLA_LINK]))
+            for _, link in netlink_messages.dump(sock, _RTM_GETLINK, bytes(16), master)
+            if _IFLA_LINK_NETNSID in link and _IFLA_LINK in link
+        }
+
+
+def _dump(
+    message_type: int, header: bytes, netnsid_attribute: int, peer: Peer | None
+) -> list[tuple[bytes, netlink_messages.Attributes]]:
+    with netlink_messages.connect(socket.NETLINK_ROUTE) as sock:
+        if peer is None:
+            return list(netlink_messages.dump(sock, message_type, header))
+        sock.setsockopt(_SOL_NETLINK, _NETLINK_GET_STRICT_CHK, 1)  # otherwise the kernel ignores the namespace
+        target = netlink_messages.attribute(netnsid_attribute, struct.pack("=i", peer.netnsid))
+        index = struct.pack("=I", peer.link_index)
+        try:
+            entries = netlink_messages.dump(sock, message_type, header, target)
+            return [(fixed, attributes) for fixed, attributes in entries if fixed[4:8] == index]
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            return []  # the namespace is gone
+
+
+def _text(attribute: bytes) -> str:
+    return attribute.rstrip(b"\0").decode(errors="replace")
+
+
+def run_ip(*arguments: str) -> list[dict[str, Any]]:
+    """Runs `ip -json ARGUMENTS`, and returns the entries that it prints."""
+    result = subprocesses.run(["ip", "-json", *arguments], capture_output=True, check=False)
+    return _parse_output(arguments, result.returncode, result.stdout, result.stderr)
+
+
+async def run_ip_async(*arguments: str, namespace: str = "") -> list[dict[str, Any]]:
+    """Like `run_ip`, from an event loop. `namespace` is the path of another network namespace to run in."""
+    prefix = ["nsenter", f"--net={namespace}"] if namespace else []
+    result = await run_subprocess([*prefix, "ip", "-json", *arguments], timeout=_TIMEOUT_SECONDS)
+    return _parse_output(arguments, result.code, result.stdout, result.stderr)
+
+
+def _parse_output(arguments: Sequence[str], code: int, stdout: bytes, stderr: bytes) -> list[dict[str, Any]]:
+    command = " ".join(("ip", *arguments))
+    if code != 0:
+        raise OSError(f"{command}: {stderr.decode(errors='replace').strip()}")
+    try:
+        return list(json.loads(stdout.strip() or b"[]"))
+    except ValueError as error:
+        raise OSError(f"{command}: invalid output: {error}") from error
+
+
+class RouteSocket:
+    """A context manager for many requests through pyroute2, which stays in memory after its first use.
+
+    Calls block, and need a thread without a running event loop, since pyroute2 has its own.
+    """
+
+    def __enter__(self) -> Self:
+        from pyroute2 import IPRoute  # imported late: large
+
+        self._socket = IPRoute()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._socket.close()
+
+    def request(
+        self, kind: Literal["link", "addr", "route", "neigh", "fdb"], command: str, /, **fields: Any
+    ) -> list[Any]:
+        """Sends a command such as "add", "del" or "get". Fields and returned messages are those of `IPRoute`."""
+        return self._call(kind, command, **fields)
+
+    def dump(self, kind: Literal["links", "addr", "routes", "neighbours"], **filters: Any) -> list[Any]:
+        """Returns the matching objects of a kind, as pyroute2's messages."""
+        return self._call(f"get_{kind}", **filters)
+
+    def _call(self, method: str, *arguments: str, **fields: Any) -> list[Any]:
+        from pyroute2.netlink.exceptions import NetlinkError
+
+        try:
+            return list(getattr(self._socket, method)(*arguments, **fields))
+        except NetlinkError as error:
+            raise OSError(error.code, error.args[-1]) from error

@@ -117,7 +117,7 @@ class DelegatedAuth:
 
     async def authorize(self, user: User, attributes: ResourceAttributes | NonResourceAttributes) -> tuple[bool, str]:
         """Returns whether the user is allowed, and a human-readable reason. Raises `AuthorizationUnavailableError`."""
-        # The admin.conf of earlier versions is in system:masters, and only the apiserver knows if it was revoked.
+        # Old copies of admin.conf are in system:masters, and only the apiserver knows if they were revoked.
         if "system:masters" in user.groups and user.name != revocations.ADMIN:
             return True, ""
         cached = self._decisions.get((user, attributes))

@@ -89,9 +89,6 @@ async def allow_forwarding(cidrs: Sequence[str]) -> None:
                 code, output = await _run(executable, "-w", "-I", "FORWARD", *match, *accept)
                 if code != 0:
                     warn_once(f"cannot accept pod traffic ({' '.join(match)}): {output.strip()}")
-        # Earlier versions accepted everything towards pods.
-        if f'-A FORWARD -d {cidr} -m comment --comment "{FIREWALL_RULE_COMMENT}"' in rules:
-            await _run(executable, "-w", "-D", "FORWARD", "-d", cidr, *accept)
 
 
 async def _run(*command: str) -> tuple[int, str]:

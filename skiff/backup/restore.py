@@ -192,6 +192,7 @@ def _restored_settings(
         server=config.url(config.ports.apiserver),
         store_peers={},
         store_members=(),
+        etcd_exposed=bool(config.etcd_exposed),  # old backups lack the setting
         etcd_servers=backup.config.etcd_servers,
         # The old data stay where these flags put them, and must not be started again.
         extra_config={name: value for name, value in config.extra_config.items() if name not in _DATA_FLAGS},
@@ -268,7 +269,7 @@ async def _check_peers_are_down(config: ClusterSettings, layout: Layout) -> None
 def _is_same_cluster(backup: UnpackedBackup, layout: Layout) -> bool:
     if backup.summary.cluster_id and backup.summary.cluster_id == node_state.load(layout).cluster_id:
         return True
-    # Earlier versions recorded no ID. These two files are rotated independently of each other.
+    # Old backups have no ID. These two files are rotated independently of each other.
     for name in ("ca.crt", ENCRYPTION):
         with suppress(FileNotFoundError):
             if (layout.pki / name).read_bytes() == (backup.directory / KEYS / name).read_bytes():

@@ -10,7 +10,7 @@ import click
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from kubeclient.request_errors import failures
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
@@ -62,9 +62,6 @@ def certs_etcd(directory: Path, addresses: tuple[str, ...]) -> None:
         click.echo(written)
     if not written_files:
         click.echo(f"The certificates in {directory} are valid for at least {RENEW_DAYS:.0f} days; nothing to renew.")
-
-
-add_deprecated_alias(certs, certs_etcd, "store")
 
 
 @certs.command("renew")

@@ -1,6 +1,5 @@
 """Helpers shared by the commands: --state-dir, timed progress output and one-line errors."""
 
-import copy
 import os
 import sys
 from pathlib import Path
@@ -9,7 +8,8 @@ from typing import NoReturn
 import click
 
 from component_base.clock import Clock
-from skiff.node.config.settings import DEFAULT_STATE
+from skiff.node.config import oldest_version
+from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.supervisor import status
 
 
@@ -41,16 +41,7 @@ def confirm_deletion(question: str) -> None:
         fail("nothing was deleted")
 
 
-def add_deprecated_alias(group: click.Group, command: click.Command, name: str) -> None:
-    """Keeps `command` working under its former `name`, with a warning and hidden from the help."""
-    alias = copy.copy(command)
-    alias.name = name
-    alias.hidden = True
-    alias.deprecated = f"Use `skiff {group.name} {command.name}`."
-    group.add_command(alias)
-
-
-def _check_state_dir_access(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
+def _check_state_dir(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
     if context.resilient_parsing:  # shell completion
         return directory
     directory = status.canonical_state_dir(directory)
@@ -59,6 +50,7 @@ def _check_state_dir_access(context: click.Context, _option: click.Parameter, di
     # These commands explain why they need root, and `skiff image` may not need it.
     if command not in ("up", "join", "doctor", "import") and group != "image":
         require_state_dir_access(directory, command)
+    oldest_version.check(Layout.of(directory))
     return directory
 
 
@@ -85,14 +77,14 @@ STATE_DIR = click.option(
     show_default=True,
     envvar="SKIFF_STATE_DIR",
     show_envvar=True,
-    callback=_check_state_dir_access,
+    callback=_check_state_dir,
     help="Directory that holds this node's state.",
 )
 
 EXTERNAL_SERVER = click.option(
     "--server",
     default="",
-    envvar=["SKIFF_ENTRANCE", "SKIFF_SERVER"],  # the deprecated name first, since the node image sets the new one
+    envvar="SKIFF_SERVER",
     metavar="URL",
     help="API server URL for clients if not the node IP, such as a container's published port. Default: $SKIFF_SERVER.",
 )

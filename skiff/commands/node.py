@@ -10,7 +10,7 @@ from apimachinery.conditions import is_condition_true
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, add_deprecated_alias, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.down import YES
 from skiff.commands.token import call_api, require_control_plane
 from skiff.errors import CommandError
@@ -55,9 +55,6 @@ def node_reset_quorum(state_dir: Path, yes: bool) -> None:
     with workflow.lock(layout, report):
         asyncio.run(quorum_recovery.force_new_cluster(config, layout, clock, report))
     click.echo("\nRun `skiff node remove NAME` for each lost node, then add control-plane nodes again.")
-
-
-add_deprecated_alias(node, node_reset_quorum, "alone")
 
 
 @node.command("remove")

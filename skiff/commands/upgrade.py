@@ -13,7 +13,7 @@ from skiff.node import workflow
 from skiff.node.config import component_processes, protections, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import preflight, storage_checks, systemd
-from skiff.node.membership import cluster_identity, etcd_exposure, node_versions
+from skiff.node.membership import cluster_identity, node_versions
 from skiff.node.phases import post_start, startup
 from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
 from skiff.node.supervisor import launch
@@ -78,4 +78,3 @@ async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, prog
     if node.role == "control-plane":
         await post_start.record_version(node, layout)
     await cluster_identity.record(node, layout)
-    await etcd_exposure.migrate(layout, clock, progress.report)

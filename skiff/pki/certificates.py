@@ -30,7 +30,7 @@ from component_base.pki import (
     uri_names,
 )
 from contracts.revocations import ADMIN, SUPER_ADMIN, is_certificate_generation_group
-from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
+from kubeclient.kubeconfig import build_kubeconfig
 from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import (
     KUBELET_CLIENT,
@@ -110,10 +110,10 @@ def planned_certificates(settings: ClusterSettings) -> list[PlannedCertificate]:
     ]
 
 
-def planned_kubeconfigs(settings: ClusterSettings, admin_group: str = ADMINS) -> list[PlannedCertificate]:
+def planned_kubeconfigs(settings: ClusterSettings) -> list[PlannedCertificate]:
     return [
         PlannedCertificate("super-admin.conf", "ca", SUPER_ADMIN, (MASTERS,)),
-        PlannedCertificate("admin.conf", "ca", ADMIN, (admin_group,)),
+        PlannedCertificate("admin.conf", "ca", ADMIN, (ADMINS,)),
         PlannedCertificate("controller-manager.conf", "ca", "system:kube-controller-manager"),
         PlannedCertificate("scheduler.conf", "ca", "system:kube-scheduler"),
         PlannedCertificate("kubelet.conf", "ca", f"system:node:{settings.node_name}", ("system:nodes",)),
@@ -157,27 +157,10 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
         for item in planned_certificates(settings):
             if ensure_pair(layout.pki, item, cas[item.ca], clock, renew=renew):
                 written.append(item.path)
-        for item in planned_kubeconfigs(settings, MASTERS if _is_legacy_admin(layout) else ADMINS):
+        for item in planned_kubeconfigs(settings):
             if _ensure_kubeconfig(item, settings, layout, cas["ca"], clock, renew):
                 written.append(item.path)
     return written
-
-
-def demote_admin(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
-    """Moves the admin.conf of an earlier version out of system:masters. The binding for ADMINS must exist."""
-    if _is_legacy_admin(layout):
-        with file_transaction.locked(layout):
-            for item in planned_kubeconfigs(settings):
-                if item.common_name in (SUPER_ADMIN, ADMIN):
-                    _ensure_kubeconfig(item, settings, layout, load_ca(layout.pki, "ca", clock), clock, renew=False)
-
-
-def _is_legacy_admin(layout: Layout) -> bool:
-    try:
-        pem = KubeConfig.load(layout.admin_kubeconfig).client_certificate or b""
-        return MASTERS in organizations(x509.load_pem_x509_certificate(pem).subject)
-    except (KubeConfigError, ValueError):
-        return False
 
 
 def _ensure_kubeconfig(

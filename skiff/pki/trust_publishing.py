@@ -11,12 +11,11 @@ from contextlib import suppress
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base import jwt
-from component_base.clock import Clock
 from component_base.pki import spki_hash
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.node.addons import bootstrap_manifests, bootstrap_objects
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.pki import ca_rotation, certificates, config_maps, revocation
+from skiff.pki import ca_rotation, config_maps, revocation
 from skiff.pki.certificates import pem_blocks
 
 log = logging.getLogger(__name__)
@@ -26,14 +25,9 @@ RETIRED_CAS = "retiredCAs"
 _PAGE = 100
 
 
-async def sync_trust_after_start(client: RestClient, settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
-    """Synchronizes the revocation list and the published CA bundles with this node's files, and moves a legacy
-    admin.conf out of system:masters.
-
-    `skiff up` calls it after creating the role binding for admin.conf.
-    """
+async def sync_trust_after_start(client: RestClient, settings: ClusterSettings, layout: Layout) -> None:
+    """Synchronizes the revocation list and the published CA bundles with this node's files."""
     await revocation.synchronize(client, layout)
-    certificates.demote_admin(settings, layout, clock)
     if ca_rotation.load_retired_key_ids(layout):
         await publish_cas(client, settings, layout)
         await reissue_token_secrets(client, layout)

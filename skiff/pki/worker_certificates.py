@@ -26,7 +26,7 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.errors import CommandError
-from skiff.node.addons.bootstrap_manifests import CLUSTER_SETTINGS, DNS_IDENTITY, KUBELET_SERVING_CA
+from skiff.node.addons.bootstrap_manifests import KUBELET_SERVING_CA
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host.probe import accepts_connections
 from skiff.pki import ca_rotation, certificates
@@ -81,7 +81,7 @@ async def request_agent_kubeconfigs(
     """Returns new kubeconfigs for this node's proxy and DNS server, by file name. Raises CommandError."""
     kubeconfigs = {}
     try:
-        for file, subject in (await _agent_subjects(client, node_name)).items():
+        for file, subject in _agent_subjects(node_name).items():
             pair = await request_certificate(client, clock, subject, APPROVAL_TIMEOUT_SECONDS)
             kubeconfigs[file] = certificates.kubeconfig(server, ca, pair)
     except (StatusError, CertificateRequestError, httpx.TransportError) as error:
@@ -89,14 +89,11 @@ async def request_agent_kubeconfigs(
     return kubeconfigs
 
 
-async def _agent_subjects(client: RestClient, node_name: str) -> dict[str, CertificateSubject]:
-    """Returns the subjects to request, by kubeconfig. An older control plane would approve only kube-proxy's."""
-    settings = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
-    proxy, dns = certificates.agent_kubeconfigs(node_name)
-    identities = {proxy.path: proxy, dns.path: dns if DNS_IDENTITY in (settings.get("data") or {}) else proxy}
+def _agent_subjects(node_name: str) -> dict[str, CertificateSubject]:
+    """Returns the subjects to request, by kubeconfig."""
     return {
-        file: CertificateSubject(CLIENT_SIGNER, identity.common_name, identity.organizations[0])
-        for file, identity in identities.items()
+        identity.path: CertificateSubject(CLIENT_SIGNER, identity.common_name, identity.organizations[0])
+        for identity in certificates.agent_kubeconfigs(node_name)
     }
 
 
@@ -163,7 +160,7 @@ async def rotation_files(
     if rotation.phase is RotationPhase.REISSUE:
         own = await reissue(client_subject(name), "ca.crt")
         serving = await reissue(serving_subject(name, settings.node_ips), KUBELET_CA_FILE)
-        for file, subject in (await _agent_subjects(client, name)).items():
+        for file, subject in _agent_subjects(name).items():
             agents[file] = await reissue(subject, "ca.crt")
         files[kubelet / certificate_files.CLIENT_CERT_FILE] = own.certificate + own.key
         files[kubelet / certificate_files.SERVER_CERT_FILE] = serving.certificate + serving.key

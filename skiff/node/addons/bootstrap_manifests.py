@@ -105,7 +105,7 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
         "metrics": settings.metrics,
         "podMTU": str(settings.pod_mtu),
         "standardPaths": str(standard_paths).lower(),
-        DNS_IDENTITY: "true",
+        DNS_IDENTITY: "true",  # workers of fef44346 read it
     }
     if settings.history:  # a control-plane node without this setting keeps what another one has published
         data["history"] = f"{settings.history:g}"

@@ -61,7 +61,7 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
         if collection not in existing_names:
             existing_names[collection] = {obj["metadata"]["name"] for obj in (await client.get(collection))["items"]}
         if (name := body["metadata"]["name"]) in existing_names[collection]:
-            if name == dns_service.NAME:  # earlier versions set the deprecated PreferClose; the slices have hints
+            if name == dns_service.NAME:  # old backups have the deprecated PreferClose; the slices have hints
                 body["spec"]["trafficDistribution"] = None
             await patch_if_changed(client, f"{collection}/{name}", body)
         else:

@@ -48,8 +48,7 @@ class NodeState(msgspec.Struct, frozen=True, kw_only=True):
 def load(layout: Layout) -> NodeState:
     """Returns the node's stored lifecycle state, such as new, joining or initialized.
 
-    If the state file is damaged or missing, as on nodes of earlier skiff versions, the state is inferred from the
-    node's other files.
+    If the state file is damaged or missing, the state is inferred from the node's other files.
     """
     try:
         return msgspec.json.decode(layout.node_state.read_bytes(), type=NodeState)

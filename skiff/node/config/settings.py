@@ -178,7 +178,7 @@ class Layout:
     def super_admin_kubeconfig(self) -> Path:
         """The path of the kubeconfig whose user is in the group system:masters, for skiff's own commands.
 
-        This is super-admin.conf, or admin.conf on an older node that has not been upgraded yet.
+        This is super-admin.conf, or admin.conf if that file is missing.
         """
         path = self.kubeconfigs / "super-admin.conf"
         return path if os.path.exists(path) else self.admin_kubeconfig
@@ -278,7 +278,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     etcd_certificates: bool = False  # whether that datastore has certificates of its own; see `pki/external_etcd.py`
     store_peers: Mapping[str, str] = {}  # the datastore's members when this host's member joined them: name -> peer URL
     store_members: tuple[str, ...] = ()  # client URLs of those members
-    #: Whether etcd was exposed for a second control-plane node. None in settings of earlier versions, until detected.
+    #: Whether etcd was exposed for a second control-plane node. None, as on workers, counts as exposed.
     etcd_exposed: bool | None = None
     #: None if --profile was never given, which acts as "default".
     profile: Literal["default", "hardened"] | None = None

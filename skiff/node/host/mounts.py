@@ -74,14 +74,6 @@ def unmount(layout: Layout) -> None:
             created_resources.discard(layout, created_resources.MOUNT, point)
 
 
-def adopt(layout: Layout) -> None:
-    """Records the bind mount of the kubelet directory as created by skiff, if an earlier skiff version made it, so that
-    it is undone with the node.
-    """
-    if (point := str(layout.kubelet.resolve())) in mount_table.self_bind_mount_points(mount_table.read()):
-        created_resources.add(layout, created_resources.MOUNT, point)
-
-
 def _detach(point: str) -> None:
     # Neither a path lookup nor a helper program: both would wait for an unresponsive file server.
     _run("umount", "--lazy", "--no-canonicalize", "--internal-only", point)

@@ -25,15 +25,13 @@ TABLES = (
 )
 
 
-def record_network_resources(layout: Layout, *, existing_bridge: bool = False) -> None:
+def record_network_resources(layout: Layout) -> None:
     """Records the bridge, nftables tables and other network resources as owned by this node, so that they are removed
     with it.
 
-    A bridge that already exists and belongs to no known node is only recorded if `existing_bridge` is set.
+    A bridge that already exists and belongs to no known node is not recorded.
     """
-    is_managed = existing_bridge or BRIDGE in created_resources.names_owned_by_other_nodes(
-        layout, created_resources.LINK
-    )
+    is_managed = BRIDGE in created_resources.names_owned_by_other_nodes(layout, created_resources.LINK)
     if is_managed or not links.index_of(BRIDGE):
         created_resources.add(layout, created_resources.LINK, BRIDGE)
     created_resources.add(layout, created_resources.NFT_TABLE, *TABLES, NFT_TABLE)

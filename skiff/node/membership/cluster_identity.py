@@ -29,7 +29,7 @@ EXTERNAL_TIMEOUT_SECONDS = 120.0
 
 
 async def fetch_cluster_id(client: RestClient) -> str:
-    """Returns the cluster's ID as nodes and join tokens can read it; "" if an earlier version runs the cluster."""
+    """Returns the cluster's ID as nodes and join tokens can read it; "" until the first start has published it."""
     try:
         return str(((await client.get(CONFIG_MAP)).get("data") or {}).get(KEY, ""))
     except (StatusError, httpx.TransportError) as error:

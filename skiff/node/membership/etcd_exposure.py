@@ -5,12 +5,10 @@ import asyncio
 import msgspec
 
 from component_base.clock import Clock
-from component_base.rpc import RpcError
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host.probe import ReadinessProber, accepts_connections
-from skiff.node.membership import etcd_members
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
 
@@ -22,33 +20,17 @@ async def expose(layout: Layout, clock: Clock, report: Reporter) -> None:
     node = settings.require(layout)
     # The port, not only the setting: an earlier call may have been interrupted before the restart.
     if node.etcd_servers or (node.etcd_on_lan and await accepts_connections(node.node_ip, node.ports.etcd_peer)):
-        _save(node, layout, exposed=True)
+        _record_exposed(node, layout)
         return
     if not launch.supervisor_pid(layout):
         raise CommandError("the supervisor is not running; run `skiff up` first")
     report(f"restarting the datastore, to listen on {node.node_ip} for other control-plane nodes")
-    _save(node, layout, exposed=True)
+    _record_exposed(node, layout)
     await _restart(layout, clock)
 
 
-async def migrate(layout: Layout, clock: Clock, report: Reporter) -> None:
-    """Restricts an earlier version's single-member datastore to localhost. Raises CommandError."""
-    node = settings.require(layout)
-    if node.etcd_exposed is not None or node.role == "worker" or node.etcd_servers:
-        return
-    try:
-        async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
-            is_single_member = not node.store_peers and len(await etcd.members()) == 1
-    except RpcError as error:
-        raise CommandError(f"cannot list the datastore's members: {error.message}; run this again") from error
-    _save(node, layout, exposed=not is_single_member)
-    if is_single_member:
-        report("restarting the datastore, to listen on localhost only until `skiff token create --control-plane`")
-        await _restart(layout, clock)
-
-
-def _save(node: ClusterSettings, layout: Layout, *, exposed: bool) -> None:
-    settings.save(layout.settings, msgspec.structs.replace(node, etcd_exposed=exposed))
+def _record_exposed(node: ClusterSettings, layout: Layout) -> None:
+    settings.save(layout.settings, msgspec.structs.replace(node, etcd_exposed=True))
 
 
 async def _restart(layout: Layout, clock: Clock) -> None:

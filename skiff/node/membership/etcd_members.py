@@ -105,6 +105,7 @@ async def add_learner(
         ) from error
     return msgspec.structs.replace(
         settings,
+        etcd_exposed=True,
         store_peers={
             member.name: member.peer_urls[0]
             for member in others

@@ -42,7 +42,7 @@ from skiff.node.membership import (
     token_discovery,
 )
 from skiff.node.membership.token_discovery import JoinTarget, discover, parse_join_target, server_url
-from skiff.node.phases import legacy_node_adoption, startup, teardown
+from skiff.node.phases import startup, teardown
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Phase, Reporter
 from skiff.pki import (
@@ -228,7 +228,6 @@ def _preflight(context: JoinContext) -> None:
         raise CommandError(
             f"--node-name: this node has {existing.node_name}; run {DELETE_HINT} before joining as {name}"
         )
-    legacy_node_adoption.adopt(layout)
 
 
 async def _discover(context: JoinContext) -> None:

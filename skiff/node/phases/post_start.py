@@ -8,7 +8,7 @@ from collections import defaultdict
 import httpx
 
 from apimachinery.errors import StatusError
-from component_base.clock import Clock, SystemClock
+from component_base.clock import Clock
 from component_base.rpc import RpcError
 from contracts import addons
 from cri_shim.entry import DEFAULT_PAUSE_IMAGE, load_into_docker
@@ -43,7 +43,7 @@ async def write_bootstrap_objects(
             node = await addon_changes.with_cluster_addons(client, node)
             created = await bootstrap_objects.apply(client, node, ca, kubelet_ca, node.server)
             await ingress_settings.publish(client, node, layout, report)
-            await trust_publishing.sync_trust_after_start(client, node, layout, SystemClock())
+            await trust_publishing.sync_trust_after_start(client, node, layout)
             await addon_changes.publish(client, node, layout, report)
             await pod_network.publish(client, node, layout, report)
     except (StatusError, httpx.TransportError) as error:

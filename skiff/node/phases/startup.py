@@ -31,10 +31,9 @@ from skiff.node.host import (
     storage_checks,
     systemd,
 )
-from skiff.node.membership import cluster_identity, etcd_exposure, etcd_members, node_versions, pod_network
+from skiff.node.membership import cluster_identity, etcd_members, node_versions, pod_network
 from skiff.node.phases import (
     addon_changes,
-    legacy_node_adoption,
     node_metadata,
     post_start,
     preset_token,
@@ -78,7 +77,6 @@ def accept_storage_changes(layout: Layout) -> None:
 
     A missing local datastore remains an error.
     """
-    legacy_node_adoption.adopt(layout)
     storage_checks.accept_current_storage(layout)
     if layout.settings.exists():
         node_state.update(layout, cluster_id="")
@@ -108,7 +106,6 @@ def record_node(layout: Layout) -> None:
 
     It runs before startup writes anything else.
     """
-    legacy_node_adoption.adopt(layout)
     node_file_removal.record_preexisting(layout)
     node_state.update(layout)
     storage_checks.record_mounts(layout)
@@ -370,5 +367,4 @@ UP: list[Phase[StartContext]] = [
     Phase("manifests", _announce_manifests),
     Phase("network-warnings", lambda context: pod_network.show_warnings(context.layout, context.report)),
     Phase("host-warnings", _warn_about_host),
-    Phase("etcd-exposure", lambda context: etcd_exposure.migrate(context.layout, context.clock, context.report)),
 ]

@@ -26,7 +26,7 @@ from skiff.node.host import (
     systemd,
 )
 from skiff.node.membership import control_plane_join
-from skiff.node.phases import containers, legacy_node_adoption
+from skiff.node.phases import containers
 from skiff.node.supervisor import launch, status
 from skiff.node.workflow import Phase, Reporter
 
@@ -84,7 +84,6 @@ def stop_for_systemd(layout: Layout, report: Reporter) -> None:
 def _record_mounts(context: TeardownContext) -> None:
     """Records disks that were mounted while the node was running."""
     with suppress(OSError, CommandError):  # a node with a full disk must stop, too
-        legacy_node_adoption.adopt(context.layout)
         if launch.supervisor_pid(context.layout):
             storage_checks.record_mounts(context.layout)
 

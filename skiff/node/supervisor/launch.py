@@ -197,7 +197,7 @@ async def begin_shutdown(layout: Layout, clock: Clock) -> None:
     """Signals the supervisor to stop restarting the kubelet and to stop its periodic tasks, and terminates the commands
     that those tasks have started.
 
-    A supervisor of an earlier version exits on this signal instead. Either way, the components keep running.
+    The components keep running.
     """
     for pid in find_supervisors(layout):
         commands = _commands_of(pid)

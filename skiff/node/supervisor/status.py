@@ -38,7 +38,7 @@ class ClusterStatus(msgspec.Struct, kw_only=True):
     processes: list[ProcessStatus]
     #: `skiff down` has begun: this supervisor runs no periodic tasks and does not restart the kubelet.
     shutting_down: bool = False
-    #: Whether this supervisor listens on `Layout.supervisor_socket`; earlier versions do not.
+    #: Whether this supervisor listens on `Layout.supervisor_socket`; with a full disk it may not.
     serves_liveness: bool = False
 
     @property

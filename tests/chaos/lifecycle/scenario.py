@@ -498,8 +498,6 @@ class Scenario:
         single = len(self._control_plane) == 1
         if self._errors > MAX_ERRORS:
             raise ViolationError(f"the advice leads in a circle: {error}")
-        if "No such option" in error and "--yes" in command:  # an older version, which does not prompt
-            return tuple(word for word in command if word != "--yes")
         if "mount" in error.lower() and len(node.host.mounted) < len(node.host.data_disks):
             node.host.mount_disks()
         elif "restore" in named and "volumes" in node.destroyed and command[0] != "restore":

@@ -38,7 +38,7 @@ from skiff.backup.catalog import NodeBackup
 from skiff.backup.namespace_restore_plan import CLAIMS, SavedObject
 from skiff.errors import CommandError
 from skiff.node import workflow
-from skiff.node.config import node_state, settings
+from skiff.node.config import node_state, oldest_version, settings
 from skiff.node.config.backup_schedule import BackupSchedule
 from skiff.node.config.settings import ENCRYPTION, ClusterSettings, ComponentPorts, Layout
 from skiff.node.host import storage_checks
@@ -428,6 +428,15 @@ def test_only_the_same_cluster_keeps_the_repository_schedule(node: Layout, saved
     node.backup_repository.write_text("{}")
     skiff(node, "restore", saved, "--yes")
     assert node.backup_repository.exists() == (cluster_id == "ours")
+
+
+def test_a_backup_without_the_setting_does_not_expose_the_datastore(tmp_path: Path) -> None:
+    old = make_node(tmp_path / "old", "b")
+    old.settings.write_text('{"node_name": "b", "node_ip": "127.0.0.1"}')
+    restored = Layout.of(tmp_path / "new")
+    skiff(restored, "restore", back_up(old), "--yes")
+    oldest_version.check(restored)
+    assert not settings.require(restored).etcd_on_lan
 
 
 def test_settings_changed_since_the_backup_are_applied_again(node: Layout, saved: Path) -> None:

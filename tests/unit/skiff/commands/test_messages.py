@@ -56,9 +56,7 @@ def test_damaged_settings(tmp_path: Path, command: str) -> None:
     assert f"skiff: {layout.settings} is not readable as cluster settings" in shown
 
 
-def test_former_names_still_work(tmp_path: Path) -> None:
-    assert "Use `skiff certs etcd`" in said("certs", "store", str(tmp_path), "10.0.1.1")
-    assert (tmp_path / "ca.crt").exists()
+def test_former_flag_names_in_stored_settings_still_work() -> None:
     flags = FlagSet("apiserver", "")
     flags.integer("max-workers", 1, "")
     assert flags.parse_or_raise(["--max-workers=0", "--most-workers=3"])["max-workers"] == 3

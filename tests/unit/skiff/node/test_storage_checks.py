@@ -20,7 +20,7 @@ from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.health import local
 from skiff.node.host import created_resources, mounts, node_file_removal, storage_checks
-from skiff.node.phases import legacy_node_adoption, startup, teardown
+from skiff.node.phases import startup, teardown
 from skiff.node.supervisor import status
 
 NODE = ClusterSettings(node_name="a", node_ip="192.0.2.1")
@@ -36,8 +36,8 @@ def touch(path: Path) -> Path:
 
 
 @pytest.fixture
-def legacy(tmp_path: Path) -> Layout:
-    """A node of an earlier version, without any records."""
+def unrecorded(tmp_path: Path) -> Layout:
+    """A node that has lost its records."""
     layout = Layout.of(tmp_path / "state")
     settings.save(layout.settings, NODE)
     for name in (WAL, "pki/ca.crt", "kubelet/pods/uid/etc-hosts", f"{VOLUMES}/pvc-1/rows"):
@@ -46,11 +46,11 @@ def legacy(tmp_path: Path) -> Layout:
 
 
 @pytest.fixture
-def layout(legacy: Layout) -> Layout:
-    storage_checks.accept_current_storage(legacy)
-    storage_checks.check_before_component_start(NODE, legacy, "apiserver")
-    storage_checks.check(legacy)
-    return legacy
+def layout(unrecorded: Layout) -> Layout:
+    storage_checks.accept_current_storage(unrecorded)
+    storage_checks.check_before_component_start(NODE, unrecorded, "apiserver")
+    storage_checks.check(unrecorded)
+    return unrecorded
 
 
 @pytest.fixture
@@ -99,17 +99,17 @@ def test_lost_volumes_can_be_accepted_but_not_a_lost_datastore(layout: Layout) -
         storage_checks.check(layout)
 
 
-def test_a_node_of_an_earlier_version_is_guarded(legacy: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
-    storage_checks.check(legacy)
-    shutil.rmtree(legacy.etcd)
+def test_a_node_without_records_is_guarded(unrecorded: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+    storage_checks.check(unrecorded)
+    shutil.rmtree(unrecorded.etcd)
     with pytest.raises(CommandError, match="datastore"):
-        storage_checks.check(legacy)
-    shutil.rmtree(legacy.state)
-    monkeypatch.setattr(storage_checks, "FSTAB", legacy.state.with_name("fstab"))
+        storage_checks.check(unrecorded)
+    shutil.rmtree(unrecorded.state)
+    monkeypatch.setattr(storage_checks, "FSTAB", unrecorded.state.with_name("fstab"))
     storage_checks.FSTAB.write_text(
-        f"# disks\n\nUUID=1 none swap\nUUID=2 /photos ext4\nUUID=3 {legacy.state}/ ext4 nofail\n"
+        f"# disks\n\nUUID=1 none swap\nUUID=2 /photos ext4\nUUID=3 {unrecorded.state}/ ext4 nofail\n"
     )
-    assert storage_checks.missing_mounts(legacy) == [str(legacy.state)]
+    assert storage_checks.missing_mounts(unrecorded) == [str(unrecorded.state)]
 
 
 def test_an_interrupted_first_start_can_be_repeated_but_an_interrupted_join_creates_no_cluster(tmp_path: Path) -> None:
@@ -144,15 +144,13 @@ def test_a_disk_stays_mounted_and_the_outdated_copy_below_it_is_never_used(
 
 
 @pytest.mark.root
-def test_only_the_bind_mount_of_an_earlier_version_is_taken_off_a_disk(
-    legacy: Layout, tmp_path: Path, bind: Bind
-) -> None:
-    bind(shutil.copytree(legacy.kubelet, tmp_path / "disk"), legacy.kubelet, "--make-private")
-    bind(legacy.kubelet, legacy.kubelet)
-    legacy_node_adoption.adopt(legacy)
+def test_only_the_recorded_bind_mount_is_taken_off_a_disk(unrecorded: Layout, tmp_path: Path, bind: Bind) -> None:
+    bind(shutil.copytree(unrecorded.kubelet, tmp_path / "disk"), unrecorded.kubelet, "--make-private")
+    bind(unrecorded.kubelet, unrecorded.kubelet)
+    created_resources.add(unrecorded, created_resources.MOUNT, str(unrecorded.kubelet))
     for _ in range(2):
-        mounts.unmount(legacy)
-        assert mounted(legacy.state) == ["kubelet"]
+        mounts.unmount(unrecorded)
+        assert mounted(unrecorded.state) == ["kubelet"]
 
 
 @pytest.mark.root

@@ -78,7 +78,7 @@ def test_only_own_firewall_rules_are_removed(network: list[str], tmp_path: Path)
     python("import asyncio; from kubelet.node import network; asyncio.run(network.allow_forwarding(['10.244.0.0/16']))")
     assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 3
     begin = f"from skiff.node.host.network import *; from pathlib import Path; node = Layout.of(Path('{tmp_path}'))"
-    listen = "kubelet = socket.create_server(('0.0.0.0', 10250))"
+    listen = "import socket; kubelet = socket.create_server(('0.0.0.0', 10250))"
     undo = "release(node); remove(node)"
     python(
         f"{begin}; {undo}; record_network_resources(node); {listen}; {undo}"

@@ -181,14 +181,13 @@ def test_keys_that_are_kept_elsewhere_are_not_rotated(first: Layout, content: st
         encryption.check_rotatable(SETTINGS, first)
 
 
-def test_an_earlier_admin_kubeconfig_stays_in_system_masters_until_its_binding_exists(first: Layout) -> None:
+def test_an_admin_kubeconfig_in_system_masters_is_replaced(first: Layout) -> None:
     def subject() -> str:
         return next(expiry.subject for expiry in certificates.expiries(first, CLOCK) if expiry.name == "admin.conf")
 
     ca = certificates.load_ca(first.pki, "ca", CLOCK)
     earlier = ca.issue("kubernetes-admin", ["system:masters"])
     first.admin_kubeconfig.write_bytes(certificates.kubeconfig(SETTINGS.server, ca.certificate_pem, earlier))
-    certificates.ensure(SETTINGS, first, CLOCK, renew=True)
     assert subject() == "CN=kubernetes-admin,O=system:masters"
-    certificates.demote_admin(SETTINGS, first, CLOCK)
+    certificates.ensure(SETTINGS, first, CLOCK)
     assert subject() == "CN=kubernetes-admin,O=kubeadm:cluster-admins"

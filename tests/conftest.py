@@ -32,8 +32,8 @@ os.environ["SKIFF_STATE_DIR"] = "/proc/no-cluster"
 _HOST_RECORDS = tempfile.TemporaryDirectory(prefix="skiff-records-", ignore_cleanup_errors=True)
 os.environ["SKIFF_HOST_RECORD_DIR"] = _HOST_RECORDS.name
 
-# `make setup` installs kubectl next to this interpreter if the host has none.
-os.environ["PATH"] += os.pathsep + os.path.dirname(sys.executable)
+# `make setup` installs a kubectl there if the host's is missing or outside the version skew.
+os.environ["PATH"] = os.pathsep.join((f"{sys.prefix}/kubectl", os.environ["PATH"], os.path.dirname(sys.executable)))
 
 #: Skips that are allowed in CI: they depend on the host's kernel and runtime.
 EXCUSED = ("this host has no", "this runc does not know")

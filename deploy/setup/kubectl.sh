@@ -1,19 +1,44 @@
 #!/usr/bin/env bash
-# Installs kubectl into the directory $1 (.venv/bin) for the tests, unless the host has one.
-# Takes conda-forge's build if micromamba is installed, and otherwise Kubernetes' own release, from KUBECTL_RELEASES.
+# Gives the tests a kubectl within the supported version skew, one minor release, or else the nearest one available.
+# It goes into the directory $1, which belongs to this script and which the tests put first on PATH. The host's stays.
+# Takes Kubernetes' own release from KUBECTL_RELEASES, or else conda-forge's build if micromamba is installed.
 set -euo pipefail
 
-target=${1:-.venv/bin}/kubectl
-# The first is within the supported version skew. The second is for hosts that can only reach conda-forge.
+directory=${1:-.venv/kubectl}
+target=$directory/kubectl
+# The first is of the release that skiff implements. The second is for hosts that can only reach conda-forge.
 versions=(1.37.1 1.34.3)
-if [[ -x $target ]] || command -v kubectl >/dev/null; then exit 0; fi
+release=${versions[0]%.*}
+unusable=999
 
+# Prints the version of the binary $1, or nothing.
+version_of() {
+  "$1" version --client --output=json 2>/dev/null | sed -nE 's/.*"gitVersion": *"v(1\.[0-9]+[^"]*)".*/\1/p' || true
+}
+
+# Prints by how many minor releases the version $1 differs from skiff's.
+skew() {
+  [[ $1 =~ ^1\.([0-9]+) ]] || { echo $unusable; return; }
+  local difference=$((BASH_REMATCH[1] - ${release#1.}))
+  echo "${difference#-}"
+}
+
+best=$(version_of "$target")
+# Inside a suite, PATH begins with our own directory.
+host=$(type -ap kubectl | while read -r path; do [[ $path -ef $target ]] || { version_of "$path"; break; }; done || true)
+if (($(skew "$host") <= 1 || $(skew "$host") <= $(skew "$best"))); then
+  rm -f "$target"
+  best=$host
+fi
+if (($(skew "$best") <= 1)); then exit 0; fi
+
+mkdir -p "$directory"
 work=$(mktemp -d "$target.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 
 from_conda_forge() {
   command -v micromamba >/dev/null &&
-    micromamba create -q -y -p "$(realpath "$work")/env" -c conda-forge "kubernetes-client=$version" &&
+    timeout 600 micromamba create -q -y -p "$(realpath "$work")/env" -c conda-forge "kubernetes-client=$version" &&
     cp "$work/env/bin/kubectl" "$work/kubectl"
 }
 
@@ -21,17 +46,29 @@ from_release() {
   local platform url checksum
   platform=$(uname -s | tr '[:upper:]' '[:lower:]')/$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
   url=${KUBECTL_RELEASES:-https://dl.k8s.io/release}/v$version/bin/$platform/kubectl
-  curl -fsSL --max-time 600 -o "$work/kubectl" "$url" &&
+  curl -fsSL --connect-timeout 5 --max-time 600 -o "$work/kubectl" "$url" &&
     checksum=$(curl -fsSL --max-time 60 "$url.sha256") &&
     echo "$checksum  $work/kubectl" | sha256sum --check --quiet &&
     chmod +x "$work/kubectl"
 }
 
-for version in "${versions[@]}"; do
-  echo "setup: installing kubectl $version as $target"
-  if { from_conda_forge || from_release; } && "$work/kubectl" version --client >/dev/null; then
-    mv "$work/kubectl" "$target"
-    exit
-  fi
-done
-echo "setup: could not install kubectl; put one on PATH, or the tests that need it will not run" >&2
+# Every `make test` runs this, so failed downloads are repeated only once a day.
+log=$directory/download.log
+if [[ -z $best || -z $(find "$log" -mtime -1 2>/dev/null) ]]; then
+  for version in "${versions[@]}"; do
+    (($(skew "$version") < $(skew "$best"))) || continue
+    if { from_release || from_conda_forge; } >&2 && [[ $(version_of "$work/kubectl") == "$version"* ]]; then
+      mv "$work/kubectl" "$target"
+      best=$version
+      echo "setup: installed kubectl $version as $target"
+    fi
+  done 2>"$work/log"
+  mv "$work/log" "$log"
+fi
+
+if [[ -z $best ]]; then
+  echo "setup: could not install kubectl (see $log); put one on PATH, or the tests that need it will not run" >&2
+elif (($(skew "$best") > 1)); then
+  echo "setup: the tests use kubectl $best, which is outside the version skew of Kubernetes $release;" \
+    "put kubectl $release on PATH, or read and delete $log to download again" >&2
+fi

@@ -36,7 +36,8 @@ def _environment(suite: Suite) -> dict[str, str]:
     inherited.pop("PYTHONDONTWRITEBYTECODE", None)
     return inherited | {
         "TOOLS": tools,
-        "PATH": os.environ["PATH"] + (f":{tools}/bin" if suite.conda else ""),
+        # The first directory is that of `deploy/setup/kubectl.sh`.
+        "PATH": f"{sys.prefix}/kubectl:" + os.environ["PATH"] + (f":{tools}/bin" if suite.conda else ""),
         "REPORTS": str((REPORTS / suite.name).absolute()),
         "GATE_PYTHON": sys.executable,
         # Opt-in tests take minutes by design, which is no reason to print their stacks.

@@ -88,7 +88,7 @@ class LoadBalancerIPs:
             if link["ifi_type"] != ETHERNET or not link["flags"] & IFF_UP:
                 continue
             addrs = kernel.dump("addr", family=self._family, index=link["index"])
-            addrs = (addr for addr in addrs if addr["prefixlen"] < self._length)
+            addrs = [addr for addr in addrs if addr["prefixlen"] < self._length]
             networks = [f"{addr.get_attr('IFA_ADDRESS')}/{addr['prefixlen']}" for addr in addrs]
             if any(ip_address(address) in ip_network(cidr, strict=False) for cidr in networks):
                 yield link

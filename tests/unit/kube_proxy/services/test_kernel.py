@@ -14,9 +14,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from pyroute2 import IPRoute
 
 from component_base.clock import SystemClock
+from component_base.links import RouteSocket
 from component_base.tasks import wait_at_most, wait_for_first
 from kube_proxy.nft import NftablesClient, NftablesTableWriter
 from kube_proxy.pod_network.routes import Route, reconcile_routes
@@ -276,7 +276,7 @@ def test_routes_of_others_stay_and_one_bad_address_stops_no_other_route(places: 
         return {" ".join(line.split()).removesuffix(" linkdown") for line in text.splitlines()}
 
     def reconcile(gateways: dict[str, str]) -> set[str]:
-        with IPRoute() as kernel:
+        with RouteSocket() as kernel:
             return reconcile_routes(kernel, {cidr: Route(gateway) for cidr, gateway in gateways.items()})
 
     node.run("ip", "route", "add", "10.244.3.0/24", "via", POD)

@@ -162,18 +162,13 @@ async def test_rejected_token_is_reported(root_ca: CertificateAuthority, code: i
         await token_discovery.fetch_settings(client(("skiff-settings", code, status)), invited(root_ca), "w")
 
 
-@pytest.mark.parametrize("is_upgraded", [True, False])
-async def test_agents_request_own_certificates(root_ca: CertificateAuthority, is_upgraded: bool) -> None:
+async def test_agents_request_own_certificates(root_ca: CertificateAuthority) -> None:
     requested: list[dict[str, Any]] = []
 
     def answer(request: httpx.Request) -> httpx.Response:
         if request.method == "POST":
             requested.append(json.loads(request.content))
             return httpx.Response(201, json={"metadata": {"name": f"csr-{len(requested)}"}})
-        if request.url.path.endswith(bootstrap_manifests.CLUSTER_SETTINGS):
-            return httpx.Response(
-                200, json=bootstrap_manifests.cluster_settings(CLUSTER) if is_upgraded else {"data": {}}
-            )
         certificate = root_ca.issue("x").certificate
         return httpx.Response(200, json={"status": {"certificate": base64.b64encode(certificate).decode()}})
 
@@ -186,7 +181,7 @@ async def test_agents_request_own_certificates(root_ca: CertificateAuthority, is
     assert all(body["spec"]["usages"] == ["digital signature", "client auth"] for body in requested)
     proxy, dns = (x509.load_pem_x509_csr(base64.b64decode(body["spec"]["request"])).subject for body in requested)
     assert proxy.rfc4514_string() == "CN=system:node-agent:w,O=system:node-agents"
-    assert dns.rfc4514_string() == ("CN=system:node-dns:w,O=system:node-dns" if is_upgraded else proxy.rfc4514_string())
+    assert dns.rfc4514_string() == "CN=system:node-dns:w,O=system:node-dns"
     document = yaml.safe_load(created["kube-proxy.conf"])
     assert document["clusters"][0]["cluster"]["server"] == SERVER
 

@@ -322,17 +322,13 @@ class Informer(Generic[V]):
                 level = logging.INFO if isinstance(error, httpx.TransportError) else logging.WARNING
                 expected = isinstance(error, StatusError | httpx.HTTPError | OSError | msgspec.DecodeError)
                 reason = str(error) or type(error).__name__
+                delay = backoff.step()
                 log.log(
-                    level,
-                    "failed to watch %s, retry in %.1f s: %s",
-                    self.path,
-                    backoff.delay,
-                    reason,
-                    exc_info=not expected,
+                    level, "failed to watch %s, retry in %.1f s: %s", self.path, delay, reason, exc_info=not expected
                 )
                 # After a long outage, any successful request ends the backoff: a partitioned node must soon learn which
                 # pods it may no longer run.
-                pause = backoff.step() * (1 + self._rng.random())
+                pause = delay * (1 + self._rng.random())
                 if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
                     await self._clock.sleep(FIRST_DELAY)
                     await wait_at_most(pause - FIRST_DELAY, self._client.reachable, self._clock)

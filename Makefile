@@ -75,7 +75,7 @@ check: .venv/.ready   ## format, lint, types, import contracts, sizes
 chaos chaos-lab chaos-lifecycle chaos-node compare fuzz hostile odd sim sim-long: .venv/.ready
 	@$(PY) -m tools.gate test $@
 
-bench: .venv/.ready $(if $(filter creates pods store,$(NAME)),compiled)  ## the benchmark NAME; UPSTREAM=directory with upstream's binaries, ARGS=its flags
+bench: .venv/.ready   ## the benchmark NAME; UPSTREAM=directory with upstream's binaries, ARGS=its flags
 	$(PY) -m tools.bench $(NAME) $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(ARGS)
 
 test-%:

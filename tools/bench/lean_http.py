@@ -29,13 +29,15 @@ class LeanConnection:
     #: Reopens the connection, which a server with several workers closes to balance its load.
     reconnect: Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 
-    def prepared(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> bytes:
+    def prepared(self, method: str, path: str, body: Any = None, content_type: str = JSON, accept: str = "") -> bytes:
         """Bytes are protobuf, and their sender prefers that in responses, as client-go does."""
         content = body or b""
         kind = f"Content-Type: {PROTOBUF}\r\nAccept: {PROTOBUF}, {JSON}\r\n" if body else ""
         if not isinstance(body, bytes | None):
             content = orjson.dumps(body)
             kind = f"Content-Type: {content_type}\r\n"
+        if accept:
+            kind += f"Accept: {accept}\r\n"
         head = f"{method} {path} HTTP/1.1\r\nHost: {self.host}\r\n{kind}Content-Length: {len(content)}\r\n\r\n"
         return head.encode() + content
 

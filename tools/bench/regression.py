@@ -1,7 +1,7 @@
 """Compares this checkout with another one: `python -m tools.bench regression --baseline DIRECTORY`.
 
-The baseline needs its own `.venv`. Run `make compiled` in both checkouts or in neither. The sides alternate, and each
-row has their medians and the ratio of this checkout to the baseline.
+The baseline needs its own `.venv`. The sides alternate, and each row has their medians and the ratio of this checkout
+to the baseline.
 
 - creates: the cases of `tools.bench.creates`, with the CPU time of the whole control plane.
 - fixture: from the start of the test fixture's process until its first cluster is ready, and the next cluster.

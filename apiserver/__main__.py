@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from apiserver import options, workers
 from apiserver.authn.options import client_ca_files
 from apiserver.server_components import ServerComponents
+from apiserver.thread_offload import GIL_SWITCH_SECONDS
 from apiserver.workers import Worker
 from component_base import event_loop_metrics, logs
 from component_base.clock import SystemClock
@@ -108,6 +109,7 @@ async def serve(server_options: options.Options, worker: Worker, max_workers: in
 
 
 def main() -> int:
+    sys.setswitchinterval(GIL_SWITCH_SECONDS)
     server_options = options.parse()
     if not server_options.values["check"]:
         logs.setup("apiserver", server_options.values["v"], server_options.values["logging-format"])

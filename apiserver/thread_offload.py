@@ -1,7 +1,7 @@
 """Offloads work on large objects to a thread, so that the event loop keeps serving requests.
 
-Python code releases the GIL every few milliseconds. There is a single thread, so only one large object is decoded in
-memory at a time.
+Every step of a write that walks the whole object belongs here. There is a single thread, so the event loop competes
+with only one for the GIL.
 """
 
 import asyncio
@@ -9,8 +9,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
-#: From this size in bytes on, work moves to the thread; for smaller objects the hand-over would cost more.
-OFFLOAD_BYTES = 512 * 1024
+#: From this size in bytes on, work moves to the thread. Writing a CRD of this size takes about 10 ms.
+OFFLOAD_BYTES = 64 * 1024
+#: For `sys.setswitchinterval`. The event loop releases the GIL at each system call, many times per request, and then
+#: waits this long for a busy thread. Python's default is 5 ms.
+GIL_SWITCH_SECONDS = 0.0005
 T = TypeVar("T")
 _THREAD = ThreadPoolExecutor(1, "big-object")
 

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 
 from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
@@ -14,6 +15,7 @@ from apiserver.registry.objects import StoredObjects
 from apiserver.registry.writer import ObjectWriter, WriteContext
 from apiserver.storage.reflector import Reflector
 from apiserver.storage.watch_cache import DELETED, WatchCacheEvent
+from apiserver.thread_offload import offload
 from component_base.clock import Clock
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
@@ -89,18 +91,22 @@ class CRDController:
                     await self._clock.sleep(RETRY_SECONDS)
 
     async def _sync(self, name: str) -> None:
-        obj = self._read(name)
-        if obj is None:
+        entry = self._reflector.cache(CRDS).get("", name)
+        if entry is None:
             return
+        obj = entry.peek()
         if obj["metadata"].get("deletionTimestamp"):
             if _needs_finalizing(obj) and (name not in self._finalizer_tasks or self._finalizer_tasks[name].done()):
                 self._finalizer_tasks[name] = spawn(self._finalize(name), f"delete the instances of {name}")
             return
+        violations = await offload(partial(crd_status.schema_violations, obj), len(entry.payload))
 
         def change(current: Obj) -> Obj | None:
+            if any(current["metadata"].get(field) != obj["metadata"].get(field) for field in ("uid", "generation")):
+                return None  # `violations` is outdated; the watch event of that change queues the CRD again
             group = self._accepted_names.get(current["spec"]["group"], {})
             used = crd_status.CRDNamesInUse(names for other, names in group.items() if other != name)
-            return current if crd_status.update_status(current, used, self._clock.now()) else None
+            return current if crd_status.update_status(current, used, violations, self._clock.now()) else None
 
         await self._write(name, change)
 

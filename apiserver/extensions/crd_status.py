@@ -27,8 +27,17 @@ class CRDNamesInUse:
             self.kinds.update(names.get(field) or "" for field in _KIND_NAMES)
 
 
-def update_status(obj: Obj, used: CRDNamesInUse, now: float) -> bool:
-    """Updates a CRD's acceptedNames and conditions in place, and returns whether anything changed."""
+def schema_violations(obj: Obj) -> str:
+    """Returns why a CRD's schemas are not structural, or "" if they are. Slow for large schemas."""
+    violations = [*schemas.structural_violations(obj["spec"].get("versions") or ())]
+    return aggregate(violations) if violations else ""
+
+
+def update_status(obj: Obj, used: CRDNamesInUse, violations: str, now: float) -> bool:
+    """Updates a CRD's acceptedNames and conditions in place, and returns whether anything changed.
+
+    `violations` is the result of `schema_violations`.
+    """
     status = obj.setdefault("status", {})
     before = (status.get("acceptedNames"), [dict(entry) for entry in status.get("conditions") or ()])
     _accept_names(obj, used, now)
@@ -38,7 +47,7 @@ def update_status(obj: Obj, used: CRDNamesInUse, now: float) -> bool:
         set_crd_condition(
             obj, "KubernetesAPIApprovalPolicyConformant", reason == "ApprovedAnnotation", reason, message, now
         )
-    _check_structural_schema(obj, now)
+    _report_violations(obj, violations, now)
     return before != (status.get("acceptedNames"), status.get("conditions") or [])
 
 
@@ -110,11 +119,10 @@ def _is_valid_ca_bundle(text: str) -> bool:
     return True
 
 
-def _check_structural_schema(obj: Obj, now: float) -> None:
+def _report_violations(obj: Obj, violations: str, now: float) -> None:
     """Updates the NonStructuralSchema condition. Only CRDs that predate structural schemas can have it."""
-    violations = [*schemas.structural_violations(obj["spec"].get("versions") or ())]
     if violations:
-        set_crd_condition(obj, "NonStructuralSchema", True, "Violations", aggregate(violations), now)
+        set_crd_condition(obj, "NonStructuralSchema", True, "Violations", violations, now)
     elif find_condition(obj, "NonStructuralSchema"):
         status = obj["status"]
         status["conditions"] = [entry for entry in status["conditions"] if entry.get("type") != "NonStructuralSchema"]

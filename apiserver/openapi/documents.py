@@ -73,7 +73,7 @@ def _referenced_schemas(all_operations: Iterable[Operation]) -> set[str]:
 @cache
 def _shared_schemas(dialect: int) -> dict[str, Obj]:
     """The schemas that every custom resource refers to."""
-    return schemas.reachable_schemas(schemas.load(dialect), crd_schemas.SHARED)
+    return schemas.load(dialect, roots=crd_schemas.SHARED)
 
 
 def _resource_operations(

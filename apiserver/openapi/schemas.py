@@ -4,7 +4,7 @@ The schemas in the package `kubernetes-validate` are adapted to plain JSON Schem
 references `$defs`. This module reverts that.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import orjson
@@ -39,12 +39,14 @@ _DROPPED = frozenset(("$schema", "$id"))
 _ZEROS: dict[str, Any] = {"string": "", "integer": 0, "boolean": False}
 
 
-def load(dialect: int, exceptions: Mapping[str, Obj] | None = None) -> dict[str, Obj]:
-    """Returns the OpenAPI schemas of all built-in types, keyed by name.
+def load(dialect: int, exceptions: Mapping[str, Obj] | None = None, roots: Sequence[str] = ()) -> dict[str, Obj]:
+    """Returns the OpenAPI schemas of built-in types by name: of all, or of `roots` and the types that they refer to.
 
     `exceptions` holds field defaults that cannot be derived by rule; None uses the bundled list.
     """
     bundled = definitions.load()
+    if roots:
+        bundled = reachable_schemas(bundled, roots)
     result: dict[str, Obj] = {}
     for name, schema in bundled.items():
         if special := _SPECIAL.get(name):
@@ -158,9 +160,9 @@ def referenced_names(value: Any, kind: str = "#/") -> Iterable[str]:
     """Yields the target name of every `$ref` in an OpenAPI value that starts with `kind`, such as `#/parameters/`."""
     if isinstance(value, dict):
         for name, item in value.items():
-            if name != "$ref" or not isinstance(item, str):  # JSONSchemaProps has a property with that name
+            if not isinstance(item, str):  # also under "$ref": JSONSchemaProps has a property with that name
                 yield from referenced_names(item, kind)
-            elif item.startswith(kind):
+            elif name == "$ref" and item.startswith(kind):
                 yield item.rpartition("/")[2]
     elif isinstance(value, list):
         for item in value:

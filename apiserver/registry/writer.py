@@ -89,7 +89,7 @@ class WriteContext(Struct, eq=False):
     subresource_view: SubresourceView | None = None
     #: The verb that was authorised.
     verb: str = ""
-    #: Bytes of the request's body; the slow steps for a big object run on another thread.
+    #: Bytes of the request's body or, if that is larger, of the stored object. Decides whether steps are offloaded.
     size: int = 0
     #: Seconds that the client waits for the response.
     timeout: float = inf
@@ -163,15 +163,15 @@ class ObjectWriter:
         finish_hook = await hook.prepare(obj, None, write.dry_run) if hook else None
         try:
             # From here on the object is only validated, not changed.
-            await _validate(info, name, partial(validation.validate_create, info, obj), write, write.size)
-            write.warnings += write_strategy.api_warnings(info, obj, None)
+            await _validate(info, name, partial(validation.validate_create, info, obj), write)
+            write.warnings += await offload(partial(write_strategy.api_warnings, info, obj, None), write.size)
             if may_create is not None:
                 await may_create()
             if write.admit:
                 request.namespace, request.name = namespace, name  # the name may have been generated since
                 await self.admission.validate(request)
 
-            obj = _finalize(info, obj, request, is_new=True)
+            obj = await offload(partial(_finalize, info, obj, request, is_new=True), write.size)
             if not write.dry_run and parse_unsigned(metadata.get("resourceVersion") or "") not in (
                 None,
                 0,
@@ -295,6 +295,7 @@ class ObjectWriter:
         self, info: ResourceInfo, entry: CacheEntry, change: Change, write: WriteContext, subresource: str
     ) -> WriteResult | None:
         """Returns None if another write was faster. Raises the rejections of admission and validation."""
+        size = write.size = max(write.size, len(entry.payload))
         old = versions.from_stored(info, entry.copy())
         new = await change(old if write.replaces else versions.from_stored(info, entry.copy()))
         if new is None:
@@ -302,9 +303,8 @@ class ObjectWriter:
         _preserve_system_metadata(info, new, old, write)
         if write.raw:
             if write.update_managed_fields is not None:
-                write.update_managed_fields(info, new, old, subresource)
+                await offload(partial(write.update_managed_fields, info, new, old, subresource), size)
             return await self._replace(info, entry, new, write)
-        size = max(write.size, len(entry.payload))
         new = await versions.run_with_conversion(
             info, partial(_default_and_convert, new, old, subresource, write), size
         )
@@ -321,8 +321,7 @@ class ObjectWriter:
                 view.apply_to_object(request.obj or {}, new)
             _fix_up_after_mutation(info, new, request, old_managed_fields, write)
         dedupe_owner_references(new, write.warnings, admitted=True)
-        write_strategy.prepare_subresource_update(info, subresource, new, old, self._clock.now())
-        restore_timestamps(write_strategy.as_stored(info, new), old)
+        await offload(partial(_prepare_update, info, subresource, new, old, self._clock.now()), size)
         hook, is_stored = None if subresource else self.hooks.get(info.group_resource), False
         finish_hook = await hook.prepare(new, old, write.dry_run) if hook else None
         try:
@@ -330,12 +329,12 @@ class ObjectWriter:
                 validate = partial(validation.validate_subresource_update, info, subresource, new, old)
             else:
                 validate = partial(validation.validate_update, info, new, old)
-            await _validate(info, entry.name, validate, write, size)
+            await _validate(info, entry.name, validate, write)
             if not subresource:
-                write.warnings += write_strategy.api_warnings(info, new, old)
+                write.warnings += await offload(partial(write_strategy.api_warnings, info, new, old), size)
             if write.admit:
                 await self.admission.validate(request)
-            new = _finalize(info, new, request)
+            new = await offload(partial(_finalize, info, new, request), size)
             if requested_info.strategy.conversions and requested_info.api_version != info.storage_api_version:
                 is_apply = write.patched and write.update_managed_fields is None
                 if subresource == "status" or (is_apply and without_managed_fields(new) == without_managed_fields(old)):
@@ -493,11 +492,11 @@ def _is_being_deleted(existing: KeyValue | None) -> bool:
 
 
 async def _validate(
-    info: ResourceInfo, name: str, validate: Callable[[], Sequence[FieldError]], write: WriteContext, size: int
+    info: ResourceInfo, name: str, validate: Callable[[], Sequence[FieldError]], write: WriteContext
 ) -> None:
     """Runs validation, in a thread for large objects. Raises StatusError 422; tolerated errors become warnings."""
     if field_errors := await offload(
-        validate, size, _SELECTORS_OFFLOAD_BYTES if info.strategy.is_slow_to_validate else OFFLOAD_BYTES
+        validate, write.size, _SELECTORS_OFFLOAD_BYTES if info.strategy.is_slow_to_validate else OFFLOAD_BYTES
     ):
         write.warnings += [str(error) for error in field_errors if error.tolerated]
         if field_errors := [error for error in field_errors if not error.tolerated]:
@@ -534,6 +533,12 @@ def _default_and_convert(new: Obj, old: Obj | None, subresource: str, write: Wri
     new = info.convert(new, info.stable.api_version)
     write_strategy.apply_defaults(info.stable, new)
     return new
+
+
+def _prepare_update(info: ResourceInfo, subresource: str, new: Obj, old: Obj, now: float) -> None:
+    """Applies the kind's update strategy, and keeps the timestamps in managedFields if nothing has changed."""
+    write_strategy.prepare_subresource_update(info, subresource, new, old, now)
+    restore_timestamps(write_strategy.as_stored(info, new), old)
 
 
 def _fix_up_after_mutation(

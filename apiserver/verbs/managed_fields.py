@@ -1,6 +1,7 @@
 """Updates managedFields, which record who owns which fields, and implements server-side apply."""
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from apimachinery import Obj, errors, fields, timestamps
@@ -9,9 +10,11 @@ from apimachinery.patch import apply, decode_patched, managed_fields, structured
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema.nodes import DecodeReport, path_steps
 from apiserver.registry import versions
+from apiserver.registry.writer import WriteContext
 from apiserver.request import body
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import parse_bool_parameter
+from apiserver.thread_offload import offload
 from apiserver.verbs import decode
 from component_base.clock import Clock
 
@@ -59,7 +62,7 @@ def _parent_of(obj: Obj, steps: list[str | int]) -> Obj:
 
 
 async def prepare_server_side_apply(
-    exchange: HttpExchange, info: ResourceInfo, data: bytes, mode: str, clock: Clock
+    exchange: HttpExchange, info: ResourceInfo, data: bytes, mode: str, write: WriteContext, clock: Clock
 ) -> Callable[[Obj], Awaitable[Obj]]:
     """Parses a server-side apply request, and returns an async function that applies it to the live object.
 
@@ -82,7 +85,7 @@ async def prepare_server_side_apply(
         applied = await versions.run_with_conversion(
             info,
             lambda convertible: apply.apply(convertible, live, config, manager, force, now, subresource),
-            len(data),
+            write.size,
         )
         del exchange.warnings[warning_count:]  # warnings of an earlier attempt
         if duplicates and mode == "Strict":
@@ -103,7 +106,8 @@ async def prepare_server_side_apply(
         if info.custom is not None:  # typed already, and validation must see its nulls
             new = applied | {"metadata": decode_metadata(applied["metadata"], (None, "metadata"), DecodeReport())}
         else:
-            new = decode_patched.decode_patched_object(info, applied, lambda: applied).obj
+            decode_applied = partial(decode_patched.decode_patched_object, info, applied, lambda: applied)
+            new = (await offload(decode_applied, write.size)).obj
         if live is not None:
             decode.require_resource_version(info, new)
         return new

@@ -15,6 +15,7 @@ from apimachinery.patch import decode_patched, json_patch, merge_patch, strategi
 from apimachinery.resources import ResourceInfo
 from apiserver.request import body
 from apiserver.request.exchange import HttpExchange
+from apiserver.thread_offload import offload
 from apiserver.verbs import decode, managed_fields
 from apiserver.verbs.handler_context import HandlerContext, field_validation, require_permission, write_context
 
@@ -42,15 +43,15 @@ async def patch(context: HandlerContext, exchange: HttpExchange, info: ResourceI
     write.size = len(data)
     write.patched = True
     if media == APPLY:
-        change = await managed_fields.prepare_server_side_apply(exchange, info, data, mode, context.clock)
+        change = await managed_fields.prepare_server_side_apply(exchange, info, data, mode, write, context.clock)
     else:
         exchange.audit_patch(data)
-        merge = parse_patch(media, data, info)
+        merge = await offload(partial(parse_patch, media, data, info), len(data))
         warning_count = len(exchange.warnings)
 
         async def change(old: Obj) -> Obj:
             del exchange.warnings[warning_count:]  # warnings of an earlier attempt
-            obj = apply_patch(exchange, info, merge, old, mode)
+            obj = await offload(partial(apply_patch, exchange, info, merge, old, mode), write.size)
             decode.match_url_names(exchange, info, obj, target.name)
             if target.subresource in ("", "status"):
                 decode.require_resource_version(info, obj)

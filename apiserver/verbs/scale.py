@@ -61,13 +61,13 @@ async def handle(context: HandlerContext, exchange: HttpExchange, info: Resource
                 )
             write = write_context(exchange)
             mode = field_validation(exchange)
+            data = await body.read(exchange)
+            write.size = len(data)
             if media == patch.APPLY:
-                apply = await managed_fields.prepare_server_side_apply(
-                    exchange, kind, await body.read(exchange), mode, context.clock
-                )
+                apply = await managed_fields.prepare_server_side_apply(exchange, kind, data, mode, write, context.clock)
                 await _write(context, exchange, info, kind, write, apply, is_applied=True)
                 return
-            merge = patch.parse_patch(media, await body.read(exchange), kind)
+            merge = patch.parse_patch(media, data, kind)
 
             def patch_scale(live: Obj) -> Obj:
                 scale = patch.apply_patch(exchange, kind, merge, live, mode)

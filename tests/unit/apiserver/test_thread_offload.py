@@ -67,7 +67,7 @@ async def test_selectors_of_devices_are_checked_there(kind: str, moves: bool, mo
     writer = ObjectWriter(Reflector(nothing, ManualClock()), nothing, ManualClock(), seeded(1))
     obj = {"metadata": {"name": "a", "namespace": "default"}, "spec": {}}
     with pytest.raises(StatusError, match="Required value"):
-        await writer.create(require(*kind.split()), obj, WriteContext(size=OFFLOAD_BYTES // 8))
+        await writer.create(require(*kind.split()), obj, WriteContext(size=OFFLOAD_BYTES // 2))
     assert (threads != [threading.get_ident()]) is moves
 
 

@@ -114,10 +114,10 @@ def _locations(paths: Sequence[tuple[NginxPath, RouteRule]]) -> tuple[Location, 
 
 def _whole_path_regex(path: str) -> str:
     """Translates `~* "^PATH"`, in which only the first alternative is anchored."""
-    return f"(?s).*?(?i-s:^{path}).*" if has_alternatives(path) else f"(?s)(?i-s:{path}).*"
+    return f"(?s).*?(?i-s:^{path}).*" if _has_alternatives(path) else f"(?s)(?i-s:{path}).*"
 
 
-def has_alternatives(path: str) -> bool:
+def _has_alternatives(path: str) -> bool:
     """Returns whether a regular expression has a `|` outside of all groups."""
     depth = 0
     for character in _ESCAPES_AND_CLASSES.sub("", path) if "|" in path else ():

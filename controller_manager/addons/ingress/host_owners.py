@@ -6,7 +6,6 @@
 import re
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from functools import cached_property
 from itertools import count
 
 import msgspec
@@ -19,7 +18,7 @@ from contracts.hostname_ownership import (
     host_pattern,
     overlapping_patterns,
 )
-from contracts.routes import MAX_BYTES, RouteRule, RoutesDocument
+from contracts.routes import MAX_BYTES, RoutesDocument
 
 #: Reasons of events and conditions.
 HOST_NOT_SHARED, HOST_SHARED_SINCE_UPGRADE = "HostNotShared", "HostSharedSinceUpgrade"
@@ -71,15 +70,6 @@ class PublishedRoutes:
     own: Mapping[str, RoutesDocument] = field(default_factory=dict)
     #: Those of the other controller, at the same addresses.
     other: Mapping[str, RoutesDocument] = field(default_factory=dict)
-
-    @cached_property
-    def other_rules(self) -> Mapping[str, Sequence[RouteRule]]:
-        """The other controller's rules, by host."""
-        rules: dict[str, list[RouteRule]] = {}
-        for listener in (listener for document in self.other.values() for listener in document.listeners):
-            for site in listener.sites:
-                rules.setdefault(site.host or listener.host, []).extend(site.rules)
-        return rules
 
 
 class HostnameOwners:

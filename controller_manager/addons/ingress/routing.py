@@ -10,7 +10,6 @@
 - A path keeps its place if its Service does not exist: requests get status 503, and no other application sees them.
 """
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache, cached_property, partial
@@ -19,14 +18,10 @@ from urllib.parse import unquote
 from msgspec.structs import replace
 
 from contracts import nginx, routes
-from contracts.hostname_ownership import (
-    EVERY_NAMESPACE,
-    SHARE_HOSTS,
-    host_pattern,
-    listed_namespaces,
-)
+from contracts.hostname_ownership import SHARE_HOSTS, host_pattern, listed_namespaces
 from contracts.routes import MAX_BYTES, MISSING_BACKEND, RouteBackend, RouteRule, RoutesDocument
 from controller_manager.addons.ingress import host_owners
+from controller_manager.addons.ingress.auth_servers import ALLOW_AUTH_FROM, allows_auth_from
 from controller_manager.addons.ingress.automatic_certificates import (
     MAX_HOSTS,
     TOO_MANY_HOSTS,
@@ -38,29 +33,23 @@ from controller_manager.addons.ingress.certificates import dns_names, sni_names
 from controller_manager.addons.ingress.documents import RulesByHost, new_document, remaining_bytes
 from controller_manager.addons.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
 from controller_manager.addons.ingress.passthrough import passthrough_listener
-from controller_manager.addons.ingress.public_backends import may_divert
 from controller_manager.addons.ingress.views import Ingress, IngressPort, ServiceBackend, ingress_class_name
 from controller_manager.views import Secret, Service
-
-#: Annotation of a Service: the other namespaces whose Ingresses may name it in `auth-url`.
-ALLOW_AUTH_FROM = "skiff.dev/allow-auth-from"
-
 
 INVALID_CERTIFICATE, ALREADY_TAKEN, INVALID_PATH = "InvalidCertificate", "AlreadyTaken", "InvalidPath"
 TOO_LARGE, SYNC_FAILED = "TooLarge", "SyncFailed"
 MAX_PATH_LENGTH = 1024
 #: HAProxy computes every hash but apr1 whenever it loads its configuration, which delays everybody's changes.
 MAX_HASH_MILLISECONDS = 2500
-#: A path that every application reads as it is written: without variables, escapes, empty or dot segments.
-_LITERAL_PATH = re.compile(r"(/\.?[\w~-][\w.~-]*)*/?")
 _FAIL_CLOSED_BACKENDS = (routes.WeightedBackend(MISSING_BACKEND),)
+_AUTH_URL = f"annotation {nginx.PREFIX}auth-url"
 _TOO_LARGE_HINT = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can have; divide it into several"
 #: (reason, message) of an event.
 WarningEvent = tuple[str, str]
 #: By (host, path, path type).
 PathOwners = dict[tuple[str, str, str], "IngressRouting"]
-#: Finds the backend for a host and path among the rules of all Ingresses, on behalf of a namespace.
-BackendLookup = Callable[[str, str, str], RouteBackend]
+#: Returns the backend for the host, port and path of an `auth-url`, or the reason for having none.
+BackendLookup = Callable[[str, str, str], RouteBackend | str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +100,7 @@ class IngressRouting:
         paths = [http_path.path for rule in spec.rules if rule.http is not None for http_path in rule.http.paths]
         self.is_acme_solver = host_owners.is_acme_solver(paths) and spec.defaultBackend is None
         self.rule_hosts = {rule.host for rule in spec.rules} | ({""} if spec.defaultBackend else set())
-        self._shared_with = listed_namespaces(annotations, SHARE_HOSTS)
+        self.shared_with = listed_namespaces(annotations, SHARE_HOSTS)
         hosts = sorted(self.rule_hosts.union(nginx.server_aliases(annotations)))
         self.requests = {host: self._host_request(host) for host in hosts}
         #: The hosts for which it may have routes, and those of `spec.tls` for which it may have certificates.
@@ -127,7 +116,7 @@ class IngressRouting:
         return bool(self.warnings or self.ingress.spec.defaultBackend or has_auth_url)
 
     def _host_request(self, host: str) -> HostnameUseRequest:
-        return HostnameUseRequest(self.key, host_pattern(host, one_label=True), self.namespace, self._shared_with)
+        return HostnameUseRequest(self.key, host_pattern(host, one_label=True), self.namespace, self.shared_with)
 
     def check_hosts(self, table: HostnameOwners) -> None:
         """Determines from the hostname ownership `table` which of the Ingress's hosts its namespace may serve."""
@@ -315,7 +304,7 @@ class IngressRouting:
             errors = routes.ErrorPages(self._nginx.error_codes, pages) if pages != MISSING_BACKEND else None
             filters = replace(filters, errors=errors)
         if (admission := filters.admission) is not None and (auth := admission.auth) is not None:
-            if (resolved := resolve_auth(auth, host)) is None:
+            if (resolved := resolve_auth(auth, rule.nginx.host if rule.nginx else host)) is None:
                 return replace(rule, filters=None, shares=_FAIL_CLOSED_BACKENDS)
             filters = replace(filters, admission=replace(admission, auth=resolved))
         return replace(rule, filters=filters) if filters != routes.RouteFilters() else rule
@@ -323,51 +312,38 @@ class IngressRouting:
     def _resolve_auth(
         self, auth: routes.AuthRequest, host: str, find_backend: BackendLookup
     ) -> routes.AuthRequest | None:
-        """Returns the request with its backend, or None if the rule for `host` must be closed.
-
-        The proxy's requests pass NetworkPolicies. So another namespace's Service must allow them, unless they go to a
-        path that its Ingress serves to everybody anyway.
-        """
+        """Returns the request with its backend, or None if the rule for `host` must be closed."""
         name, _, port = auth.host.partition(":")
         labels = name.split(".")
-        path = auth.path.partition("?")[0]
         if len(labels) > 2 and labels[2] == "svc":
-            backend = self._resolve_backend(labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
-            is_public = False
-        else:
-            backend = self._find_auth_backend(host if name.startswith("$") else name.lower(), port, path, find_backend)
-            is_public = bool(_LITERAL_PATH.fullmatch(path))
-        prefix = f"annotation {nginx.PREFIX}auth-url"
-        if backend == MISSING_BACKEND:
-            message = f"{auth.host} is neither a Service (NAME.NAMESPACE.svc) nor a plain path of an Ingress here"
-            self.warnings.append((nginx.INVALID, f"{prefix}: {message}; {nginx.FAIL_CLOSED_HINT}"))
+            return self._resolve_auth_service(auth, labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
+        is_variable = name.startswith("$")
+        backend = find_backend(host if is_variable else name.lower(), port, auth.path.partition("?")[0])
+        if isinstance(backend, str):
+            message = f"{_AUTH_URL}: {backend}; or use the server's own URL, http://NAME.NAMESPACE.svc:PORT/PATH"
+            self.warnings.append((nginx.INVALID, f"{message}; {nginx.FAIL_CLOSED_HINT}"))
             return None
-        auth = replace(auth, host="" if name.startswith("$") else auth.host, backend=backend)
+        return replace(auth, host="" if is_variable else auth.host, backend=backend)
+
+    def _resolve_auth_service(
+        self, auth: routes.AuthRequest, namespace: str, ref: ServiceBackend
+    ) -> routes.AuthRequest | None:
+        """Resolves a Service's URL. The proxy's requests pass NetworkPolicies, so another namespace must allow them."""
+        if (backend := self._resolve_backend(namespace, ref)) == MISSING_BACKEND:
+            message = f"{_AUTH_URL}: {auth.host} is not a usable Service port"
+            self.warnings.append((nginx.INVALID, f"{message}; {nginx.FAIL_CLOSED_HINT}"))
+            return None
+        auth = replace(auth, backend=backend)
         service = self._lookups.service(key := f"{backend.namespace}/{backend.service}")
         annotations = service.metadata.annotations if service is not None else {}
-        allowed = backend.namespace, *listed_namespaces(annotations, ALLOW_AUTH_FROM)
-        if is_public or self.namespace in allowed or EVERY_NAMESPACE in allowed:
+        if backend.namespace == self.namespace or allows_auth_from(annotations, self.namespace):
             return auth
-        message = f"{prefix}: Service {key} needs the annotation {ALLOW_AUTH_FROM}={self.namespace}"
+        message = f"{_AUTH_URL}: Service {key} needs the annotation {ALLOW_AUTH_FROM}={self.namespace}"
         if ALLOW_AUTH_FROM not in annotations and auth in self._adopted_auth:
             self.warnings.append(("AuthAllowedSinceUpgrade", f"{message}; it works until the auth annotations change"))
             return replace(auth, adopted=True)
         self.warnings.append(("RefNotPermitted", f"{message}; {nginx.FAIL_CLOSED_HINT}"))
         return None
-
-    def _find_auth_backend(self, host: str, port: str, path: str, find_backend: BackendLookup) -> RouteBackend:
-        """Like `find_backend`, but returns MISSING_BACKEND for a catch-all if the URL may mean another server."""
-        backend = find_backend(host, path, self.namespace)
-        if backend == MISSING_BACKEND or backend != find_backend(host, "", self.namespace):
-            return backend
-        originals = self.rule_hosts & self.allowed_hosts - {""} if host in self._nginx.aliases else ()
-        is_same = all(find_backend(original, path, self.namespace) == backend for original in originals)
-        gateway_rules = self._lookups.published.other_rules
-        is_same &= not any(
-            may_divert(r, path, backend) for name in (host, *originals) for r in gateway_rules.get(name, ())
-        )
-        # A host that is only for authentication may be behind a forwarded port.
-        return backend if is_same and (port in ("80", "443") or host not in self.rules) else MISSING_BACKEND
 
     @cached_property
     def _adopted_auth(self) -> set[routes.AuthRequest]:

@@ -1,17 +1,16 @@
 """Runs the steps of `routing.py` for all Ingresses together, and for each namespace alone. Pure."""
 
 import logging
-from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import cache, partial
 
 from msgspec.structs import replace
 
-from contracts import nginx, routes
-from contracts.routes import RouteBackend
+from contracts import routes
+from contracts.routes import RouteBackend, RouteRule
+from controller_manager.addons.ingress.auth_servers import AUTH_SERVER_LABEL, find_auth_server
 from controller_manager.addons.ingress.documents import RulesByHost
 from controller_manager.addons.ingress.host_owners import HostnameOwners, PublishedRoutes
-from controller_manager.addons.ingress.public_backends import find_public_backend
 from controller_manager.addons.ingress.routing import (
     MAX_PATH_LENGTH,
     SYNC_FAILED,
@@ -23,6 +22,8 @@ from controller_manager.addons.ingress.routing import (
 from controller_manager.addons.ingress.views import Ingress
 
 log = logging.getLogger(__name__)
+#: By host, then by namespace.
+RulesByTenant = dict[str, dict[str, list[RouteRule]]]
 
 
 def translate_ingresses(
@@ -34,13 +35,12 @@ def translate_ingresses(
     """
     ordered = sorted(ingresses, key=lambda ing: (ing.metadata.creationTimestamp or "", since(ing), ing.metadata.key))
     routings, all_rules = _claim_rules(ordered, lookups, lookups.published)
-    _resolve_rules(routings, partial(find_public_backend, all_rules))
+    served = _rules_by_tenant(routings)
     by_namespace: dict[str, list[IngressRouting]] = {}
     for routing in routings:
         by_namespace.setdefault(routing.namespace, []).append(routing)
     for group in by_namespace.values():
-        if any(routing.may_depend_on_others for routing in group):
-            _isolate(group, lookups, all_rules)
+        _resolve_namespace(group, lookups, served)
     certified: dict[str, tuple[str, str]] = {}
     uncertified = _uncertified_hosts(routings)
     _run_step(routings, lambda routing: routing.build_document(certified, uncertified))
@@ -89,32 +89,44 @@ def _claim_rules(
 
 
 def _resolve_rules(routings: list[IngressRouting], find_backend: BackendLookup) -> None:
-    _run_step(routings, partial(IngressRouting.resolve_annotation_backends, find_backend=cache(find_backend)))
+    _run_step(routings, partial(IngressRouting.resolve_annotation_backends, find_backend=find_backend))
     exposed: dict[tuple[str, str], str] = {}
     _run_step(routings, lambda routing: routing.find_exposed_hosts(exposed))
     _run_step(routings if exposed else (), lambda routing: routing.close_exposed_hosts(exposed))
 
 
-def _isolate(routings: list[IngressRouting], lookups: IngressReferenceLookups, all_rules: RulesByHost) -> None:
-    """Translates one namespace's Ingresses again as if there were no others, and sets their `isolated_rules`."""
-    isolated, own_rules = _claim_rules([routing.ingress for routing in routings], lookups, PublishedRoutes())
-    allowed = {host for routing in routings for host in routing.allowed_hosts}
-    served = Counter(host for routing in routings for host, rules in routing.rules.items() for _ in rules)
-    urls = (routing.ingress.metadata.annotations.get(f"{nginx.PREFIX}auth-url", "") for routing in routings)
-    named = {url.strip().lower().partition("://")[2].partition("/")[0].partition(":")[0] for url in urls}
+def _rules_by_tenant(routings: list[IngressRouting]) -> RulesByTenant:
+    by_host: RulesByTenant = {}
+    for routing in routings:
+        for host, rules in routing.rules.items():
+            by_host.setdefault(host, {}).setdefault(routing.namespace, []).extend(rules)
+    return by_host
 
-    def has_others(host: str) -> bool:
-        return bool(host) and len(all_rules.get(host, ())) > served[host]
 
-    def find_backend(host: str, path: str, namespace: str) -> RouteBackend:
-        # An `auth-url` may lead to a shared host, or name another namespace's. An own catch-all must not answer then.
-        if host in allowed:
-            originals = {rule.nginx.host for rule in own_rules.get(host, ()) if rule.nginx}  # of a `server-alias`
-            is_joint = any(map(has_others, {host} | (originals & allowed)))
-        else:
-            is_joint = host in named and (has_others(host) or has_others(f"*.{host.partition('.')[2]}"))
-        return find_public_backend(all_rules if is_joint else own_rules, host, path, namespace)
+def _resolve_namespace(routings: list[IngressRouting], lookups: IngressReferenceLookups, served: RulesByTenant) -> None:
+    """Resolves one namespace's rules, and sets `isolated_rules` from a translation without the other namespaces."""
+    namespace = routings[0].namespace
+    isolated = routings
+    if any(routing.may_depend_on_others for routing in routings):
+        isolated, _ = _claim_rules([routing.ingress for routing in routings], lookups, PublishedRoutes())
+    own = _rules_by_tenant(isolated)
+    shared_with: dict[str, set[str]] = {}
+    for routing in routings:
+        for host in routing.allowed_hosts - {""} if routing.shared_with else ():
+            shared_with.setdefault(host, set()).update(routing.shared_with)
 
+    def is_trusted(host: str, other: str) -> bool:
+        is_named = other == namespace or other in shared_with.get(host, ())
+        return is_named or lookups.namespace_labels(other).get(AUTH_SERVER_LABEL) == "true"
+
+    @cache
+    def find_backend(host: str, port: str, path: str) -> RouteBackend | str:
+        rules = served.get(host, {}) | own.get(host, {})
+        return find_auth_server(rules, port, path, namespace, partial(is_trusted, host), lookups.service)
+
+    _resolve_rules(routings, find_backend)
+    if isolated is routings:
+        return
     _resolve_rules(isolated, find_backend)
     for routing, alone in zip(routings, isolated, strict=True):
         if not routing.is_acme_solver:

@@ -138,10 +138,12 @@ class ProxyHarness:
                 self.servers[name] = Server(name)
             self.endpoint(service, self.servers[name].port, number)
 
-    def endpoint(self, service: str, port: int, number: int = 0, address: str = "127.0.0.1") -> None:
+    def endpoint(
+        self, service: str, port: int, number: int = 0, address: str = "127.0.0.1", namespace: str = "x"
+    ) -> None:
         labels = {"kubernetes.io/service-name": service}
         piece = {
-            "metadata": {"name": f"{service}-{number}", "namespace": "x", "labels": labels},
+            "metadata": {"name": f"{service}-{number}", "namespace": namespace, "labels": labels},
             "addressType": "IPv6" if ":" in address else "IPv4",
             "endpoints": [{"addresses": [address], "conditions": {"ready": True}}],
             "ports": [{"name": "", "port": port, "protocol": "TCP"}],

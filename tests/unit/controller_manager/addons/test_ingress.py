@@ -532,6 +532,7 @@ def test_public_page_cannot_act_as_auth_url() -> None:
     site.ingress("page", "foo.com", path("/"))
     annotated("api", "foo.com", path("/api/(.*)"), rewrite_target="/$1")
     annotated("inner", "inner.com", path("/"), auth_url="http://foo.com/api/ask")
+    site.ingress("ask", "foo.com", path("/ask"))
     annotated("other", "other.com", path("/"), auth_url="http://foo.com/ask")
     assert site.routes("inner") == {"inner.com": ":absent"}
     assert site.routes("other") == {"other.com": "web:http"}

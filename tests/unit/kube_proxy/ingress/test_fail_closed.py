@@ -10,14 +10,16 @@ import pytest
 from component_base.pki import CertificateUsage
 from contracts.nginx import PREFIX, NginxAnnotations
 from contracts.routes import ClientCertValidation, RouteBackend, SiteCertificate, VirtualHost
+from controller_manager.addons.ingress.views import INGRESSES
 from tests.support.waiting import SECONDS
 from tests.unit.kube_proxy.ingress import test_tls as tls
 from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT, CASES, OURS, REFUSES
 from tests.unit.kube_proxy.ingress_harness import ProxyHarness, Server, to
-from tests.unit.kube_proxy.tenants import SERVICES, Tenants, listener, nginx
+from tests.unit.kube_proxy.tenants import NAMESPACES, SERVICES, Tenants, listener, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 PRIVATE = nginx(allowlist_source_range="10.0.0.0/8")
+TRUSTED = {"skiff.dev/auth-server": "true"}
 ALLOW_AUTH = "skiff.dev/allow-auth-from"
 #: The hash of `secret`, with cost 10.
 SLOW_BCRYPT = "$2y$10$abcdefghijklmnopqrstuuqflPDzB6gcMhKa1rZqKiun2YGL5sa2u"
@@ -122,17 +124,55 @@ async def test_access_control_of_other_controllers_closes_the_route(tenants: Ten
 
 
 async def test_auth_url_needs_the_consent_of_another_namespace(tenants: Tenants) -> None:
-    tenants.ingress("b/public", "b.test/public")
+    tenants.ingress("b/public", "b.test/oauth2")
+    tenants.edit(NAMESPACES, "b", labels=TRUSTED)
     tenants.ingress("b/hostless", "/")
-    urls = "b.b.svc/x", "b.test/public/../x", "b.test/public/$request_uri", "external.test/x", "b.test/public/check"
+    urls = "b.b.svc/x", "b.test/oauth2/../x", "b.test/oauth2/$request_uri", "external.test/x", "b.test/oauth2/check"
     for number, url in enumerate(urls):
         tenants.ingress(f"a/{number}", f"a.test/{number}", nginx(auth_url=f"http://{url}"))
     assert await tenants.who(*(f"a.test/{number}" for number in range(5))) == [*["503"] * 4, "a"]
-    assert [request["path"] for request in tenants.harness.servers["b"].seen] == ["/public/check"]
+    assert [request["path"] for request in tenants.harness.servers["b"].seen] == ["/oauth2/check"]
     assert "RefNotPermitted" in tenants.reasons
     tenants.edit(SERVICES, "b", annotations={ALLOW_AUTH: "a"})
     tenants.ingress("c/other", "c.test/", nginx(auth_url="http://b.b.svc/x"))
     assert await tenants.who("a.test/0", "c.test/") == ["a", "503"]
+
+
+@pytest.mark.parametrize(
+    ("rule", "url", "service"),
+    [
+        ("h/oauth2", "$host/oauth2/auth", {}),
+        ("h/outpost.goauthentik.io", "h/outpost.goauthentik.io/auth/nginx", {}),
+        ("sso/", "sso/oauth2/auth", {"labels": {"app.kubernetes.io/name": "oauth2-proxy"}}),
+        ("sso/", "sso/api/authz/auth-request", {"labels": {"app.kubernetes.io/name": "authelia"}}),
+        ("sso/", "sso/validate", {"annotations": {ALLOW_AUTH: "a"}}),
+    ],
+)
+async def test_nothing_replaces_a_deleted_authentication_server(
+    tenants: Tenants, rule: str, url: str, service: dict[str, dict[str, str]]
+) -> None:
+    tenants.ingress("a/public", "h/", {"skiff.dev/share-hosts": "b,*"})
+    tenants.ingress("a/admin", "h/admin", nginx(auth_url=f"https://{url}{REFUSES}"))
+    tenants.ingress("b/login", rule)
+    tenants.edit(SERVICES, "b", **service)
+    if rule.startswith("sso"):
+        assert "trust namespace b, label it with skiff.dev/auth-server=true" in tenants.events[-1][1]
+        tenants.edit(NAMESPACES, "b", labels=TRUSTED)
+    assert await tenants.who("h/admin") == ["401"]
+    tenants.drop(INGRESSES, "login")
+    tenants.ingress("c/successor", rule, {"skiff.dev/share-hosts": "*"})
+    tenants.edit(SERVICES, "c", **service)
+    assert await tenants.who(rule, "h/admin") == ["c", "503"]
+
+
+async def test_the_host_header_names_only_the_host_that_is_routed(tenants: Tenants) -> None:
+    tenants.ingress("a/open", "open/")
+    tenants.ingress("a/any", "/", nginx(auth_url="http://a.a.svc/"))
+    assert await tenants.who("H.:8080/", "my_host/", "[fd00::1]:80/", "192.0.2.1/") == ["a"] * 4
+    for host in ("h:x", "h:80/x", "x@h", "open,h", "h,open", "h?", "h x"):
+        assert await tenants.harness.who(host) == "400", host
+    url = f"http://127.0.0.1:{tenants.harness.http}"
+    assert (await tenants.harness.client.get(url, extensions={"target": b"*x"})).status_code == 400
 
 
 async def test_an_auth_url_from_before_an_upgrade_works_until_it_changes(tenants: Tenants) -> None:

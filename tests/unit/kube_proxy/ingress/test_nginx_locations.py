@@ -10,7 +10,7 @@ from controller_manager.addons.ingress.views import INGRESSES
 from diagnostics.trace.routes import best_route, ingress_routes
 from tests.unit.controller_manager.harness import merge
 from tests.unit.kube_proxy.ingress.test_nginx_annotations import BCRYPT
-from tests.unit.kube_proxy.tenants import SERVICES, Annotations, Tenants, listener, nginx
+from tests.unit.kube_proxy.tenants import NAMESPACES, SERVICES, Annotations, Tenants, listener, nginx
 
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 PRIVATE = nginx(allowlist_source_range="10.0.0.0/8")
@@ -174,6 +174,7 @@ async def test_a_restriction_of_the_server_closes_the_host(sites: Sites, restric
 
 async def test_external_authentication_and_rate_limits(sites: Sites) -> None:
     sites.add("h/")
+    sites.add("h/check")
     sites.add("h/admin", nginx(auth_url="http://h/check?id=1&fails=9&status=401"))
     sites.add("h/login", nginx(limit_rps="1"))
     sites.add("b/", nginx(auth_url="http://h/admins"), namespace="b")
@@ -358,7 +359,8 @@ async def test_another_tenants_rule_without_a_host_is_no_authentication_server(s
     sites.add("/admin", nginx(auth_url="http://$host/oauth2/auth"))
     assert await sites.tenants.who("any/admin") == ["a"]
     sites.add("/oauth2/auth", namespace="b")
-    assert await sites.tenants.who("any/admin") == ["503"]
+    assert await sites.tenants.who("any/admin") == ["a"]
+    assert not sites.tenants.harness.servers["b"].seen
 
 
 @pytest.mark.parametrize("namespace", ["a", "b"])
@@ -420,7 +422,8 @@ async def test_an_application_does_not_replace_a_shared_authentication_server_on
     sites.add("h/other", SHARED)
     sites.add("h/oauth2", namespace="b")
     sites.add("h/admin", nginx(server_alias="alias", auth_url="http://$host/oauth2/auth"))
-    assert await sites.tenants.who("h/admin", "alias/admin", "alias/") == ["a", "503", "a"]
+    assert await sites.tenants.who("h/admin", "alias/admin", "alias/") == ["a", "a", "a"]
+    assert [entry["headers"]["host"] for entry in sites.tenants.harness.servers["b"].seen] == ["h", "alias"]
 
 
 async def test_an_own_catch_all_does_not_replace_an_authentication_server_without_a_host(sites: Sites) -> None:
@@ -432,7 +435,8 @@ async def test_an_own_catch_all_does_not_replace_an_authentication_server_withou
 
 async def test_an_own_catch_all_does_not_answer_for_other_hosts(sites: Sites) -> None:
     sites.add("/")
-    sites.add("sso/", namespace="b")
+    sites.add("sso/auth", namespace="b")
+    sites.tenants.edit(NAMESPACES, "b", labels={"skiff.dev/auth-server": "true"})
     sites.add("h/upper", nginx(auth_url="http://SSO/auth"))
     sites.add("h/external", nginx(auth_url="https://sso.example.com/auth"))
     assert await sites.tenants.who("h/upper", "h/external") == ["a", "503"]
@@ -470,7 +474,7 @@ async def test_a_catch_all_does_not_answer_an_auth_url_that_leads_elsewhere(site
     for number, url in enumerate(urls):
         sites.add(f"h/{number}", nginx(auth_url=f"http://{url}"))
     sites.add("h/own", nginx(auth_url="http://$host/check$request_uri"))
-    assert await sites.tenants.who("h/auth/0", "h//auth", "g/auth", "h/own") == ["b", "b", "b", "a"]
+    assert await sites.tenants.who("h/auth/0", "h//auth", "g/auth", "h/own") == ["b", "b", "b", "503"]
     assert await sites.tenants.who(*(f"h/{number}" for number in range(len(urls)))) == ["503"] * len(urls)
 
 
@@ -491,7 +495,9 @@ async def test_an_alias_does_not_replace_an_authentication_server_of_class_skiff
     sites.add("h/oauth2", namespace="b", ingress_class="skiff")
     for path, url in (("admin", "http://$host/oauth2/auth"), ("own", "http://$host/check")):
         sites.add(f"h/{path}", nginx(server_alias="alias", auth_url=url), ingress_class=ingress_class)
-    assert await sites.tenants.who("h/admin", "alias/admin", "alias/own") == ["a", "503", "a"]
+    expected = ["a", "a" if ingress_class == "nginx" else "503", "503"]
+    assert await sites.tenants.who("h/admin", "alias/admin", "alias/own") == expected
+    assert len(sites.tenants.harness.servers["b"].seen) == expected.count("a")
 
 
 async def test_a_catch_all_does_not_replace_an_authentication_server_behind_a_gateway(sites: Sites) -> None:
@@ -501,7 +507,7 @@ async def test_a_catch_all_does_not_replace_an_authentication_server_behind_a_ga
     sites.tenants.gateway("b/gateway", listener())
     sites.tenants.route("b/login", "b/gateway", "h/other")
     sites.tenants.route("b/login", "b/gateway", "h/oauth2")
-    assert await sites.tenants.who("h/oauth2/auth", "h/admin", "h/own") == ["b", "503", "a"]
+    assert await sites.tenants.who("h/oauth2/auth", "h/admin", "h/own") == ["b", "503", "503"]
 
 
 async def test_a_path_without_a_host_does_not_answer_for_an_external_server(sites: Sites) -> None:

@@ -40,4 +40,4 @@ def format_response(holder: str) -> str:
 
 def parse_holder(value: str) -> str:
     """Returns the process named in a port check annotation; "" if the port is free or the check is pending."""
-    return value.removeprefix(_USED) if value.startswith(_USED) else ""
+    return value[:MAX_RESPONSE_LENGTH].removeprefix(_USED) if value.startswith(_USED) else ""

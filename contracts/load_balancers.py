@@ -1,15 +1,25 @@
 """The load balancer class, annotation and IP pool shared by `skiff`, the load balancer controller and kube-proxy."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 #: The value of spec.loadBalancerClass for which the cluster itself gives addresses, as it does without a class.
 CLASS = "skiff.dev/load-balancer"
 #: On a Service with an IP from the pool: the node that announces the IP.
 ANNOUNCING_NODE_ANNOTATION = "load-balancer.skiff.dev/node"
+#: The condition of a Service that says whether it has an address.
+READY_CONDITION = "LoadBalancerReady"
 MAX_ADDRESSES = 65536
 Address = IPv4Address | IPv6Address
+
+
+def has_pool_addresses(condition_types: Iterable[str], ingress_ports: Iterable[object]) -> bool:
+    """Returns whether a Service's status has addresses from the pool, given the `ports` of each of its entries.
+
+    The controller lists ports only with node IPs. Comparing with the Nodes' addresses would let any worker decide.
+    """
+    return READY_CONDITION in condition_types and not any(ingress_ports)
 
 
 class LoadBalancerIPPool:

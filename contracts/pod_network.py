@@ -127,12 +127,19 @@ def tunnel_ips(pod_cidrs: Iterable[str]) -> tuple[str, ...]:
 
 
 def host_ips(addresses: Iterable["NodeAddress"], pod_cidrs: Iterable[str]) -> list[str]:
-    """Returns a Node's InternalIPs without the tunnel IPs, which a node behind NAT lists first."""
+    """Returns a Node's first InternalIP of each IP family, skipping tunnel IPs, which a node behind NAT lists first.
+
+    Nodes report their own addresses. Without this limit, one of them could claim those of all the others.
+    """
     internal = [entry.address for entry in addresses if entry.type == "InternalIP"]
     if len(internal) < 2:
         return internal
     try:
         tunnels = tunnel_ips(pod_cidrs)
     except ValueError:
-        return internal
-    return [address for address in internal if address not in tunnels]
+        tunnels = ()
+    by_family: dict[bool, str] = {}
+    for address in internal:
+        if address not in tunnels:
+            by_family.setdefault(":" in address, address)
+    return list(by_family.values())

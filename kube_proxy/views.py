@@ -40,10 +40,14 @@ class ServiceMeta(BriefMeta, frozen=True):
     annotations: ServiceAnnotations = ServiceAnnotations()
 
 
+class ServiceStatus(views.StatusWithLoadBalancer, frozen=True):
+    conditions: tuple[views.Condition, ...] = ()
+
+
 class Service(Struct, frozen=True):
     metadata: ServiceMeta
     spec: ServiceSpec = ServiceSpec()
-    status: views.StatusWithLoadBalancer = views.StatusWithLoadBalancer()
+    status: ServiceStatus = ServiceStatus()
 
 
 class ServiceCIDR(Struct, frozen=True):

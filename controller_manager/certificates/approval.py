@@ -178,14 +178,16 @@ class ServingSanValidator:
             return f"{name} is a name of the apiserver or of a Service"
         owners: dict[str, str] = {}
         apiserver = self._endpoints.get(APISERVER_ENDPOINTS_KEY)
-        if apiserver is not None and CONTROL_PLANE_LABEL not in (node["metadata"].get("labels") or {}):
+        is_worker = CONTROL_PLANE_LABEL not in (node["metadata"].get("labels") or {})
+        if apiserver is not None and is_worker:
             owners |= {
                 entry.ip: "the apiserver" for subset in apiserver.subsets or () for entry in subset.addresses or ()
             }
         for key, service in self._services.items():
             owners[service.spec.clusterIP] = f"Service {key}"
         for other_name, other_node in self._nodes.items():
-            if other_name != name:
+            # A worker can report any address, which must not keep a control-plane node from its certificate.
+            if other_name != name and (is_worker or CONTROL_PLANE_LABEL in other_node.metadata.labels):
                 owners |= {entry.address: f"node {other_name}" for entry in other_node.status.addresses}
         ip_owners = {canonical_address(address): owner for address, owner in owners.items()}
         return next(

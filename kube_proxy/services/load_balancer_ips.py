@@ -9,13 +9,14 @@ source. A node that takes over an IP announces it, or neighbours would keep send
 import logging
 import socket
 import struct
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from ipaddress import ip_address, ip_network
 from typing import Any
 
 from component_base import links
 from component_base.arp import ETHERNET, build_gratuitous_arp
 from component_base.links import IFA_F_NODAD, IFF_UP, RouteSocket
+from contracts.load_balancers import has_pool_addresses
 from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.views import Service
 
@@ -27,13 +28,16 @@ ADDRESS_LABEL = "lo:skiff"
 _FOREVER = 0xFFFFFFFF
 
 
-def desired_ips(services: Iterable[Service], node: str, v6: bool) -> frozenset[str]:
-    """Returns the load balancer IPs of one family that are assigned to this node."""
-    assigned = (service for service in services if service.metadata.annotations.announcing_node == node)
+def desired_ips(service: Service, node: str, v6: bool) -> frozenset[str]:
+    """Returns the Service's pool addresses of one family, if they are assigned to this node."""
+    if service.metadata.annotations.announcing_node != node:
+        return frozenset()
+    # Without a pool, Services have the nodes' own addresses, and anybody may write a Service's annotations.
+    ingress = service.status.loadBalancer.ingress
+    if not has_pool_addresses((c.type for c in service.status.conditions), (entry.ports for entry in ingress)):
+        return frozenset()
     separator = ":" if v6 else "."  # some have a host name instead
-    return frozenset(
-        entry.ip for service in assigned for entry in service.status.loadBalancer.ingress if separator in entry.ip
-    )
+    return frozenset(entry.ip for entry in ingress if separator in entry.ip)
 
 
 class LoadBalancerIPs:

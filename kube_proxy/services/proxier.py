@@ -271,8 +271,8 @@ class Proxier:
         self._stale_frontends = {}
         if frontends:
             await asyncio.to_thread(conntrack.clear_stale_entries, frontends, self._network.v6)
-        # Without a pool, Services have the nodes' own addresses, and anybody may write a Service's annotations.
-        desired_ips = frozenset[str]().union(*self._lb_ips_by_service.values()) - self._node_addresses
+        own_ips = self._node_addresses - self._other_node_ips
+        desired_ips = frozenset[str]().union(*self._lb_ips_by_service.values()) - own_ips
         if self._lb_ips is not None and desired_ips != self._applied_lb_ips:
             self._applied_lb_ips = desired_ips
             await asyncio.to_thread(self._lb_ips.reconcile, desired_ips)
@@ -342,7 +342,7 @@ class Proxier:
             if any(self._network.node_ip in port.load_balancer_ips for port in ports):
                 self._on_node_ip.add(name)
             self._lb_ips_by_service.pop(name, None)
-            if service is not None and (addresses := load_balancer_ips.desired_ips([service], node, v6)):
+            if service is not None and (addresses := load_balancer_ips.desired_ips(service, node, v6)):
                 self._lb_ips_by_service[name] = addresses
         self._rules.set_node_ips(self._node_addresses)
         return self._writer.take_pending(self._rules.desired)

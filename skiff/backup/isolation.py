@@ -10,7 +10,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.selectable import PEER_ANNOTATION
 from contracts import local_path_volumes, pod_network
 from contracts.incarnation import ID_KEY, NOT_ADOPTED, SUSPENDED_KEY
-from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, has_pool_addresses
 from kubelet.volumes.local_path_store import is_local_path_volume
 from skiff.backup import inventory
 from skiff.pki.config_maps import ROTATION
@@ -33,9 +33,15 @@ RETAINED_LABEL = "skiff.dev/retained-by-restore"
 _NOT_ADOPTED_MESSAGE = "the cluster was restored on another host; `skiff join --server` on this node adopts it"
 
 
-def isolate(objects: Mapping[str, Obj], node_name: str, incarnation: str, now: float) -> None:
-    """Edits `objects`, which are keyed as in the datastore. `node_name` is the node that this host replaces."""
-    addresses = {address for obj in objects.values() for address in _own_addresses(obj)}
+def isolate(objects: Mapping[str, Obj], node_name: str, incarnation: str, now: float) -> list[str]:
+    """Edits `objects`, which are keyed as in the datastore. `node_name` is the node that this host replaces.
+
+    A worker can report any address for itself or its pods, so endpoints that only match such a report are kept, but
+    not ready. Returns their objects as `KIND NAMESPACE/NAME`.
+    """
+    control_plane = {address for obj in objects.values() for address in _control_plane_addresses(obj)}
+    reported = control_plane | {address for obj in objects.values() for address in _reported_addresses(obj)}
+    disabled = []
     for obj in objects.values():
         match obj["kind"]:
             case "Node":
@@ -43,15 +49,11 @@ def isolate(objects: Mapping[str, Obj], node_name: str, incarnation: str, now: f
             case "Pod":
                 _detach_pod(obj, now)
             case "Service":
-                _detach_service(obj, addresses)
-            case "Endpoints":
-                _filter_subsets(obj, addresses)
-            case "EndpointSlice":
-                obj["endpoints"] = [
-                    endpoint
-                    for endpoint in obj.get("endpoints") or ()
-                    if not endpoint.get("nodeName") and addresses.isdisjoint(endpoint["addresses"])
-                ]
+                _detach_service(obj, reported)
+            case "Endpoints" | "EndpointSlice" as kind:
+                detach = _detach_subsets if kind == "Endpoints" else _detach_slice
+                if detach(obj, control_plane, reported):
+                    disabled.append(f"{kind} {obj['metadata']['namespace']}/{obj['metadata']['name']}")
             case "PersistentVolume":
                 _retain_foreign_data(obj, node_name)
     if settings := objects.get(SETTINGS_KEY):
@@ -60,13 +62,17 @@ def isolate(objects: Mapping[str, Obj], node_name: str, incarnation: str, now: f
             for key, value in (settings.get("data") or {}).items()
             if not key.startswith(pod_network.PEER_PREFIX) and key not in (ID_KEY, SUSPENDED_KEY)
         } | ({ID_KEY: incarnation, SUSPENDED_KEY: "true"} if incarnation else {})
+    return disabled
 
 
-def _own_addresses(obj: Obj) -> Iterator[str]:
-    """Yields the addresses of a Node, a pod, or the control-plane hosts, which need not have a Node."""
+def _reported_addresses(obj: Obj) -> Iterator[str]:
+    """Yields the addresses of a Node or a pod, according to its kubelet."""
     status = obj.get("status") or {}
     yield from (entry["address"] for entry in status.get("addresses") or ())
     yield from (entry["ip"] for entry in status.get("podIPs") or ())
+
+
+def _control_plane_addresses(obj: Obj) -> Iterator[str]:
     for record in pod_network.control_plane_records(obj.get("data") or {}).values():
         yield from (record.address, *record.tunnelIPs)
     if (obj["metadata"].get("namespace"), obj["metadata"]["name"]) == ("default", "kubernetes"):
@@ -100,18 +106,36 @@ def _detach_service(service: Obj, addresses: Set[str]) -> None:
     """Stops the announcement of a pool address, which the Service keeps, and drops the addresses of nodes."""
     (service["metadata"].get("annotations") or {}).pop(ANNOUNCING_NODE_ANNOTATION, None)
     if ingress := (service.get("status", {}).get("loadBalancer") or {}).get("ingress"):
-        ingress[:] = [entry for entry in ingress if entry.get("ip") not in addresses]
+        conditions = (condition["type"] for condition in service["status"].get("conditions") or ())
+        ports = [entry.get("ports") for entry in ingress]
+        if not has_pool_addresses(conditions, ports):
+            # A former node IP that stayed without the entry with the ports would pass for a pool address.
+            ingress[:] = [] if any(ports) else [entry for entry in ingress if entry.get("ip") not in addresses]
 
 
-def _filter_subsets(endpoints: Obj, addresses: Set[str]) -> None:
-    subsets = endpoints.pop("subsets", None) or ()
-    for subset in subsets:
-        for field in ("addresses", "notReadyAddresses"):
-            entries = subset.pop(field, None) or ()
-            if kept := [entry for entry in entries if not entry.get("nodeName") and entry["ip"] not in addresses]:
-                subset[field] = kept
+def _detach_slice(endpoint_slice: Obj, dropped: Set[str], disabled: Set[str]) -> bool:
+    """Drops the endpoints on nodes and at `dropped` addresses. Returns whether it has disabled others."""
+    endpoints = endpoint_slice.get("endpoints") or ()
+    kept = [entry for entry in endpoints if not entry.get("nodeName") and dropped.isdisjoint(entry["addresses"])]
+    endpoint_slice["endpoints"] = kept
+    matching = [entry for entry in kept if not disabled.isdisjoint(entry["addresses"])]
+    for entry in matching:
+        entry["conditions"] = {"ready": False, "serving": False}
+    return bool(matching)
+
+
+def _detach_subsets(endpoints: Obj, dropped: Set[str], disabled: Set[str]) -> bool:
+    """Like `_detach_slice`, for an Endpoints object."""
+    has_disabled = False
+    for subset in endpoints.pop("subsets", None) or ():
+        entries = [(field, e) for field in ("addresses", "notReadyAddresses") for e in subset.pop(field, None) or ()]
+        for field, entry in entries:
+            if not entry.get("nodeName") and entry["ip"] not in dropped:
+                has_disabled |= entry["ip"] in disabled
+                subset.setdefault("notReadyAddresses" if entry["ip"] in disabled else field, []).append(entry)
         if "addresses" in subset or "notReadyAddresses" in subset:
             endpoints.setdefault("subsets", []).append(subset)
+    return has_disabled
 
 
 def _retain_foreign_data(volume: Obj, node_name: str) -> None:

@@ -156,7 +156,11 @@ class _Editor:
         objects = {key: await self._read(key) for key in self._keys(*isolation.EDITED_PREFIXES)}
         objects |= {isolation.SETTINGS_KEY: settings} if settings else {}
         config = self._target.config
-        isolation.isolate(objects, config.node_name, self._target.incarnation, self._now)
+        if disabled := isolation.isolate(objects, config.node_name, self._target.incarnation, self._now):
+            self.messages.append(
+                "endpoints at addresses that the original's nodes reported are marked as not ready; check them and "
+                f"apply them again: {', '.join(sorted(disabled))}"
+            )
         for key, obj in objects.items():
             self._write(key, obj)
         if nodes := {obj["metadata"]["name"] for obj in objects.values() if obj["kind"] == "Node"} - {config.node_name}:

@@ -147,7 +147,7 @@ def test_a_copy_accepts_the_originals_users_but_not_its_nodes(original: Original
         assert status(old, "kubelet.conf", "skiff-adoption") == 401
 
 
-def test_a_copy_knows_no_old_address_and_deletes_no_foreign_volume(original: Original, tmp_path: Path) -> None:
+def test_a_copy_uses_no_old_address_and_deletes_no_foreign_volume(original: Original, tmp_path: Path) -> None:
     copy = Layout.of(tmp_path / "s")
     for _ in range(2):  # the second restore is in place, but still of the original's backup
         original.restore(copy)
@@ -155,7 +155,8 @@ def test_a_copy_knows_no_old_address_and_deletes_no_foreign_volume(original: Ori
         stored = {item.key.decode().removeprefix("/registry/"): item for item in query_datastore(copy, read).kvs}
     objects = {key: msgspec.json.decode(item.value) for key, item in stored.items() if item.value.startswith(b"{")}
     texts = [str(obj | {"metadata": None}) for obj in objects.values()]
-    assert [sum(ip in text for text in texts) for ip in (NODE_IP, POD_IP, OUTSIDE_IP)] == [0, 0, 2]
+    assert [sum(ip in text for text in texts) for ip in (NODE_IP, POD_IP, OUTSIDE_IP)] == [0, 2, 2]
+    assert all("notReadyAddresses" in text or "serving" in text for text in texts if POD_IP in text)
     assert objects["persistentvolumes/x"]["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
     assert objects["configmaps/kube-system/skiff-settings"]["data"].keys() == {"incarnation", "suspended"}
     assert objects["minions/x"]["metadata"]["annotations"]["skiff.dev/stored-volumes"] == "unknown"

@@ -3,7 +3,7 @@
 All Services are decided on together, since they compete for ports and addresses. Events have upstream's reasons.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 import msgspec
@@ -11,8 +11,8 @@ import msgspec
 from component_base.error_isolation import ErrorIsolator
 from contracts import host_ports, routes
 from contracts.incarnation import RESUME_COMMAND, SUSPENDED_KEY
-from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, LoadBalancerIPPool
-from contracts.pod_network import SETTINGS
+from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, READY_CONDITION, LoadBalancerIPPool
+from contracts.pod_network import SETTINGS, control_plane_records, is_unicast
 from controller_manager.addons.load_balancer import assignment
 from controller_manager.addons.load_balancer.assignment import (
     AddressAssignment,
@@ -34,8 +34,6 @@ from kubeclient.views import BalancerPort, LoadBalancerIngress
 
 #: The only key: there is one decision for all Services.
 SYNC_KEY = "load balancers"
-#: The condition of a Service that says whether it has an address.
-READY_CONDITION = "LoadBalancerReady"
 ENSURED, ENSURING, SYNC_FAILED = "EnsuredLoadBalancer", "EnsuringLoadBalancer", "SyncLoadBalancerFailed"
 #: Upstream's label for nodes that load balancers leave out.
 EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
@@ -92,18 +90,16 @@ class LoadBalancerController(Controller):
         services = {svc.metadata.key: svc for svc in ordered}
         requests = list(self._errors.map_isolated(services, self._address_request).values())
         results = dict[str, AddressAssignment]()
-        eligible_nodes = {name: node for name, node in sorted(self._nodes.items()) if _is_eligible_node(node)}
-        hosts_by_node = self._errors.map_isolated(
-            eligible_nodes, lambda node: [replace(_to_host(node), address=ip) for ip in node.addresses]
-        )
-        hosts = [host for node_hosts in hosts_by_node.values() for host in node_hosts]
+        config_map = self._settings.get(f"kube-system/{SETTINGS}")
+        settings = config_map.data if config_map is not None else {}
+        hosts = self._candidate_nodes(settings)
         if self._pool is None:
             port_owners = self._port_owners(ordered, requests)  # a Gateway over the limit still reserves its port
             requests, results = assignment.apply_port_limit(requests, port_owners)
             results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
         else:
             results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))
-            if (settings := self._settings.get(f"kube-system/{SETTINGS}")) and SUSPENDED_KEY in settings.data:
+            if SUSPENDED_KEY in settings:
                 # The cluster that this one was restored from may still announce the same addresses.
                 results = {
                     name: replace(result, announcing_node="", waits_for=RESUME_COMMAND)
@@ -125,6 +121,26 @@ class LoadBalancerController(Controller):
         ).values()
         independent += [[[_cleanup_status(service)]] for service in self._services.by_index("former", SYNC_KEY)]
         return Plan(independent=independent, requeue_after=self._errors.retry_delay)
+
+    def _candidate_nodes(self, settings: Mapping[str, str]) -> list[CandidateNode]:
+        """Returns the eligible nodes with each address for which their port checks count.
+
+        Nodes report their own addresses. Those of control-plane hosts are known from `settings`, and no worker has a
+        say about them.
+        """
+        records = control_plane_records(settings)
+        control_plane_ips = {ip for record in records.values() for ip in (record.address, record.externalIP)}
+        control_plane_ips.update(ip for name in records if (node := self._nodes.get(name)) for ip in node.addresses)
+
+        def candidates(node: Node) -> list[CandidateNode]:
+            addresses = node.addresses
+            if records and node.metadata.name not in records:
+                # An invalid address would make the apiserver reject the status of every Service.
+                addresses = [ip for ip in addresses if is_unicast(ip) and ip not in control_plane_ips]
+            return [replace(_to_host(node), address=ip) for ip in addresses]
+
+        eligible = {name: node for name, node in sorted(self._nodes.items()) if _is_eligible_node(node)}
+        return [host for hosts in self._errors.map_isolated(eligible, candidates).values() for host in hosts]
 
     def _address_request(self, service: Service) -> AddressRequest:
         spec = service.spec
@@ -153,9 +169,10 @@ class LoadBalancerController(Controller):
 
     def _reserved_addresses(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:
         """Returns the node addresses and the Services' `externalIPs`, each with their owners."""
-        node_ips = {
-            entry.address: f"node {name}" for name, node in self._nodes.items() for entry in node.status.addresses
-        }
+        node_ips = {address: f"node {name}" for name, node in self._nodes.items() for address in node.addresses}
+        for name, node in self._nodes.items():
+            external = [entry.address for entry in node.status.addresses if entry.type == "ExternalIP"]
+            node_ips |= dict.fromkeys(external[:1], f"node {name}")
         # A node can report any address, which must not take it from a Service.
         for service in self._services.by_index("load balancer", SYNC_KEY):
             if not any(entry.ports for entry in service.status.loadBalancer.ingress):  # only node IPs come with ports

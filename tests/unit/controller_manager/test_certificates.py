@@ -186,6 +186,16 @@ def test_a_node_serves_as_itself_alone(name: str, dns: list[str], ips: list[str]
     assert denial.endswith(sentence) if sentence else not denial
 
 
+def test_a_worker_does_not_block_the_certificate_of_a_control_plane_node() -> None:
+    caches, status = Caches(), {"addresses": [{"address": "10.0.0.1"}]}
+    names = ServingSanValidator(caches.informers)
+    caches.put("/api/v1/nodes", {"metadata": {"name": "w"}, "status": status})
+    node = {"metadata": {"name": "cp", "labels": {approval.CONTROL_PLANE_LABEL: ""}}, "status": status}
+    subject = parse_subject(request("system:node:cp", ["system:nodes"], ["cp"], ["10.0.0.1"]))
+    assert subject is not None
+    assert not names.denial_reason(subject, node)
+
+
 @pytest.mark.parametrize(
     ("body", "signer", "usages"),
     [

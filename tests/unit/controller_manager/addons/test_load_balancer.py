@@ -9,6 +9,7 @@ import pytest
 
 from contracts.host_ports import CHECK_REQUEST, PREFIX, annotation_key, format_response
 from contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, LoadBalancerIPPool
+from contracts.pod_network import PEER_PREFIX, SETTINGS, PeerRecord
 from controller_manager.addons.load_balancer.assignment import MAX_PORTS
 from controller_manager.addons.load_balancer.controller import EXCLUDE_NODE_LABEL, SYNC_KEY, LoadBalancerController
 from kinds.parts.metadata import ANNOTATIONS_LIMIT
@@ -600,3 +601,36 @@ def test_a_node_does_not_hand_over_a_node_port_at_another_nodes_address() -> Non
     world.step(SYNC_KEY)
     assert f"{PREFIX}tcp-30080" not in world.notes("a"), "it would respond that the port is free"
     assert world.addresses("web") == []
+
+
+@pytest.mark.parametrize("address", ["192.0.2.1", "192.0.2.9", "127.0.0.1", "not-an-ip"])
+@pytest.mark.parametrize("holder", ["", "nginx (pid 7)"])
+def test_a_worker_has_no_say_about_control_plane_or_invalid_addresses(address: str, holder: str) -> None:
+    world = LoadBalancerHarness()
+    hosts = {"a": "192.0.2.1", "without-pods": "192.0.2.9"}
+    data = {PEER_PREFIX + name: PeerRecord(ip).encode() for name, ip in hosts.items()}
+    metadata = {"name": SETTINGS, "namespace": "kube-system"}
+    world.put("/api/v1/namespaces/kube-system/configmaps", {"metadata": metadata, "data": data})
+    world.node("b", address)
+    world.used = {"b:tcp-80": holder}
+    world.service("web")
+    assert world.addresses("web") == ["192.0.2.1"]
+
+
+@pytest.mark.parametrize(("pool", "expected"), [((), "192.0.2.1"), (("192.0.2.8/31",), "192.0.2.8")])
+def test_only_one_address_of_a_node_counts(pool: tuple[str, ...], expected: str) -> None:
+    world = LoadBalancerHarness(*pool)
+    addresses = [{"type": "InternalIP", "address": f"192.0.2.{number}"} for number in (2, 1, 8, 9)]
+    world.put(NODES, merge(world.objects[NODES, "b"], {"status": {"addresses": addresses}}))
+    world.used = {"b:tcp-80": "nginx (pid 7)"}
+    world.service("web")
+    assert world.addresses("web") == [expected]
+
+
+def test_a_nodes_response_does_not_make_the_status_too_large() -> None:
+    world = LoadBalancerHarness()
+    world.service("web")
+    response = {f"{PREFIX}tcp-80": "used by " + "x" * 1000}
+    world.put(NODES, merge(world.objects[NODES, "b"], {"metadata": {"annotations": response}}))
+    world.step(SYNC_KEY)
+    assert len(world.status(SERVICES, "web")["conditions"][0]["message"]) < 200

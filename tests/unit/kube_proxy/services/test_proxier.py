@@ -176,11 +176,14 @@ async def test_node_holds_only_own_addresses_and_releases_last() -> None:
     held = cast(LoadBalancerIPs, SimpleNamespace(reconcile=lambda wanted: reported.append(sorted(wanted))))
     world = World(held)
     meta = {"name": "web", "namespace": "x", "annotations": {ANNOUNCING_NODE_ANNOTATION: "n1"}}
-    # Without a pool, a Service has the nodes' addresses, and its owner can write the annotation.
-    world.put(
-        NODES, {"metadata": {"name": "n2"}, "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}
-    )
-    balancer = {"loadBalancer": {"ingress": [{"ip": "192.0.2.7"}, {"ip": "192.0.2.2"}, {"hostname": "example.com"}]}}
+    claimed = [{"type": "InternalIP", "address": address} for address in ("192.0.2.2", "192.0.2.7")]
+    world.put(NODES, {"metadata": {"name": "n2"}, "status": {"addresses": claimed}})
+    ours = [{"type": "LoadBalancerReady", "status": "True"}]
+    # Without a pool or from another controller, a Service has node IPs, and its owner can write the annotation.
+    for name, conditions, ports in (("no-pool", ours, [{"port": 80, "protocol": "TCP"}]), ("foreign", [], [])):
+        status = {"loadBalancer": {"ingress": [{"ip": "192.0.2.2", "ports": ports}]}, "conditions": conditions}
+        world.put(SERVICES, {"metadata": meta | {"name": name}, "spec": {}, "status": status})
+    balancer = {"loadBalancer": {"ingress": [{"ip": "192.0.2.7"}, {"hostname": "example.com"}]}, "conditions": ours}
     for event in ("MODIFIED", "DELETED"):
         world.put(SERVICES, {"metadata": meta, "spec": {}, "status": balancer}, event)
         await world.service.sync()

@@ -5,18 +5,18 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.addons.hosts import Lan
+from tests.addons.hosts import AddonNetwork
 from tests.e2e.cluster import kubectls, need
 
 collect_ignore_glob = [] if "SKIFF_TEST_ADDONS" in os.environ else ["test_*.py"]
 
 
 @pytest.fixture
-def lan(request: pytest.FixtureRequest) -> Iterator[Lan]:
+def lan(request: pytest.FixtureRequest) -> Iterator[AddonNetwork]:
     need(os.geteuid() == 0, "whole clusters need root")
     need(bool(kubectls()), "there is no kubectl on this machine")
     failures = request.session.testsfailed
-    with Lan() as network:
+    with AddonNetwork() as network:
         yield network
         if request.session.testsfailed > failures:
             print(network.describe())

@@ -9,9 +9,9 @@ import pytest
 
 from apimachinery import Obj
 from tests.addons import replacements
-from tests.addons.hosts import Lan, Machine
+from tests.addons.hosts import AddonNetwork
 from tests.e2e.cluster import eventually
-from tests.networks.topology import Host
+from tests.support.hosts.host import Host
 from tests.support.waiting import TIMEOUT_FACTOR
 
 MISSING = [name for name in replacements.BINARIES if not (replacements.DIRECTORY / name).exists()]
@@ -28,11 +28,11 @@ DENY_ALL = {
 }
 
 
-def send(lan: Lan, verb: str, objects: list[Obj], namespace: str = "kube-system") -> None:
+def send(lan: AddonNetwork, verb: str, objects: list[Obj], namespace: str = "kube-system") -> None:
     lan.kubectl(verb, f"--namespace={namespace}", "-f-", input="\n".join(map(json.dumps, objects)))
 
 
-def start_web_servers(lan: Lan) -> None:
+def start_web_servers(lan: AddonNetwork) -> None:
     script = "mkdir -p /www; hostname > /www/index.html; exec httpd -f -h /www"
     for name in lan.nodes:
         overrides = json.dumps({"spec": {"nodeName": name, "terminationGracePeriodSeconds": 0}})
@@ -51,11 +51,11 @@ def start_web_servers(lan: Lan) -> None:
         lan.kubectl("expose", "pod", name, "--port=80")
 
 
-def fetch(lan: Lan, pod: str, target: str) -> str:
+def fetch(lan: AddonNetwork, pod: str, target: str) -> str:
     return lan.kubectl("exec", pod, "--", "sh", "-c", f"timeout 5 wget -qO- http://{target}; true").stdout.strip()
 
 
-def check_traffic(lan: Lan, bridge: str) -> None:
+def check_traffic(lan: AddonNetwork, bridge: str) -> None:
     """Checks DNS, Services and the pod network from each pod to each pod."""
 
     def is_attached(host: Host) -> bool:
@@ -67,7 +67,7 @@ def check_traffic(lan: Lan, bridge: str) -> None:
         assert eventually(partial(fetch, lan, pod, target), f"a response from {target} to {pod}", pause=1) == target
 
 
-def check_coredns(host: Machine) -> None:
+def check_coredns(host: Host) -> None:
     for protocol in ("udp", "tcp"):
         query = f"print(dns.query.{protocol}(dns.message.make_query('coredns.test', 'A'), '10.96.0.10', 3))"
         command = partial(host.run, sys.executable, "-c", f"import dns.query; {query}")
@@ -78,13 +78,13 @@ def check_upstream_proxy(host: Host) -> None:
     eventually(lambda: host.sh("ss -Hltnp 'sport = :10256' | grep '\"kube-proxy\"'"), "upstream's kube-proxy", pause=1)
 
 
-def check_metrics(lan: Lan, service: str) -> None:
+def check_metrics(lan: AddonNetwork, service: str) -> None:
     assert lan.kubectl.json("get", "apiservice", "v1beta1.metrics.k8s.io")["spec"]["service"]["name"] == service
     for name in lan.nodes:
         eventually(partial(lan.kubectl, "top", "node", name), f"metrics of {name}", pause=2)
 
 
-def test_all_replacements_survive_down_and_up(lan: Lan) -> None:
+def test_all_replacements_survive_down_and_up(lan: AddonNetwork) -> None:
     first, worker = lan.machine("first", "192.168.1.10"), lan.machine("worker", "192.168.1.11")
     assert "install a CNI provider" in lan.up(first, "--disable=cni,kube-proxy,dns,network-policy,metrics-api").stdout
     lan.join(worker)
@@ -120,7 +120,7 @@ def test_all_replacements_survive_down_and_up(lan: Lan) -> None:
     )
 
 
-def test_running_nodes_switch_to_flannel_and_back(lan: Lan) -> None:
+def test_running_nodes_switch_to_flannel_and_back(lan: AddonNetwork) -> None:
     first, worker = lan.machine("first", "192.168.1.10"), lan.machine("worker", "192.168.1.11")
     lan.up(first, "--container-runtime=containerd")  # the worker has the shim
     lan.join(worker)
@@ -145,7 +145,7 @@ def test_running_nodes_switch_to_flannel_and_back(lan: Lan) -> None:
     check_traffic(lan, "cbr0")
 
 
-def test_kube_proxy_dns_and_metrics_are_replaced_and_restored(lan: Lan) -> None:
+def test_kube_proxy_dns_and_metrics_are_replaced_and_restored(lan: AddonNetwork) -> None:
     first = lan.machine("first", "192.168.1.10")
     outside = lan.host("outside", lan="192.168.1.20/24")
     server = lan.enter_context(outside.popen(sys.executable, "-m", "http.server", "80", cwd=replacements.DIRECTORY))

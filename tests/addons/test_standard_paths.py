@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from tests.addons.hosts import Lan
+from tests.addons.hosts import AddonNetwork
 from tests.e2e.cluster import ROOT, eventually
 from tests.support import csi_driver
 from tests.support.waiting import TIMEOUT_FACTOR
@@ -37,11 +37,11 @@ def manifest(version: str, kind: str, name: str, **fields: Any) -> str:
     return json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields})
 
 
-def shell(lan: Lan, name: str, script: str) -> str:
+def shell(lan: AddonNetwork, name: str, script: str) -> str:
     return str(eventually(lambda: lan.kubectl("exec", name, "--", "sh", "-ec", script), script, pause=1).stdout)
 
 
-def test_new_node_uses_free_paths_and_leaves_the_users_files(lan: Lan) -> None:
+def test_new_node_uses_free_paths_and_leaves_the_users_files(lan: AddonNetwork) -> None:
     host = lan.machine("first", "192.168.1.10")
     lan.up(host, "--standard-containerd-socket")
     host.write("/etc/kubernetes/manifests/static.yaml", pod("static", {}))
@@ -87,7 +87,7 @@ def test_new_node_uses_free_paths_and_leaves_the_users_files(lan: Lan) -> None:
         host.sh(f"test ! -e {path}; test ! -L {path}")
 
 
-def test_kubeadms_files_stay_and_containerd_takes_a_drop_in(lan: Lan) -> None:
+def test_kubeadms_files_stay_and_containerd_takes_a_drop_in(lan: AddonNetwork) -> None:
     host = lan.machine("first", "192.168.1.10")
     theirs = {
         "/var/lib/kubelet/kubeadm-flags.env": "flags",

@@ -18,8 +18,8 @@ from pathlib import Path
 
 from tests.chaos import control_plane_nodes, external_etcd, workers
 from tests.chaos.write_load import Writing
+from tests.support.hosts.network import Lan
 from tools.lab.cluster import Lab
-from tools.lab.hosts import Lan
 from tools.lab.installations import get_installation
 
 PROGRAMS = ("nft", "haproxy", "containerd", "etcdctl")
@@ -29,7 +29,9 @@ PARTS = ("control-plane", "etcd", "workers")
 @contextmanager
 def running(name: str, count: str) -> Iterator[Lab]:
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    lab = Lab(get_installation(name, count), directory, Lan("skiff-chaos", "10.89.94"), partial(print, file=sys.stderr))
+    lab = Lab(
+        get_installation(name, count), directory, Lan(directory.name, "10.89.94"), partial(print, file=sys.stderr)
+    )
     try:
         lab.connect()
         lab.create()

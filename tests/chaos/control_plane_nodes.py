@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 
 from tests.chaos.write_load import Writing
-from tools.lab.hosts import Host, ip
+from tests.support.hosts.host import Host
 
 SERVICES = ("apiserver", "etcd", "controller_manager", "scheduler", "kube_proxy")
 
@@ -53,9 +53,10 @@ def lose_one(writing: Writing) -> None:
     writing.settle()
 
     struck, others = parted()
-    cable = f"-n {lab.lan.namespace} link set port{struck.number}"
-    writing.measure("a control-plane node loses its network", struck, lambda: ip(f"{cable} down"), others)
-    ip(f"{cable} up")
+    writing.measure(
+        "a control-plane node loses its network", struck, lambda: lab.lan.switch.set_port(struck, up=False), others
+    )
+    lab.lan.switch.set_port(struck, up=True)
     writing.settle()
 
     struck, others = parted()

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import signal
-import subprocess
 import time
 from dataclasses import replace
 
 from tests.chaos.write_load import Writing
+from tests.support.hosts.host import CommandFailedError, Host
 from tests.support.waiting import eventually
 from tools.lab import store
 from tools.lab.cluster import Lab
-from tools.lab.hosts import Host, ip
 
 
 def break_all(writing: Writing) -> None:
@@ -28,9 +27,8 @@ def break_all(writing: Writing) -> None:
     _start(lab, lost)
 
     lost = leader(lab)
-    cable = f"-n {lab.lan.namespace} link set port{lost.number}"
-    writing.measure("its leader loses its network", None, lambda: ip(f"{cable} down"))
-    ip(f"{cable} up")
+    writing.measure("its leader loses its network", None, lambda: lab.lan.switch.set_port(lost, up=False))
+    lab.lan.switch.set_port(lost, up=True)
     leader(lab)
     writing.measure("its members get other addresses, one after the other", None, lambda: move(lab))
 
@@ -54,7 +52,7 @@ def _status(lab: Lab, host: Host) -> list[str]:
     """The words that etcdctl prints about a member: URL, id, version, size, whether it leads. None if it is away."""
     try:
         return store.etcdctl(lab.certificates, [host], "endpoint", "status").split(", ")
-    except subprocess.CalledProcessError:
+    except CommandFailedError:
         return []
 
 
@@ -69,15 +67,15 @@ def _kill_and_start(lab: Lab, host: Host) -> None:
 
 def move(lab: Lab) -> None:
     """As docs/high-availability.md and docs/datastore.md say."""
-    moved = [replace(host, number=host.number + 40) for host in lab.etcd_hosts]
+    moved = [replace(host, address=f"{lab.lan.net}.{host.last_octet + 40}") for host in lab.etcd_hosts]
     store.make_certificates(lab.certificates, moved)
     _update_etcd_servers(lab, f"{store.client_urls(lab.etcd_hosts)},{store.client_urls(moved)}")
     for host in lab.etcd_hosts:
         _, identifier, *_ = _status(lab, host)
-        url = f"https://{lab.lan.net}.{host.number + 40}:2380"
+        url = f"https://{lab.lan.net}.{host.last_octet + 40}:2380"
         store.etcdctl(lab.certificates, [host], "member", "update", identifier, f"--peer-urls={url}")
         host.stop("etcd")
-        new = host.change_address(host.number + 40)
+        new = host.change_address(host.last_octet + 40)
         lab.hosts[lab.hosts.index(host)] = new
         _start(lab, new)
         eventually(lambda new=new: bool(_status(lab, new)), f"an answer of {new.name}")  # type: ignore[misc]

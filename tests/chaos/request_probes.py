@@ -19,8 +19,8 @@ from functools import partial
 from pathlib import Path
 
 from tests.integration.high_availability.clients import ROOT
+from tests.support.hosts.host import Host
 from tests.support.waiting import eventually
-from tools.lab.hosts import Host
 
 ASK_SECONDS, TIMEOUT_SECONDS = 0.05, 1.0
 FEW = 5

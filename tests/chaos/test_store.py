@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from component_base.rng import seeded
-from tests.chaos.lab import Lab, laboratory, run
+from tests.chaos.lab import Lab, drop_inbound, drop_outbound, laboratory
 from tests.integration.etcd_raft.load import Load, now
 from tests.integration.etcd_raft.processes import MemberProcess
 from tests.integration.etcd_raft.test_crashes import leader_of
@@ -88,18 +88,18 @@ async def test_partitions_of_every_kind(lab: Lab, reads: tuple[str, ...]) -> Non
             member = leader if "follower" not in kind else next(m for m in lab.members if m is not leader)
             node, others = lab.node(member), lab.others(member)
             if kind == "unplugged":
-                node.unplug()
+                lab.lan.switch.set_port(node, up=False)
             if kind in ("both", "deaf", "follower deaf"):
-                node.drop_inbound_from(*others)
+                drop_inbound(node, *others)
             if kind in ("both", "dumb", "follower dumb"):
-                node.drop_outbound_to(*others)
+                drop_outbound(node, *others)
             await load.answered_since(now(), TIMEOUT)
             await asyncio.sleep(4.0)
             lab.heal()
             for each in lab.members:
                 await each.ready()
         for node in lab.nodes[:3]:
-            node.drop_inbound_from(*(other for other in lab.nodes if other is not node))
+            drop_inbound(node, *(other for other in lab.nodes if other is not node))
         await asyncio.sleep(5.0)
         lab.heal()
         await load.answered_since(now(), TIMEOUT)
@@ -150,7 +150,7 @@ async def test_a_full_disk_and_a_failing_one_stop_their_member_only(lab: Lab, sm
         large.cancel()
         await asyncio.wait([large])
         ballast.unlink(missing_ok=True)
-        await asyncio.to_thread(run, "mount", "-o", "remount,size=300m", str(small_disk))
+        await asyncio.to_thread(lab.client.run, "mount", "-o", "remount,size=300m", str(small_disk))
         member.start(lab.cluster)
         await member.ready()
         assert await asyncio.to_thread(member.stop) == 0

@@ -21,9 +21,9 @@ from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.chaos.request_probes import FEW, client, failing, longest_gap, read_results, successes_since
 from tests.e2e.cluster import kubectls
 from tests.integration.high_availability.clients import SKIFFCTL, get
+from tests.support.hosts.host import Host
 from tests.support.waiting import eventually
 from tools.lab.cluster import Lab
-from tools.lab.hosts import Host, ip
 
 SERVICES = ("kubelet", "cri_shim", "containerd", "kube_proxy", "cluster_dns")
 DNS = "10.96.0.10"
@@ -199,16 +199,15 @@ def overlap_seconds(ran: Sequence[tuple[float, float]]) -> float:
 
 def lose_a_worker(lab: Lab, notes: Path) -> None:
     lost, left = parted(lab)
-    cable = f"-n {lab.lan.namespace} link set port{lost.number}"
     near, everywhere = (("http", address(lab, name)) for name in ("near", "all"))
     with client(left, "near", *near) as asking_near, client(left, "all", *everywhere) as asking_all:
         before = len(instances(notes))
         cut = time.monotonic()
-        ip(f"{cable} down")
+        lab.lan.switch.set_port(lost, up=False)
         eventually(lambda: lost.name not in (nodes_of(lab, "far") or [lost.name]), "a pod in the lost one's place", 180)
         time.sleep(10)  # A StatefulSet that replaced its pod, too, would be noticed.
         healed = time.monotonic()
-        ip(f"{cable} up")
+        lab.lan.switch.set_port(lost, up=True)
         eventually(
             lambda: len(instances(notes)) == before + 1 and bool(nodes_of(lab, "db")), "the replacement of db-0", 180
         )

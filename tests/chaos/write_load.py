@@ -11,9 +11,9 @@ from pathlib import Path
 
 from tests.chaos import load_balanced_kubectl
 from tests.integration.high_availability.clients import ENOUGH, acknowledged, client, stored
+from tests.support.hosts.host import Host
 from tests.support.waiting import eventually
 from tools.lab.cluster import Lab
-from tools.lab.hosts import Host
 
 #: Enough for kubectl, which takes longer.
 FEW = 4

@@ -9,24 +9,22 @@ from __future__ import annotations
 import json
 import logging
 import os
-import re
 import shutil
 import subprocess
-import sys
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 import pytest
 
 from tests.support import waiting
-from tests.support.waiting import TIMEOUT_FACTOR
-from tools.lab.hosts import cut_power
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import Switch, state_directories
 
 ROOT = Path(__file__).resolve().parents[2]
-SKIFF = Path(sys.executable).parent / "skiff"
 #: The cluster's IP versions: IPv4, with SKIFF_TEST_IPV6=1 both, with SKIFF_TEST_IPV6=only IPv6.
 VERSIONS = {"": (4,), "only": (6,)}.get(os.environ.get("SKIFF_TEST_IPV6", ""), (4, 6))
 WITH_IPV6 = len(VERSIONS) == 2
@@ -67,121 +65,62 @@ def kubectls() -> list[Path]:
     return [found[0], found[-1]] if len(found) > 1 else found
 
 
-@dataclass
-class Cluster:
-    """`run` executes in the cluster's network namespace."""
+class Cluster(Host):
+    """A host with the address NODE_IP, on a switch that workers can be connected to."""
 
-    directory: Path
-    namespace: str = "skiff-e2e"
-    environment: dict[str, str] = field(default_factory=dict)
+    @classmethod
+    @contextmanager
+    def temporary(cls, name: str) -> Iterator[Self]:
+        """Yields a host on which skiff is not up yet, and removes everything afterwards."""
+        with state_directories() as directory:
+            cluster = cls(directory / "s", name)
+            try:
+                yield cluster.create()
+            finally:
+                cluster.remove()
 
     @property
-    def kubeconfig(self) -> Path:
-        return self.directory / "kubeconfig" / "admin.conf"
+    def switch(self) -> Switch:
+        return Switch(f"{self.namespace}-lan")
 
     @property
-    def prefix(self) -> list[str]:
-        return ["nsenter", f"--net=/run/netns/{self.namespace}"]
-
-    def words(self, command: Sequence[str]) -> list[str]:
-        """What this host has to start so that `command` runs next to the cluster."""
-        return [*self.prefix, *command]
-
-    def run(
-        self, *command: str | Path, check: bool = True, timeout: float = 120, **more: Any
-    ) -> subprocess.CompletedProcess[str]:
-        words = [
-            re.sub(r"(?<=^--timeout=)\d+", lambda found: str(int(found[0]) * TIMEOUT_FACTOR), str(w)) for w in command
-        ]
-        result = subprocess.run(
-            self.words(words),
-            capture_output=True,
-            text=True,
-            timeout=timeout * TIMEOUT_FACTOR,
-            env={**os.environ, "KUBECONFIG": str(self.kubeconfig), **self.environment},
-            check=False,
-            **more,
-        )
-        if check and result.returncode != 0:
-            raise AssertionError(f"{' '.join(map(str, command))}\n{result.stdout}\n{result.stderr}")
-        return result
-
-    def popen(self, *command: str | Path, **more: Any) -> subprocess.Popen[str]:
-        return subprocess.Popen(
-            [*self.prefix, *map(str, command)],
-            text=True,
-            env={**os.environ, "KUBECONFIG": str(self.kubeconfig), **self.environment},
-            **more,
-        )
-
-    def skiff(self, *arguments: str, check: bool = True, timeout: float = 180) -> subprocess.CompletedProcess[str]:
-        return self.run(SKIFF, *arguments, f"--state-dir={self.directory}", check=check, timeout=timeout)
+    def flags(self) -> list[str]:
+        """For each `skiff up` that creates the node or has --extra-config, which replaces all earlier values."""
+        return [self.cgroup_flag, *os.environ.get("SKIFF_E2E_FLAGS", "").split()]
 
     def up(self) -> str:
         log.info("skiff up")
         flags = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig", "--metrics=pods")
         ranges = [",".join(cidrs[version] for version in VERSIONS) for cidrs in (SERVICE_CIDRS, POD_CIDRS)]
         named = () if VERSIONS == (4,) else (f"--service-cidr={ranges[0]}", f"--pod-cidr={ranges[1]}")
-        return self.skiff("up", *flags, *named, *os.environ.get("SKIFF_E2E_FLAGS", "").split()).stdout
+        return self.skiff("up", *flags, *named, *self.flags).stdout
 
-    def make_network(self) -> None:
-        """A namespace with a default route that leads nowhere: its only cable ends in the namespace itself."""
-        self.remove_network()
-        for command in (
-            ["ip", "netns", "add", self.namespace],
-            ["ip", "-n", self.namespace, "link", "set", "lo", "up"],
-            ["ip", "-n", self.namespace, "link", "add", "eth0", "type", "veth", "peer", "name", "end"],
-            ["ip", "-n", self.namespace, "link", "set", "end", "up"],
-            ["ip", "-n", self.namespace, "link", "set", "eth0", "up"],
-            *(
-                f"ip -n {self.namespace} -{version} {words} dev eth0".split()
-                for version in VERSIONS
-                for words in (f"address add {NODE_IPS[version]} nodad", "route add default")
-            ),
-        ):
-            subprocess.run(command, check=True, capture_output=True)
+    def create(self) -> Self:
+        """Creates the network. Its default routes lead nowhere."""
+        super().create()
+        self.switch.create().connect(self, " ".join(NODE_IPS[version] for version in VERSIONS))
+        for version in VERSIONS:
+            self.sh(f"ip -{version} route add default dev eth0")
+        return self
 
-    def remove_network(self) -> None:
-        subprocess.run(["ip", "netns", "delete", self.namespace], check=False, capture_output=True)
+    def close(self) -> None:
+        super().close()
+        self.switch.close()
 
     def remove(self) -> None:
-        self.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
-        self.remove_network()
+        self.delete_node()
+        self.close()
         shutil.rmtree(self.directory.parent, ignore_errors=True)
 
     def pids(self) -> dict[str, int]:
-        """Process ids by service, from the supervisor's status file."""
+        """Returns the process IDs of only those components that are ready."""
         noted = json.loads((self.directory / "run" / "status.json").read_text())
         return {p["name"]: p["pid"] for p in noted["processes"] if p["state"] == "ready"}
-
-    def lose_power(self) -> None:
-        cut_power(self.directory)
-
-    def state(self) -> str:
-        """The nodes and the latest events, for a failure's report."""
-        questions = (
-            ("get", "nodes", "-o=jsonpath={range .items[*]}{.spec.taints}{.status.conditions}{end}"),
-            ("get", "pods", "-A", "-o=wide"),
-            ("get", "events", "-A", "--sort-by=.lastTimestamp"),
-        )
-        parts = []
-        for words in questions if kubectls() else ():
-            done = self.run(kubectls()[-1], *words, "--request-timeout=5s", check=False)
-            parts.append("\n".join([f"== kubectl {' '.join(words)}", *(done.stdout + done.stderr).splitlines()[-30:]]))
-        return "\n".join(parts)
-
-    def logs(self) -> str:
-        """The last lines of every log, for a report."""
-        parts = []
-        for path in sorted((self.directory / "log").glob("*.log")):
-            lines = path.read_text(errors="replace").splitlines()[-15:]
-            parts.append(f"== {path.name}\n" + "\n".join(lines))
-        return "\n".join(parts)
 
 
 @dataclass(frozen=True)
 class Kubectl:
-    cluster: Cluster
+    cluster: Host
     program: Path
 
     def __call__(
@@ -199,6 +138,20 @@ class Kubectl:
         """Pods that are not being deleted."""
         items: list[dict[str, Any]] = self.json("get", "pods", "-n", namespace, "-l", selector)["items"]
         return [pod for pod in items if "deletionTimestamp" not in pod["metadata"]]
+
+
+def describe_cluster(host: Host) -> str:
+    """The nodes and the latest events, for a failure's report."""
+    questions = (
+        ("get", "nodes", "-o=jsonpath={range .items[*]}{.spec.taints}{.status.conditions}{end}"),
+        ("get", "pods", "-A", "-o=wide"),
+        ("get", "events", "-A", "--sort-by=.lastTimestamp"),
+    )
+    parts = []
+    for words in questions if kubectls() else ():
+        done = host.run(kubectls()[-1], *words, "--request-timeout=5s", check=False)
+        parts.append("\n".join([f"== kubectl {' '.join(words)}", *(done.stdout + done.stderr).splitlines()[-30:]]))
+    return "\n".join(parts)
 
 
 def fetch_responses(kubectl: Kubectl, namespace: str, pod: str, url: str, times: int) -> set[str]:

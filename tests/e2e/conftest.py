@@ -8,13 +8,12 @@ import itertools
 import os
 import re
 import shutil
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import Cluster, Kubectl, kubectls, need
+from tests.e2e.cluster import Cluster, Kubectl, describe_cluster, kubectls, need
 from tests.e2e.virtual_machine import Machine
 from tests.support.waiting import TIMEOUT_FACTOR
 
@@ -60,19 +59,11 @@ def cluster() -> Iterator[Cluster]:
     need(os.geteuid() == 0, "whole clusters need root")
     for tool in ("containerd", "runc", "nft", "ip", "nsenter"):
         need(shutil.which(tool) is not None, f"{tool} is missing; `make setup` installs it")
-    # A short path, since paths of unix sockets are limited to 108 bytes.
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    directory.chmod(0o711)  # pods with users of their own pass through it
     kind = Machine if os.environ.get("SKIFF_TEST_VM") else Cluster
-    created = kind(
-        directory / "s", os.environ.get("SKIFF_E2E_NAMESPACE", f"skiff-e2e{os.environ.get('PYTEST_XDIST_WORKER', '')}")
-    )
-    try:
-        created.make_network()
+    # By its own PID, the controller of pytest-xdist finds what its workers have left.
+    with kind.temporary(f"e2e{os.getppid()}") as created:
         created.up()
         yield created
-    finally:
-        created.remove()
 
 
 @pytest.fixture(params=kubectls() or [Path("kubectl")], ids=lambda path: path.name)
@@ -104,4 +95,4 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     cluster = getattr(item, "funcargs", {}).get("cluster")
     if report.failed and isinstance(cluster, Cluster):
         report.sections.append(("services", cluster.logs()))
-        report.sections.append(("cluster", cluster.state()))
+        report.sections.append(("cluster", describe_cluster(cluster)))

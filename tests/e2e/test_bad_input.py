@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import SKIFF, Cluster, Kubectl
+from tests.e2e.cluster import Cluster, Kubectl
+from tests.support.hosts.host import SKIFF
 
 POD = {
     "apiVersion": "v1",

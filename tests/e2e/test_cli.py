@@ -10,8 +10,9 @@ import pytest
 
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, toolbox_image
 from cri_shim.images.image_build import MANIFEST_TYPE, blob_path, sha256_digest
-from tests.e2e.cluster import NODE_IP, SKIFF, Cluster, Kubectl, eventually
+from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually
 from tests.e2e.test_self_healing import SERVICES
+from tests.support.hosts.host import SKIFF
 
 
 def test_status_lists_components_and_next_certificate_expiry(cluster: Cluster) -> None:
@@ -124,13 +125,17 @@ def test_a_running_cluster_takes_up_an_audit_policy(cluster: Cluster, newest: Ku
     wrong = cluster.skiff("up", f"--extra-config=apiserver.authentication-config={policy}", check=False)
     assert "it must be apiserver.config.k8s.io/v1, Kind=AuthenticationConfiguration" in wrong.stderr
     assert cluster.pids() == before
-    output = cluster.skiff("up", "--no-kubeconfig", *(f"--extra-config={flag}" for flag in flags)).stdout
+    output = cluster.skiff(
+        "up", "--no-kubeconfig", *cluster.flags, *(f"--extra-config={flag}" for flag in flags)
+    ).stdout
     assert "new flags for apiserver\n" in output
     # Leaders that could not renew their lease in the meantime exit, as upstream's do.
     assert {"apiserver"} <= started_again(cluster, before) <= {"apiserver", "scheduler", "controller_manager"}
     newest("get", "configmaps", "-n", "kube-public")
     assert '"namespace":"kube-public"' in eventually(log.read_text, "the log is written")
-    assert "new flags for apiserver\n" in cluster.skiff("up", "--no-kubeconfig", "--extra-config=").stdout
+    assert (
+        "new flags for apiserver\n" in cluster.skiff("up", "--no-kubeconfig", "--extra-config=", *cluster.flags).stdout
+    )
     assert not any(
         "--audit" in word for word in Path(f"/proc/{cluster.pids()['apiserver']}/cmdline").read_text().split("\0")
     )

@@ -19,9 +19,9 @@ import pytest
 import yaml
 
 from component_base.pki import CertificateAuthority, CertificateUsage
-from tests.e2e.cloud_host import CloudHost
-from tests.e2e.cluster import ROOT, SKIFF, eventually, kubectls
-from tests.networks.topology import Host, Topology
+from tests.e2e.cluster import ROOT, eventually, kubectls
+from tests.networks.topology import Topology
+from tests.support.hosts.host import SKIFF, Host
 from tests.support.pebble import Pebble
 from tests.support.waiting import TIMEOUT_FACTOR
 
@@ -41,7 +41,7 @@ asyncio.run(Registry("{ROUTER}", pathlib.Path(), None, "https").push(toolbox_ima
 
 @dataclass
 class Site:
-    hosts: list[CloudHost]
+    hosts: list[Host]
     pebble: Pebble
     registry_log: Path
     #: The guide's code blocks, with the variables filled in.
@@ -62,7 +62,7 @@ class Site:
                 if file["path"] == CONFIG:
                     content = file["content"] + first_config if host is first else others_config or file["content"]
                     file["content"] = content + f"extra-config: {{kubelet.cgroup-root: {host.namespace}}}\n"
-                host.write(**file)
+                write_file(host, **file)
             scripts.append("\n".join(user_data["runcmd"]))
         with ThreadPoolExecutor() as pool:
             outputs = list(pool.map(lambda host, script: host.sh(script, timeout=400), self.hosts, scripts))
@@ -105,6 +105,22 @@ def start_registry(net: Topology, router: Host, directory: Path) -> bytes:
     return ca.certificate_pem
 
 
+def write_file(host: Host, path: str, content: str, permissions: str = "0644", encoding: str = "") -> None:
+    """Carries out an entry of cloud-init's `write_files`."""
+    host.write(path, base64.b64decode(content).decode() if encoding == "b64" else content, permissions)
+
+
+def cloud_host(net: Topology, number: int, helm: Path) -> Host:
+    host = net.system_host(f"host{number}", ROUTER, lan=f"192.168.1.1{number}/24")
+    host.environment["PATH"] = f"{SKIFF.parent}:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    host.sh("cat >> /etc/hosts", input=f"{ROUTER} registry.example.com\n{FIRST} www.example.com\n")
+    host.sh("rm -f /etc/ca-certificates/update.d/*")
+    for name, target in {"helm": helm, "kubectl": kubectls()[-1]}.items():
+        if target != Path("/usr/local/bin", name):
+            host.run("ln", "-sf", target, f"/usr/local/bin/{name}")
+    return host
+
+
 @pytest.fixture
 def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Site]:
     helm = shutil.which("helm")
@@ -117,14 +133,14 @@ def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Site]:
         variables["REGISTRY_CA"] = base64.b64encode(start_registry(net, router, tmp_path)).decode()
         guide = Template((ROOT / "docs/cloud-init.md").read_text()).substitute(variables)
         pebble = net.enter_context(Pebble(tmp_path, ROUTER, FIRST, router.prefix))
-        names = f"{ROUTER} registry.example.com\n{FIRST} www.example.com"
-        hosts = [CloudHost(net, f"host{number}", f"192.168.1.1{number}", ROUTER, names) for number in range(3)]
-        for host in hosts:
-            host.link_binary("helm", Path(helm))
-            host.link_binary("kubectl", kubectls()[-1])
+        hosts = [cloud_host(net, number, Path(helm)) for number in range(3)]
         yield Site(hosts, pebble, tmp_path / "registry.log", *re.findall(r"```\w+\n(.*?)```", guide, re.S))
         if request.session.testsfailed > failures:
-            print(*(host.logs() for host in hosts), hosts[0].sh("kubectl get events,pods -A", check=False), sep="\n")
+            print(
+                *(host.logs() + host.sh("skiff manifests list", check=False) for host in hosts),
+                hosts[0].sh("kubectl get events,pods -A", check=False),
+                sep="\n",
+            )
 
 
 def test_a_server_and_two_workers(site: Site) -> None:

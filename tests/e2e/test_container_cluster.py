@@ -13,7 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import ROOT, SKIFF, eventually, need
+from tests.e2e.cluster import ROOT, eventually, need
+from tests.support.hosts.host import SKIFF
 
 pytestmark = pytest.mark.timeout(1200)
 ENGINE = os.environ.get("SKIFF_TEST_ENGINE", "docker")

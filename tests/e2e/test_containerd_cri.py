@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -16,18 +13,16 @@ from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, is_ready, k
 @pytest.fixture
 def other() -> Iterator[Cluster]:
     need(shutil.which("containerd") is not None, "containerd is missing; `make setup` installs it")
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    created = Cluster(directory / "s", namespace=os.environ.get("SKIFF_E2E_NAMESPACE", "skiff") + "-own")
-    created.make_network()
-    try:
+    with Cluster.temporary("cri") as created:
         created.skiff(
-            "up", f"--node-ip={NODE_IP}", "--node-name=own", "--no-kubeconfig", "--container-runtime=containerd"
+            "up",
+            f"--node-ip={NODE_IP}",
+            "--node-name=own",
+            "--no-kubeconfig",
+            "--container-runtime=containerd",
+            created.cgroup_flag,
         )
         yield created
-    finally:
-        created.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
-        created.remove_network()
-        shutil.rmtree(directory, ignore_errors=True)
 
 
 def test_a_pod_on_containerds_own_plugin(other: Cluster) -> None:

@@ -10,7 +10,6 @@ import json
 import re
 import shutil
 import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
@@ -28,8 +27,9 @@ from skiff.pki.rotation_record import RotationPhase
 from tests.e2e.cluster import kubectls
 from tests.integration.high_availability import clients
 from tests.support.expired_pki import expire
+from tests.support.hosts.host import SKIFF, Host
+from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import TIMEOUT_FACTOR, eventually
-from tools.lab.hosts import SKIFF, Host, Lan, connect, disconnect
 
 pytestmark = pytest.mark.timeout(1200 * TIMEOUT_FACTOR)
 
@@ -41,7 +41,7 @@ PODS = ("on-cp1", "on-w1")
 
 def node_flags(host: Host) -> str:
     has_pods = host.name in ("cp1", "w1")
-    return f"--extra-config=kubelet.cgroup-root=credentials-{host.name}" if has_pods else "--no-pods"
+    return host.cgroup_flag if has_pods else "--no-pods"
 
 
 @dataclass
@@ -143,21 +143,10 @@ def writing(nodes: Nodes) -> Iterator[set[str]]:
 
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[Nodes]:
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    lan = Lan("skiff-credentials", "10.89.94")
-    hosts = [Host(name, number, directory / name, lan) for number, name in enumerate(("cp1", "cp2", "cp3", "w1"), 1)]
-    created = Nodes(directory, hosts[:3], hosts[3])
-    try:
-        connect(hosts)
+    with lan_hosts("10.89.94", "cp1", "cp2", "cp3", "w1") as hosts:
+        created = Nodes(hosts[0].directory.parent, hosts[:3], hosts[3])
         populate(created)
         yield created
-    finally:
-        for host in hosts:
-            host.lose_power()
-        for host in hosts:
-            host.skiff("delete", "--yes", check=False)
-        disconnect(hosts)
-        shutil.rmtree(directory, ignore_errors=True)
 
 
 def populate(nodes: Nodes) -> None:

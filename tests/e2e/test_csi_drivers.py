@@ -17,7 +17,8 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.e2e.cluster import SKIFF, Cluster, Kubectl, eventually, kubectls
+from tests.e2e.cluster import Cluster, Kubectl, eventually, kubectls
+from tests.support.hosts.host import SKIFF
 
 pytestmark = pytest.mark.timeout(1800)
 SOURCES = Path(os.environ.get("SKIFF_TEST_CSI", "."))

@@ -18,7 +18,8 @@ from playwright.sync_api import Browser, Error, Page, ViewportSize, expect, sync
 
 from kubeclient.kubeconfig import KubeConfig
 from tests.browser.conftest import find_chromium
-from tests.e2e.cluster import SKIFF, Cluster, Kubectl, eventually, need
+from tests.e2e.cluster import Cluster, Kubectl, eventually, need
+from tests.support.hosts.host import SKIFF
 
 TIMEOUT_MS = 90_000
 SCREENSHOTS = os.environ.get("SKIFF_TEST_SCREENSHOTS", "")

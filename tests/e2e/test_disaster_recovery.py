@@ -12,7 +12,6 @@ import re
 import shutil
 import signal
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -25,8 +24,9 @@ from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from skiff.node.config.settings import Layout
 from tests.e2e.cluster import eventually, kubectls
 from tests.e2e.test_backup import APPLICATION
+from tests.support.hosts.host import COMMAND_TIMEOUT, SKIFF, Host
+from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import TIMEOUT_FACTOR
-from tools.lab.hosts import COMMAND_TIMEOUT, SKIFF, Host, Lan, connect, disconnect
 
 pytestmark = pytest.mark.timeout(3600)
 TOOLS = Path(os.environ.get("SKIFF_TEST_BACKUP", ""))
@@ -58,22 +58,9 @@ from generate_series(1, 200000) n"""
 
 @pytest.fixture
 def hosts() -> Iterator[list[Host]]:
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    directory.chmod(0o711)
-    (directory / "password").write_text("correct horse\n")
-    lan = Lan(f"skiff-backup{os.getpid()}", "10.89.95")
-    all_hosts = [Host(name, number, directory / name, lan) for number, name in enumerate("abcd", 1)]
-    connect(all_hosts)
-    try:
-        yield all_hosts
-    finally:
-        for host in all_hosts:
-            host.lose_power()
-        for host in all_hosts:
-            if Layout.of(host.directory).settings.exists():
-                host.skiff("delete", "--yes", "--grace-period=0", check=False)
-        disconnect(all_hosts)
-        shutil.rmtree(directory, ignore_errors=True)
+    with lan_hosts("10.89.95", "a", "b", "c", "d") as created:
+        (created[0].directory.parent / "password").write_text("correct horse\n")
+        yield created
 
 
 def skiff(host: Host, *words: str, code: int = 0) -> str:
@@ -86,11 +73,6 @@ def skiff(host: Host, *words: str, code: int = 0) -> str:
             output += line
     assert process.returncode == code, host.logs()
     return output
-
-
-def own_cgroup(host: Host) -> str:
-    """A kubelet removes the cgroups of pods that it does not know."""
-    return f"--extra-config=kubelet.cgroup-root={host.namespace}"
 
 
 def kubectl(host: Host, *words: str, stdin: str = "") -> bytes:
@@ -119,7 +101,9 @@ def start_s3(host: Host) -> str:
     flags = f"-dir={host.directory}", f"-ip={host.address}", "-s3", f"-s3.config={config}", *sizes
     host.start("weed", TOOLS / "bin/weed", "server", *flags)
     url = f"http://{host.address}:8333"
-    eventually(lambda: "AccessDenied" in host.run("curl", "-s", "--noproxy", "*", f"{url}/backups"), "S3 responds")
+    eventually(
+        lambda: "AccessDenied" in host.run("curl", "-s", "--noproxy", "*", f"{url}/backups").stdout, "S3 responds"
+    )
     return f"s3:{url}/backups/home"
 
 
@@ -156,7 +140,7 @@ def test_postgresql_moves_to_another_host_through_s3(
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
     monkeypatch.setenv("NO_PROXY", server.address)
     repository = repository_flags(old, start_s3(server))
-    skiff(old, "up", "--no-kubeconfig", own_cgroup(old))
+    skiff(old, "up", "--no-kubeconfig", old.cgroup_flag)
     write_postgres_context(tmp_path)
     skiff(old, "image", "build", "-t", "skiff.local/postgres:1", str(tmp_path))
     kubectl(old, "apply", "-f-", stdin=POSTGRES)
@@ -193,13 +177,13 @@ def deploy(control_plane: Host, node: Host) -> None:
 
 def join(control_plane: Host, node: Host, *token_flags: str) -> None:
     output = control_plane.skiff("token", "create", *token_flags).stdout
-    skiff(node, *output[output.index("join --") :].splitlines()[0].split(), "--no-kubeconfig", own_cgroup(node))
+    skiff(node, *output[output.index("join --") :].splitlines()[0].split(), "--no-kubeconfig", node.cgroup_flag)
 
 
 def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[Host]) -> None:
     first, second, third, worker = hosts
     repository = repository_flags(first, first.directory.parent / "repository")
-    skiff(first, "up", "--no-kubeconfig", own_cgroup(first))
+    skiff(first, "up", "--no-kubeconfig", first.cgroup_flag)
     for host in (second, third):
         join(first, host, "--control-plane")
     join(first, worker)
@@ -237,7 +221,7 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
 def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts: list[Host]) -> None:
     first, second, new, worker = hosts
     backup, pool = str(first.directory.parent / "backup.tar"), "10.89.95.200"
-    skiff(first, "up", "--no-kubeconfig", own_cgroup(first), f"--load-balancer-pool={pool}")
+    skiff(first, "up", "--no-kubeconfig", first.cgroup_flag, f"--load-balancer-pool={pool}")
     join(first, second, "--control-plane")
     join(first, worker)
     for host in (second, worker):
@@ -250,10 +234,10 @@ def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts:
     old_token = shell(first, read_token, worker.name)
 
     assert "until they are adopted: b, d" in skiff(new, "restore", backup)
-    skiff(new, "up", "--no-kubeconfig", own_cgroup(new))
+    skiff(new, "up", "--no-kubeconfig", new.cgroup_flag)
     assert "`skiff restore --resume`" in skiff(new, "status", code=1)
     assert "Active" in skiff(new, "kubeconfig", "list")
-    assert pool not in new.run("ip", "address")
+    assert pool not in new.run("ip", "address").stdout
     command = new.skiff("token", "create", "--control-plane").stdout.split()[1:]
     assert "another host is node a" in skiff(first, *command, code=1)
 
@@ -264,7 +248,9 @@ def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts:
     eventually(lambda: shell(new, read_token, worker.name) != old_token, "the pod has a token of the copy")
     assert "Revoked" in skiff(new, "kubeconfig", "list"), "the second node knew of it"
     skiff(new, "restore", "--resume")
-    eventually(lambda: any(pool in host.run("ip", "address") for host in (new, second, worker)), "an announcement")
+    eventually(
+        lambda: any(pool in host.run("ip", "address").stdout for host in (new, second, worker)), "an announcement"
+    )
     skiff(new, "certs", "rotate-ca", "--yes", "--grace-period=1s")
 
     skiff(second, "down")
@@ -279,7 +265,7 @@ def test_a_new_host_replaces_the_control_plane_and_adopts_the_other_nodes(hosts:
 def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list[Host]) -> None:
     host = hosts[0]
     layout, disk = Layout.of(host.directory), host.directory.parent / "disk"
-    skiff(host, "up", "--no-kubeconfig", own_cgroup(host))
+    skiff(host, "up", "--no-kubeconfig", host.cgroup_flag)
     skiff(host, "backup", "--scheduled")
     deploy(host, host)
     skiff(host, "backup", "--scheduled")

@@ -40,15 +40,15 @@ def engine() -> Iterator[Engine]:
     need(shutil.which("dockerd") is not None, "there is no dockerd; Debian's package docker.io has it")
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
     environment = {"DOCKER_HOST": f"unix://{directory}/d/docker.sock", "DOCKER_BUILDKIT": "0"}
-    created = Engine(Cluster(directory / "s", "skiff-docker", environment), directory / "d")
-    created.cluster.make_network()
+    created = Engine(Cluster(directory / "s", "docker", environment), directory / "d")
+    created.cluster.create()
     created.directory.mkdir()
     try:
         created.start()
         yield created
     finally:
         created.stop()
-        created.cluster.remove_network()
+        created.cluster.close()
         shutil.rmtree(directory, ignore_errors=True)
 
 
@@ -58,7 +58,12 @@ def docker(engine: Engine) -> Iterator[Cluster]:
     created = engine.cluster
     try:
         created.skiff(
-            "up", f"--node-ip={NODE_IP}", "--node-name=whale", "--no-kubeconfig", "--container-runtime=docker"
+            "up",
+            f"--node-ip={NODE_IP}",
+            "--node-name=whale",
+            "--no-kubeconfig",
+            "--container-runtime=docker",
+            engine.cluster.cgroup_flag,
         )
         yield created
     finally:

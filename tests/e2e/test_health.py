@@ -9,7 +9,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -23,9 +22,10 @@ from skiff.node.config.settings import Layout
 from skiff.node.supervisor import hang_detection, launch, liveness
 from tests.e2e.cluster import eventually, kubectls
 from tests.e2e.test_self_healing import web
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import TIMEOUT_FACTOR
 from tests.unit.skiff.node.test_support_bundle import read_bundle
-from tools.lab.hosts import Host, Lan, connect, disconnect
 
 #: Longer than the supervisor needs to restart a hung component.
 HANG_SECONDS = liveness.PERIOD_SECONDS + (hang_detection.FAILURE_THRESHOLD + 1) * liveness.TIMEOUT_SECONDS
@@ -35,24 +35,15 @@ pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 @contextmanager
 def hosts(*names: str) -> Iterator[list[Host]]:
     """Yields hosts without a cluster. The first one's state directory is on a filesystem of its own."""
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    directory.chmod(0o711)
-    lan = Lan(f"skiff-health-{names[0]}", "10.89.93")
-    created = [Host(name, number, directory / name, lan) for number, name in enumerate(names, 1)]
-    disk = created[0].directory
-    try:
-        disk.mkdir()
-        subprocess.run(["mkfs.ext4", "-q", directory / "disk", "4G"], check=True)
-        subprocess.run(["mount", "-o", "loop", directory / "disk", disk], check=True)
-        connect(created)
-        yield created
-    finally:
-        for host in created:
-            host.lose_power()
-            host.skiff("down", "--grace-period=0", check=False)
-        disconnect(created)
-        subprocess.run(["umount", "--recursive", "--lazy", disk], check=False)
-        shutil.rmtree(directory, ignore_errors=True)
+    with lan_hosts("10.89.93", *names) as created:
+        first = created[0]
+        first.sh(f"cd {first.directory.parent}; mkfs.ext4 -q disk 4G; mount -o loop,X-mount.mkdir disk {first.name}")
+        try:
+            yield created
+        finally:
+            first.lose_power()
+            first.skiff("down", "--grace-period=0", check=False)
+            first.run("umount", "--recursive", "--lazy", first.directory, check=False)
 
 
 @contextmanager
@@ -69,7 +60,7 @@ def stopped(*pids: int) -> Iterator[None]:
 
 
 def problems(host: Host, command: str = "status") -> dict[str, str]:
-    result = host.skiff(command, "-o", "json", f"--timeout={30 * TIMEOUT_FACTOR}s", check=False)
+    result = host.skiff(command, "-o", "json", "--timeout=30s", check=False)
     findings = json.loads(result.stdout)["findings"]
     found = {entry["subject"]: entry["message"] for entry in findings if entry["status"] == "problem"}
     print(host.name, command, result.returncode, found)
@@ -128,10 +119,10 @@ class TestWithWorker:
     @classmethod
     def nodes(cls) -> Iterator[list[Host]]:
         with hosts("cp", "w1") as (first, worker):
-            first.skiff("up", "--no-kubeconfig", "--extra-config=kubelet.cgroup-root=health-cp")
+            first.skiff("up", "--no-kubeconfig", first.cgroup_flag)
             assert not problems(first), "a new cluster is healthy at once"
             join = first.skiff("token", "create").stdout.split()[1:]
-            worker.skiff(*join, "--extra-config=kubelet.cgroup-root=health-w1")
+            worker.skiff(*join, worker.cgroup_flag)
             assert not problems(worker, "doctor")
             kubectl(first, "apply", "-f", "-", manifest=web(4).replace("periodSeconds: 1", "periodSeconds: 10"))
             kubectl(first, "create", "ingress", "web", "--rule=/*=web:80")

@@ -7,7 +7,6 @@ import base64
 import json
 import os
 import shutil
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ import pytest
 
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, need
 from tests.e2e.migration.upstream import BINARIES, UpstreamControlPlane
+from tests.support.hosts.host import Host
 
 pytestmark = pytest.mark.timeout(1200)
 MANIFESTS = Path(__file__).with_name("migration")
@@ -29,15 +29,9 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """A host without a cluster."""
     for tool in ("helm", "kubectl"):
         need(shutil.which(tool) is not None, f"{tool} is missing")
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    directory.chmod(0o711)
-    namespace = os.environ.get("SKIFF_E2E_NAMESPACE", "skiff-import")
-    host = Cluster(directory / "s", namespace, {"KUBECACHEDIR": str(tmp_path / "cache")})
-    try:
-        host.make_network()
+    with Cluster.temporary("import") as host:
+        host.environment["KUBECACHEDIR"] = str(tmp_path / "cache")
         yield host
-    finally:
-        host.remove()
 
 
 def start_source(source: UpstreamControlPlane, distribution: str) -> Path:
@@ -60,7 +54,7 @@ def start_source(source: UpstreamControlPlane, distribution: str) -> Path:
     return keys
 
 
-def install_applications(host: Cluster, data: Path) -> None:
+def install_applications(host: Host, data: Path) -> None:
     kubectl = Kubectl(host, KUBECTL)
     eventually(lambda: kubectl("get", "serviceaccount/default"), "upstream's controllers run", pause=1)
     kubectl("apply", "-f-", input=(MANIFESTS / "cluster.yaml").read_text().replace("$data", str(data)))
@@ -81,14 +75,14 @@ def install_applications(host: Cluster, data: Path) -> None:
     kubectl("apply", "-f", str(MANIFESTS / "webhook.yaml"))
 
 
-def served(host: Cluster) -> list[Any]:
+def served(host: Host) -> list[Any]:
     items: list[Any] = Kubectl(host, KUBECTL).json("get", COMPARED, "--show-managed-fields")["items"]
     for item in items:
         del item["metadata"]["resourceVersion"]
     return items
 
 
-def pod_uids(host: Cluster, *flags: str) -> set[str]:
+def pod_uids(host: Host, *flags: str) -> set[str]:
     return set(host.run(KUBECTL, "get", "pods", *flags, "-o=jsonpath={.items[*].metadata.uid}").stdout.split())
 
 
@@ -112,7 +106,7 @@ def test_migration(cluster: Cluster, distribution: str, tmp_path: Path) -> None:
         print(cluster.skiff("import", *arguments, "--yes", f"--node-ip={NODE_IP}").stdout)
         assert "is still running" in cluster.skiff("import", "--source-stopped", check=False).stderr
 
-    flags = "--extra-config=apiserver.service-node-port-range=20000-32767", *os.getenv("SKIFF_E2E_FLAGS", "").split()
+    flags = "--extra-config=apiserver.service-node-port-range=20000-32767", *cluster.flags
     assert "Only the API is up" in cluster.skiff("up", "--no-kubeconfig", *flags).stdout
     cluster.lose_power()
     cluster.skiff("up", "--no-kubeconfig")

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import json
 import platform
-import shutil
-import tempfile
 import time
 from collections.abc import Iterator
 from functools import partial
@@ -24,9 +22,10 @@ from cri_shim.images.builtin_images import GO_ARCHITECTURES, toolbox_entries
 from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from kubeclient import certificate_files
 from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, eventually, fetch_responses, is_ready, kubectls
-from tests.e2e.worker import Worker
+from tests.e2e.worker import Worker, second_host
 from tests.networks.checks import Checks
 from tests.networks.topology import Topology
+from tests.support.hosts.host import Host
 from tests.support.manual_clock import ManualClock
 
 IMAGE = "skiff.local/toolbox"
@@ -36,17 +35,11 @@ MIRROR = "registry.example=http://10.89.77.1:5000"
 @pytest.fixture(scope="module")
 def outsider(cluster: Cluster) -> Iterator[Worker]:
     """Another host in the cluster's network, which has not joined."""
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    created = Worker(cluster, directory / "w")
-    created.disconnect()
-    created.connect()
     try:
-        yield created
+        with second_host(cluster) as host:
+            yield host
     finally:
-        created.remove()
-        cluster.run(kubectls()[-1], "delete", "node", created.name, "--ignore-not-found", check=False)
-        created.disconnect()
-        shutil.rmtree(directory, ignore_errors=True)
+        cluster.run(kubectls()[-1], "delete", "node", "worker", "--ignore-not-found", check=False)
 
 
 @pytest.fixture(scope="module")
@@ -57,7 +50,7 @@ def token_flags(outsider: Worker) -> list[str]:
 @pytest.fixture(scope="module")
 def worker(outsider: Worker, token_flags: list[str]) -> Worker:
     node = (f"--node-name={outsider.name}", f"--node-ip={outsider.address}", f"--registry-mirror={MIRROR}")
-    outsider.join(*token_flags, *node, "--extra-config=kubelet.max-pods=77")
+    outsider.join(*token_flags, *node, outsider.cgroup_flag, "--extra-config=kubelet.max-pods=77")
     return outsider
 
 
@@ -188,12 +181,12 @@ def test_the_worker_is_ready_with_an_identity_of_its_own(newest: Kubectl, worker
     eventually(lambda: apiservers_file.read_text() == "https://10.89.77.1:6443\n", "the list of apiservers")
     cidrs = {node["spec"]["podCIDR"] for node in newest.json("get", "nodes")["items"]}
     assert len(cidrs) == 2
-    rejected = worker.node.run("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "https://10.89.77.1:6443/api")
+    rejected = worker.run("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "https://10.89.77.1:6443/api")
     assert rejected.stdout == "403"
 
 
 def test_a_worker_has_the_settings_it_joined_with(newest: Kubectl, worker: Worker) -> None:
-    runtime = worker.node.pids()["cri_shim"]
+    runtime = worker.pids()["cri_shim"]
     assert f"--registry-mirrors={MIRROR}" in Path(f"/proc/{runtime}/cmdline").read_text().split("\0")
     assert newest.json("get", "node", worker.name)["status"]["capacity"]["pods"] == "77"
 
@@ -202,7 +195,7 @@ def test_the_control_planes_host_cannot_join_and_a_worker_makes_no_tokens(cluste
     rejected = cluster.skiff("join", "--server=https://10.89.77.9:6443", check=False)
     assert rejected.returncode == 1
     assert "this host has a control plane of its own" in rejected.stderr
-    rejected = worker.node.skiff("token", "create", check=False)
+    rejected = worker.skiff("token", "create", check=False)
     assert rejected.returncode == 1
     assert "this host is a worker; run it on the control plane, https://10.89.77.1:6443" in rejected.stderr
 
@@ -210,7 +203,7 @@ def test_the_control_planes_host_cannot_join_and_a_worker_makes_no_tokens(cluste
 def test_a_worker_renews_the_certificates_of_its_agents_as_itself(newest: Kubectl, worker: Worker) -> None:
     file = worker.directory / "kubeconfig" / "kube-proxy.conf"
     before = file.read_bytes()
-    assert "kube-proxy.conf" in worker.node.skiff("certs", "renew").stdout
+    assert "kube-proxy.conf" in worker.skiff("certs", "renew").stdout
     assert file.read_bytes() != before
     assert "system:node-dns:" in newest(f"--kubeconfig={file.with_name('cluster-dns.conf')}", "auth", "whoami").stdout
 
@@ -321,7 +314,7 @@ def test_an_image_that_no_registry_has_comes_from_the_node_that_has_it(
     """Also after it was rebuilt. A worker's images are for others when an administrator says so."""
     architecture = GO_ARCHITECTURES[platform.machine()]
 
-    def load(node: Cluster, name: str, text: str) -> None:
+    def load(node: Host, name: str, text: str) -> None:
         layers = [toolbox_entries(), [LayerFileEntry("/note", text.encode())]]
         image = build_image(name, layers, {"Cmd": ["/bin/busybox", "cat", "/note"]}, architecture)
         (tmp_path / "image.tar").write_bytes(oci_archive(image))
@@ -342,7 +335,7 @@ def test_an_image_that_no_registry_has_comes_from_the_node_that_has_it(
         load(newest.cluster, "own:latest", text)
         begin(text, "own", worker.name)
         says(text, text)
-    load(worker.node, "workers:1", "third")
+    load(worker, "workers:1", "third")
     begin("too-early", "workers:1", "e2e")
     waits = ".containerStatuses[0].state.waiting.reason"
     eventually(lambda: field("too-early", waits) in ("ErrImagePull", "ImagePullBackOff"), "no image")
@@ -359,8 +352,9 @@ def test_worker_behind_nat_needs_no_flags(newest: Kubectl, worker: Worker, names
     with Topology(newest.cluster) as net:
         net.callback(newest, "delete", "node", "home", "--ignore-not-found")
         net.nat("nat", uplink="10.89.77.3/24", inside="192.168.1.1/24")
-        net.hosts["switches"].sh(f"""ip link add cable master uplink up type veth peer name nat netns {worker.lan}
-            ip -n {worker.lan} link set nat master bridge up""")
+        switch = worker.cluster.switch
+        net.switch.ip(f"link add cable master uplink up type veth peer name nat netns {switch.namespace}")
+        switch.ip("link set nat master lan up")
         net.join(net.host("home", "192.168.1.1", inside="192.168.1.10/24"))
         net.callback(newest, "delete", "pods", "--all", "-n", namespace, "--force")
         Checks(newest, namespace=namespace).all()

@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster import ROOT, eventually, kubectls, need
+from tests.support.hosts.host import Host
 from tools.lab import machine
-from tools.lab.hosts import Host
 
 pytestmark = pytest.mark.timeout(1500)
 IN_NAMESPACES = os.environ.get("HOSTS") == "namespaces"

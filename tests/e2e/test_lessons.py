@@ -23,8 +23,7 @@ def manifests(cluster: Cluster) -> Path:
     """A static pod directory, in place of this machine's own."""
     directory = cluster.directory.parent / "manifests"
     directory.mkdir()
-    flags = os.environ.get("SKIFF_E2E_FLAGS", "").split()
-    cluster.skiff("up", "--no-kubeconfig", *flags, f"--extra-config=kubelet.pod-manifest-path={directory}")
+    cluster.skiff("up", "--no-kubeconfig", *cluster.flags, f"--extra-config=kubelet.pod-manifest-path={directory}")
     return directory
 
 

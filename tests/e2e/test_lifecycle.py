@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from skiff.node.config import settings
-from tests.e2e.cluster import SKIFF, Cluster, Kubectl, eventually
+from tests.e2e.cluster import Cluster, Kubectl, eventually
+from tests.support.hosts.host import SKIFF
 
 
 def container(name: str, on_term: str = "", init: tuple[str, ...] = (), **more: Any) -> dict[str, Any]:

@@ -25,7 +25,6 @@ import dns.exception
 import dns.message
 import dns.query
 import pytest
-from pyroute2 import netns
 
 from component_base import processes
 from kubeclient.kubeconfig import KubeConfig
@@ -175,8 +174,7 @@ def node(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         cluster.run(*SKIFFCTL, "apply", "-f", "-", input=SERVICE)
         stack.callback(cluster.run, *SKIFFCTL, "delete", "service", "listeners", "-n", "default", "--wait=false")
         url = next(line.strip() for line in tools["lessons"].stdout or () if "http://" in line)
-        netns.pushns(cluster.namespace)
-        stack.callback(netns.popns)
+        stack.enter_context(cluster.entered())
 
         def discovered() -> Node:
             target_node = Node(

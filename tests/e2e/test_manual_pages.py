@@ -16,7 +16,8 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import ROOT, SKIFF, Cluster, Kubectl, eventually, need
+from tests.e2e.cluster import ROOT, Cluster, Kubectl, eventually, need
+from tests.support.hosts.host import SKIFF
 
 STEP = re.compile(r"^(?:## )?(\d+\. .+?)$(.*?)(?=^(?:## )?\d+\. |\Z)", re.MULTILINE | re.DOTALL)
 BLOCK = re.compile(r"^```$(.*?)^```$", re.MULTILINE | re.DOTALL)

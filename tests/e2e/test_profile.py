@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually
-from tests.e2e.worker import WORKER_IP, Worker
+from tests.e2e.worker import WORKER_IP, second_host
 
 TOOLBOX = "--image=skiff.local/toolbox:latest", "--image-pull-policy=IfNotPresent"
 
@@ -56,16 +56,11 @@ def test_the_audit_log_names_secrets_without_their_content(cluster: Cluster, new
 
 @pytest.mark.parametrize("role", ["worker", "control-plane"])
 def test_a_node_joins_and_inherits_the_profile(cluster: Cluster, newest: Kubectl, namespace: str, role: str) -> None:
-    node = Worker(cluster, cluster.directory.parent / role[0], role)
-    node.connect()
-    try:
+    with second_host(cluster, role) as node:
         command = cluster.skiff("token", "create", *(["--control-plane"] if role != "worker" else [])).stdout.split()
-        own = f"--node-name={role}", f"--extra-config=kubelet.cgroup-root={node.node.namespace}"
+        own = f"--node-name={role}", node.cgroup_flag
         node.join(*command[2:], *own)
         assert_pods_are_confined(newest, namespace, role)
         if role == "control-plane":
             assert anonymous_status(cluster, WORKER_IP, "/version") == "401"
-    finally:
-        node.remove()
-        node.disconnect()
     newest("delete", "node", role, "--ignore-not-found")

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.cluster import ROOT, SKIFF, Cluster, Kubectl, eventually
+from tests.e2e.cluster import ROOT, Cluster, Kubectl, eventually
+from tests.support.hosts.host import SKIFF
 
 #: Prints the address of an HTTP proxy. It leads to a registry that needs a login and delays the first layer download.
 PROXY = """

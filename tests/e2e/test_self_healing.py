@@ -137,7 +137,7 @@ def test_one_start_brings_everything_back_after_a_loss_of_power(
     cluster.lose_power()
     host_mounts.unmount(Layout.of(cluster.directory))
     shutil.rmtree(cluster.directory / "run")
-    cluster.make_network()
+    cluster.create()
     start = re.search("^ExecStart=(.*)", systemd.render_unit(Layout.of(cluster.directory)), re.MULTILINE)
     assert start is not None
     with (cluster.directory / "log" / "supervisor.log").open("a") as log:

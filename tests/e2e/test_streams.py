@@ -19,6 +19,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.cluster import Cluster, Kubectl, eventually, kubectls, need
+from tests.support.hosts.host import Host
 
 IS_LONG = bool(os.environ.get("SKIFF_TEST_STREAMS"))
 MEGABYTES = 300 if IS_LONG else 16
@@ -45,7 +46,7 @@ def checksum(file: Path, suffix: bytes = b"") -> str:
 
 @dataclass(frozen=True)
 class Client:
-    cluster: Cluster
+    cluster: Host
     name: str
     command: tuple[str | Path, ...]
 

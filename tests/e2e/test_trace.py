@@ -2,9 +2,7 @@
 
 import json
 import platform
-import shutil
 import sys
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,7 +12,7 @@ from component_base.pki import CertificateAuthority, CertificateUsage
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, find_busybox
 from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from tests.e2e.cluster import Cluster, Kubectl, eventually, kubectls
-from tests.e2e.worker import Worker
+from tests.e2e.worker import Worker, second_host
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 TOOLBOX, NO_SHELL = "skiff.local/toolbox", "skiff.local/httpd:1"
@@ -22,18 +20,12 @@ TOOLBOX, NO_SHELL = "skiff.local/toolbox", "skiff.local/httpd:1"
 
 @pytest.fixture(scope="module")
 def worker(cluster: Cluster) -> Iterator[Worker]:
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir=cluster.directory.parent))
-    node = Worker(cluster, directory / "w")
-    node.disconnect()
-    node.connect()
     try:
-        node.join(*node.join_flags(), f"--node-name={node.name}", f"--node-ip={node.address}")
-        yield node
+        with second_host(cluster) as host:
+            host.join(*host.join_flags(), f"--node-name={host.name}", f"--node-ip={host.address}", host.cgroup_flag)
+            yield host
     finally:
-        node.remove()
-        cluster.run(kubectls()[-1], "delete", "node", node.name, "--ignore-not-found", check=False)
-        node.disconnect()
-        shutil.rmtree(directory, ignore_errors=True)
+        cluster.run(kubectls()[-1], "delete", "node", "worker", "--ignore-not-found", check=False)
 
 
 class Application:

@@ -15,8 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import NODE_IP, SKIFF, Cluster, Kubectl, eventually, kubectls
+from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, kubectls
 from tests.e2e.test_self_healing import ready_pods, web
+from tests.support.hosts.host import SKIFF
 
 FROM = Path(os.environ.get("SKIFF_TEST_UPGRADE", ""))
 
@@ -24,15 +25,15 @@ FROM = Path(os.environ.get("SKIFF_TEST_UPGRADE", ""))
 @pytest.fixture
 def earlier() -> Iterator[Cluster]:
     with tempfile.TemporaryDirectory(prefix="skiff-", dir="/var/lib") as directory:
-        created = Cluster(Path(directory) / "s", "skiff-upgrade")
-        created.make_network()
+        created = Cluster(Path(directory) / "s", "upgrade")
+        created.create()
         try:
             flags = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig", f"--state-dir={created.directory}")
-            created.run(FROM / ".venv/bin/skiff", "up", *flags, timeout=240)
+            created.run(FROM / ".venv/bin/skiff", "up", *flags, created.cgroup_flag, timeout=240)
             yield created
         finally:
             created.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
-            created.remove_network()
+            created.close()
 
 
 @contextmanager

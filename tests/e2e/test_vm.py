@@ -64,7 +64,7 @@ async def offer_the_disk(directory: Path) -> None:
 @pytest.fixture
 def plugin(cluster: Machine) -> Iterator[None]:
     here, there = cluster.directory.parent, "/var/lib/kubelet/device-plugins"
-    program, *words = cluster.words(["sleep", "infinity"])
+    program, *words = cluster.command("sleep", "infinity")
     ways = ("-L", f"{here}/kubelet.sock:{there}/kubelet.sock", "-R", f"{there}/disk.sock:{here}/disk.sock")
     with subprocess.Popen([program, *ways, *words]) as ssh:
         try:

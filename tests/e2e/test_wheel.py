@@ -21,16 +21,15 @@ PROGRAMS = Path(os.environ.get("SKIFF_TEST_WHEEL", ""))
 def far_away() -> Iterator[Cluster]:
     """Its commands and services run in a directory outside the checkout, whose packages they would find otherwise."""
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    created = Cluster(directory / "s", "skiff-wheel")
-    created.make_network()
+    created = Cluster(directory / "s", "wheel")
+    created.create()
     flags = (f"--node-ip={NODE_IP}", "--node-name=wheel", "--no-kubeconfig")
-    extra_flags = os.environ.get("SKIFF_E2E_FLAGS", "").split()
     try:
         created.run(
             PROGRAMS / "skiff",
             "up",
             *flags,
-            *extra_flags,
+            *created.flags,
             f"--state-dir={created.directory}",
             timeout=240,
             cwd=directory,
@@ -39,7 +38,7 @@ def far_away() -> Iterator[Cluster]:
     finally:
         down = ("down", "--purge", "--yes", "--grace-period=0", f"--state-dir={created.directory}")
         created.run(PROGRAMS / "skiff", *down, check=False, cwd=directory)
-        created.remove_network()
+        created.close()
         shutil.rmtree(directory, ignore_errors=True)
 
 

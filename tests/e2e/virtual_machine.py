@@ -10,9 +10,8 @@ import os
 import shlex
 import shutil
 import subprocess
-from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
 from tests.e2e.cluster import NODE_IP, Cluster, eventually, log
 
@@ -42,7 +41,6 @@ def qemu() -> list[str]:
     ]
 
 
-@dataclass
 class Machine(Cluster):
     process: subprocess.Popen[bytes] | None = None
 
@@ -50,8 +48,8 @@ class Machine(Cluster):
     def prefix(self) -> list[str]:
         return []
 
-    def make_network(self) -> None:
-        pass
+    def create(self) -> Self:
+        return self
 
     def remove(self) -> None:
         if self.process is not None:
@@ -59,9 +57,9 @@ class Machine(Cluster):
             self.process.wait()
         shutil.rmtree(self.directory.parent, ignore_errors=True)
 
-    def words(self, command: Sequence[str]) -> list[str]:
-        if Path(command[0]).name.startswith("kubectl"):
-            return list(command)
+    def command(self, *words: str | Path) -> list[str]:
+        if Path(words[0]).name.startswith("kubectl"):
+            return super().command(*words)
         ssh_options = (
             "StrictHostKeyChecking=no",
             "UserKnownHostsFile=/dev/null",
@@ -69,7 +67,7 @@ class Machine(Cluster):
             "ConnectTimeout=60",
         )
         options = (word for option in ssh_options for word in ("-o", option))
-        return ["ssh", "-i", f"{DISK}/key", f"-p{SSH}", *options, "root@127.0.0.1", shlex.join(command)]
+        return ["ssh", "-i", f"{DISK}/key", f"-p{SSH}", *options, "root@127.0.0.1", shlex.join(map(str, words))]
 
     def inside(self, script: str, check: bool = True) -> str:
         whole = f"cd /skiff; PATH=$PWD/.venv/bin:$PATH; {script}"

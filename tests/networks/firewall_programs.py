@@ -8,7 +8,8 @@ import subprocess
 from pathlib import Path
 
 from tests.e2e.cluster import eventually, need
-from tests.networks.topology import Host, Topology
+from tests.networks.topology import Topology
+from tests.support.hosts.host import Host
 
 NFTABLES = """table inet filter {
     chain input { type filter hook input priority 0; policy drop; iif lo accept; ct state established,related accept; }

@@ -4,7 +4,8 @@ import os
 from collections.abc import Callable
 
 from tests.e2e.cluster import POD_CIDRS, SERVICE_CIDRS, eventually
-from tests.networks.topology import Host, Topology
+from tests.networks.topology import Topology
+from tests.support.hosts.host import Host
 
 Layout = Callable[[Topology], None]
 LAYOUTS: dict[str, Layout] = {}
@@ -65,7 +66,7 @@ def slash_32(net: Topology) -> None:
 
 @layout
 def foreign_sources_dropped(net: Topology) -> None:
-    net.filter_switches("ip saddr != 192.168.1.0/24 drop")
+    net.switch.filter("ip saddr != 192.168.1.0/24 drop")
     one_switch(net)
 
 
@@ -74,7 +75,7 @@ def small_mtu(net: Topology) -> None:
     """Only the worker's link is small, and neither fragments nor ICMP errors arrive."""
     control_plane, worker = same_subnet(net)
     worker.sh("ip link set lan mtu 1400")
-    net.filter_switches("ip frag-off & 0x3fff != 0 drop; icmp type destination-unreachable drop")
+    net.switch.filter("ip frag-off & 0x3fff != 0 drop; icmp type destination-unreachable drop")
     net.up(control_plane)
     net.join(worker)
 
@@ -168,6 +169,6 @@ def ipv6_only(net: Topology) -> None:
 @layout
 def encrypted(net: Topology) -> None:
     control_plane, worker = subnets(net, "cp", "w1")
-    net.filter_switches("udp dport 8472 drop")
+    net.switch.filter("udp dport 8472 drop")
     net.up(control_plane, "--network-backend=wireguard", *DUAL_STACK)
     net.join(worker)

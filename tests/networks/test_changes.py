@@ -11,14 +11,15 @@ from skiff.node.config.settings import Layout
 from tests.e2e.cluster import eventually
 from tests.networks import layouts
 from tests.networks.checks import Checks
-from tests.networks.topology import Host, Topology
+from tests.networks.topology import Topology, pod_network_status
+from tests.support.hosts.host import Host
 from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
 
 
 def relay(host: Host, peer: str) -> str:
-    return {status.name: status.relay for status in host.status().peers}[peer]
+    return {status.name: status.relay for status in pod_network_status(host).peers}[peer]
 
 
 def test_switching_backends_and_mtu(net: Topology) -> None:
@@ -41,7 +42,9 @@ def test_switching_backends_and_mtu(net: Topology) -> None:
     switch("vxlan", 1450)
     checks.traffic()
     control_plane.skiff("up", "--no-kubeconfig", "--pod-mtu=1300")
-    eventually(lambda: checks.pods["cp"].mtu() == net.nodes["w1"].status().peers[0].mtu == 1300, "the given MTU")
+    eventually(
+        lambda: checks.pods["cp"].mtu() == pod_network_status(net.nodes["w1"]).peers[0].mtu == 1300, "the given MTU"
+    )
     control_plane.sh("nft flush ruleset; ip link delete skiff-vxlan")
     eventually(lambda: control_plane.sh("nft list table inet pod-network"), "the filter", 10)
     checks.traffic()
@@ -54,7 +57,7 @@ def test_workers_in_one_home_use_their_lan_and_recover(net: Topology) -> None:
     eventually(lambda: not relay(worker, "w1"), "a direct tunnel")
     checks.traffic()
 
-    net.filter_switches("ip saddr 192.168.1.0/24 ip daddr 192.168.1.0/24 drop")
+    net.switch.filter("ip saddr 192.168.1.0/24 ip daddr 192.168.1.0/24 drop")
     device = Layout.of(control_plane.directory).wireguard_device
     if pid := control_plane.run("pgrep", "-xf", f".*wireguard-go {device}", check=False).stdout:
         os.kill(int(pid), signal.SIGKILL)
@@ -81,8 +84,8 @@ def test_another_control_plane_node_takes_over_relaying(net: Topology) -> None:
     checks.traffic()
     eventually(lambda: relay(net.nodes["w1"], "w2") == "cp", "the first relay")
     # Only w2 loses its tunnel, so w1 has to learn of it from the Node.
-    net.filter_switches(f"ip saddr 203.0.113.102 ip daddr 203.0.113.10 udp dport {WIREGUARD_PORT} drop")
-    net.filter_switches(f"ip saddr 203.0.113.10 ip daddr 203.0.113.102 udp sport {WIREGUARD_PORT} drop")
+    net.switch.filter(f"ip saddr 203.0.113.102 ip daddr 203.0.113.10 udp dport {WIREGUARD_PORT} drop")
+    net.switch.filter(f"ip saddr 203.0.113.10 ip daddr 203.0.113.102 udp sport {WIREGUARD_PORT} drop")
     eventually(lambda: relay(net.nodes["w1"], "w2") == relay(first, "w2") == "cp2", "the second relay")
     checks.traffic()
     checks.kubelet(checks.pods["w2"])

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import SKIFF, eventually
+from tests.e2e.cluster import eventually
 from tests.networks import firewall_programs
 from tests.networks.checks import Checks
 from tests.networks.layouts import DUAL_STACK, same_subnet, subnets
-from tests.networks.topology import Host, Topology
+from tests.networks.topology import Topology
+from tests.support.hosts.host import SKIFF, Host
 from tests.support.waiting import TIMEOUT_FACTOR
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT_FACTOR)
@@ -117,8 +118,8 @@ def test_failures_are_named(net: Topology) -> None:
     Checks(net.kubectl)
 
     def doctor_with(rule: str) -> str:
-        net.hosts["switches"].nft("flush ruleset")
-        net.filter_switches(rule)
+        net.switch.nft("flush ruleset")
+        net.switch.filter(rule)
         result = worker.skiff("doctor", check=False)
         assert result.returncode == 1, result.stdout
         return result.stdout

@@ -1,50 +1,35 @@
 """Builds networks of hosts, switches and routers from network namespaces, and runs skiff on the hosts."""
 
-import os
-import shutil
 import subprocess
-import tempfile
-from contextlib import ExitStack
-from pathlib import Path
+from contextlib import ExitStack, closing
 
 from contracts.pod_network import PodNetworkStatus, read_status
-from skiff.node.config.settings import Layout
-from tests.e2e.cluster import Cluster, Kubectl, kubectls
+from skiff.node.config.settings import DEFAULT_STATE, Layout
+from tests.e2e.cluster import Kubectl, kubectls
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import Switch, state_directories
+from tests.support.hosts.system import System
 
 
-class Host(Cluster):
-    """A network namespace, with a state directory in case it becomes a node."""
-
-    name: str
-
-    def sh(self, script: str) -> str:
-        return self.run("sh", "-ec", script).stdout
-
-    def status(self) -> PodNetworkStatus:
-        status = read_status(Layout.of(self.directory).pod_network_status)
-        assert status is not None
-        return status
-
-    def nft(self, script: str) -> None:
-        self.run("nft", "-f", "-", input=script)
+def pod_network_status(host: Host) -> PodNetworkStatus:
+    status = read_status(Layout.of(host.directory).pod_network_status)
+    assert status is not None
+    return status
 
 
 class Topology(ExitStack):
     """Removes everything that it has created when its `with` block ends."""
 
-    def __init__(self, control_plane: Cluster | None = None) -> None:
+    def __init__(self, control_plane: Host | None = None) -> None:
         """Hosts join `control_plane`, or the cluster that `up` creates."""
         super().__init__()
         self._control_plane = control_plane
-        self._directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-        self.callback(shutil.rmtree, self._directory, ignore_errors=True)
-        self._prefix = f"net{os.getpid()}"
-        self._ports = 0
-        self._segments: set[str] = set()
+        self._directory = self.enter_context(state_directories())
+        self._prefix = self._directory.name
         #: All hosts, and those that run skiff, by name.
         self.hosts: dict[str, Host] = {}
         self.nodes: dict[str, Host] = {}
-        self._switches = self.host("switches")
+        self.switch = self.enter_context(closing(Switch(f"{self._prefix}-switch").create()))
 
     @property
     def kubectl(self) -> Kubectl:
@@ -56,27 +41,25 @@ class Topology(ExitStack):
 
         A device has the name of its segment. `gateway` has the default gateway of each IP family, on the first device.
         """
-        host = self.hosts[name] = Host(self._directory / name, f"{self._prefix}-{name}")
-        host.name = name
-        subprocess.run(["ip", "netns", "add", host.namespace], check=True)
-        self.callback(host.remove_network)
-        host.sh("ip link set lo up; sysctl -qe net.ipv4.conf.all.rp_filter=1 net.ipv6.conf.default.accept_dad=0")
+        return self._add(Host(self._directory / name, name, namespace=f"{self._prefix}-{name}"), gateway, segments)
+
+    def system_host(self, name: str, gateway: str = "", **segments: str) -> Host:
+        """Adds a host with its own files and processes, on which skiff uses its default paths."""
+        host = Host(DEFAULT_STATE, name, namespace=f"{self._prefix}-{name}", system=System(self._directory / name))
+        return self._add(host, gateway, segments)
+
+    def _add(self, host: Host, gateway: str, segments: dict[str, str]) -> Host:
+        self.hosts[host.name] = self.enter_context(closing(host)).create()
+        host.sh("sysctl -qe net.ipv4.conf.all.rp_filter=1 net.ipv6.conf.default.accept_dad=0")
         for segment, addresses in segments.items():
             self.connect(host, segment, addresses)
         for address in gateway.split():
             host.sh(f"ip route add default via {address} dev {next(iter(segments))} onlink")
         return host
 
-    def connect(self, host: Cluster, segment: str, addresses: str) -> None:
+    def connect(self, host: Host, segment: str, addresses: str) -> None:
         """Plugs a new device of the host into a segment's switch."""
-        if segment not in self._segments:
-            self._segments.add(segment)
-            self._switches.sh(f"ip link add name {segment} up type bridge")
-        self._ports += 1
-        veth = f"type veth peer name {segment} netns {host.namespace}"
-        self._switches.sh(f"ip link add port{self._ports} master {segment} up {veth}")
-        commands = [f"ip address add {address} dev {segment}" for address in addresses.split()]
-        host.run("sh", "-ec", "; ".join([*commands, f"ip link set dev {segment} up"]))
+        self.switch.connect(host, addresses, device=segment, segment=segment)
 
     def router(self, name: str, gateway: str = "", **segments: str) -> Host:
         """Adds a host that forwards. Like a cloud, it drops packets from addresses to which it has no route."""
@@ -93,12 +76,6 @@ class Topology(ExitStack):
         }}""")
         return router
 
-    def filter_switches(self, rule: str) -> None:
-        """Applies an nftables rule to all frames between hosts."""
-        self._switches.nft(
-            f"table bridge filter {{\nchain frames {{ type filter hook forward priority 0; {rule}; }}\n}}"
-        )
-
     def up(self, host: Host, *flags: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Creates the cluster."""
         self._control_plane = host
@@ -114,9 +91,8 @@ class Topology(ExitStack):
         """Arranges for the node's removal, and returns the flags that keep it apart from others on this machine."""
         if host.name not in self.nodes:
             self.nodes[host.name] = host
-            self.callback(remove_cgroups, host.namespace)
-            self.callback(host.skiff, "down", "--purge", "--yes", "--grace-period=0", check=False)
-        cgroup = [] if "--no-pods" in flags else [f"--extra-config=kubelet.cgroup-root={host.namespace}"]
+            self.callback(host.delete_node)
+        cgroup = [] if "--no-pods" in flags else [host.cgroup_flag]
         return [f"--node-name={host.name}", *cgroup]
 
     def describe(self) -> str:
@@ -128,9 +104,3 @@ class Topology(ExitStack):
             f"== {name}\n{host.run('sh', '-c', f'cd {host.directory}; {script}', check=False).stdout}"
             for name, host in self.nodes.items()
         )
-
-
-def remove_cgroups(name: str) -> None:
-    root = Path("/sys/fs/cgroup")
-    if directories := [*root.glob(name), *root.glob(f"*/{name}")]:
-        subprocess.run(["find", *directories, "-depth", "-type", "d", "-delete"], check=False, capture_output=True)

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import base64
-import ctypes
-import os
-import shutil
 import socket
 import ssl
 import subprocess
@@ -183,38 +180,18 @@ def _dns(directory: Path, kubeconfig: Path) -> Iterator[tuple[Path, int]]:
 @contextmanager
 def real() -> Iterator[Callable[[], Any]]:
     """Yields a function that starts `skiff up` in a network of its own, in which this process stays."""
-    outside = os.open("/proc/self/ns/net", os.O_RDONLY)
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))  # paths of sockets must be short
-    cluster = Cluster(directory / "s", "skiff-odd")
 
     @contextmanager
     def new() -> Iterator[TargetCluster]:
-        try:
-            cluster.make_network()
+        with Cluster.temporary("odd") as cluster, cluster.entered():
             for last in (False, False, True):  # on a busy machine, the services may need longer than `skiff up` waits
-                if cluster.skiff("up", *FLAGS, check=last, timeout=400).returncode == 0:
+                if cluster.skiff("up", *FLAGS, cluster.cgroup_flag, check=last).returncode == 0:
                     break
-            _enter(os.open(f"/run/netns/{cluster.namespace}", os.O_RDONLY))
-            logs = directory / "s" / "log"
             yield TargetCluster(
                 _admin(cluster.kubeconfig),
-                lambda: sorted(logs.glob("*.log")),
+                lambda: sorted(cluster.directory.glob("log/*.log")),
                 ("10.96.0.10", 53),
                 front=f"http://{NODE_IP}",
             )
-        finally:
-            _enter(os.dup(outside))
-            cluster.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
-            cluster.remove_network()
 
-    try:
-        yield new
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-
-
-def _enter(network: int) -> None:
-    """For this thread and those that it starts."""
-    if ctypes.CDLL(None, use_errno=True).setns(network, 0x40000000) != 0:
-        raise OSError(ctypes.get_errno(), "cannot enter the network namespace")
-    os.close(network)
+    yield new

@@ -14,7 +14,7 @@ from pyroute2 import netns
 from component_base.processes import cpu_seconds
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from tests.e2e.cluster import Cluster, is_ready
+from tests.e2e.cluster import NODE_IP, Cluster, is_ready
 from tools.bench.applications import PODS
 from tools.bench.simulated_nodes import make_namespace
 
@@ -64,15 +64,16 @@ def show(label: str, value: str) -> None:
 def main() -> None:
     """About a minute; needs root."""
     directory = Path(tempfile.mkdtemp(prefix="skb-", dir="/var/lib"))
-    cluster = Cluster(directory / "s", namespace="skiff-bench")
-    cluster.make_network()
+    cluster = Cluster(directory / "s", "bench")
+    cluster.create()
     try:
         start_time = time.monotonic()
-        cluster.up()
+        # Without the cgroup flag of the tests: checking it would add to the time.
+        cluster.skiff("up", "--node-name=e2e", "--no-kubeconfig", "--metrics=pods", f"--node-ip={NODE_IP}")
         show("skiff up until the node is Ready", f"{time.monotonic() - start_time:.1f} s")
         netns.setns(cluster.namespace)  # for the rest of this process
         uvloop.run(measure(cluster, start_time))
     finally:
         cluster.skiff("down", "--purge", "--yes", check=False)
-        cluster.remove_network()
+        cluster.close()
         shutil.rmtree(directory, ignore_errors=True)

@@ -42,7 +42,7 @@ from kube_proxy.views import EndpointSlice
 from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
-from tests.unit.kube_proxy.network_namespaces import Place
+from tests.support.hosts.host import network_host
 from tools.bench.comparison import medians
 
 ROUNDS, SECONDS, CONNECTIONS = 5, 2, 32
@@ -187,8 +187,8 @@ def main() -> None:
 
 
 def compare(cleanup: ExitStack) -> None:
-    node, client = (cleanup.enter_context(closing(Place(name))) for name in ("bench-node", "bench-client"))
-    node.run("ip", "link", "add", "out", "type", "veth", "peer", "name", "out", "netns", client.name)
+    node, client = (cleanup.enter_context(closing(network_host(name))) for name in ("bench-node", "bench-client"))
+    node.run("ip", "link", "add", "out", "type", "veth", "peer", "name", "out", "netns", client.namespace)
     for place, address in ((node, NODE), (client, CLIENT)):
         place.run("ip", "address", "add", f"{address}/24", "dev", "out")
         for device in ("out", "lo"):

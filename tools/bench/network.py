@@ -17,7 +17,7 @@ from contracts.pod_network import BACKEND_KEY, HOST_GW, SETTINGS, VXLAN, WIREGUA
 from tests.e2e.cluster import eventually
 from tests.networks.checks import Checks, Pod
 from tests.networks.layouts import one_switch
-from tests.networks.topology import Topology
+from tests.networks.topology import Topology, pod_network_status
 
 NODE_IPS = {"cp": "192.168.1.10", "w1": "192.168.1.11"}
 
@@ -26,7 +26,7 @@ def switch(net: Topology, pods: dict[str, Pod], backend: str) -> None:
     net.kubectl("patch", "-n=kube-system", "configmap", SETTINGS, "-p", json.dumps({"data": {BACKEND_KEY: backend}}))
 
     def has_switched(name: str) -> bool:
-        status = net.nodes[name].status()
+        status = pod_network_status(net.nodes[name])
         return status.backend == backend and {pods[name].mtu(), status.peers[0].mtu} == {status.mtu}
 
     eventually(lambda: all(map(has_switched, pods)), f"the switch to {backend}")
@@ -42,9 +42,9 @@ def hand_made(net: Topology, pods: dict[str, Pod], kind: str) -> Iterator[None]:
             host, device, target = net.nodes[own], f"{own}-{os.getpid()}", pods[other].ips[0]
             if kind == VXLAN:
                 host.sh(f"""ip link add {device} up type vxlan id 1 dstport 4789 remote {NODE_IPS[other]} dev lan
-                    ip address add {net.nodes[other].status().peers[0].tunnel_ips[0]}/32 dev {device}
+                    ip address add {pod_network_status(net.nodes[other]).peers[0].tunnel_ips[0]}/32 dev {device}
                     sysctl -q net.ipv4.conf.{device}.rp_filter=2
-                    ip route add {target} via {host.status().peers[0].tunnel_ips[0]} dev {device} onlink""")
+                    ip route add {target} via {pod_network_status(host).peers[0].tunnel_ips[0]} dev {device} onlink""")
             else:
                 # Like skiff's, it must not share a session with iperf3: the scheduler divides the CPU among sessions.
                 host.sh(f"""ip link add {device} type wireguard || setsid -w wireguard-go {device}

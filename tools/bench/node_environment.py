@@ -76,8 +76,8 @@ def prepared() -> Iterator[NodeEnvironment]:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # a run that is ended cleans up, too
     directory = Path(tempfile.mkdtemp(prefix="skb-", dir="/var/lib"))
     environment = NodeEnvironment(directory)
-    network = Cluster(directory, namespace=environment.cgroup)
-    network.make_network()
+    network = Cluster(directory, "bench")
+    network.create()
     netns.setns(network.namespace)
     _leave_foreign_cgroups()
     CgroupManager().ensure(environment.cgroup, PodCgroup(shares=SHARES))
@@ -101,7 +101,7 @@ def prepared() -> Iterator[NodeEnvironment]:
             unmount(point)
         shutil.rmtree(directory, ignore_errors=True)
         CgroupManager().remove(environment.cgroup)
-        network.remove_network()
+        network.close()
 
 
 async def load_images(environment: NodeEnvironment) -> None:

@@ -30,7 +30,7 @@ from kube_proxy.views import Service
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from tests.unit.kube_proxy.network_namespaces import Place
+from tests.support.hosts.host import Host, network_host
 from tools.bench import ingress
 
 NETWORK = NetworkConfig("node", cluster_cidr="10.128.0.0/9", pod_cidr="10.128.0.0/16")
@@ -56,9 +56,9 @@ class ProxyHarness:
     #: Brings the kernel, or HAProxy, to the present state.
     write: Callable[[], Awaitable[object]]
 
-    def __init__(self, place: Place) -> None:
-        self.place = place
-        self._loop = self.place.do(asyncio.new_event_loop)
+    def __init__(self, host: Host) -> None:
+        self.host = host
+        self._loop = self.host.do(asyncio.new_event_loop)
 
     def cpu_cost(self, change: Callable[[], object]) -> float:
         """Milliseconds of CPU for a change."""
@@ -69,10 +69,10 @@ class ProxyHarness:
             await self.write()
             return (cpu() - used) * 1000
 
-        return self.place.do(lambda: self._loop.run_until_complete(timed()))
+        return self.host.do(lambda: self._loop.run_until_complete(timed()))
 
     def close(self) -> None:
-        self.place.do(self._loop.close)
+        self.host.do(self._loop.close)
 
 
 def policy(name: str, group: int) -> NetworkPolicy:
@@ -97,8 +97,8 @@ class Policies(ProxyHarness):
     a pod of each group, up to a hundred.
     """
 
-    def __init__(self, place: Place, count: int) -> None:
-        super().__init__(place)
+    def __init__(self, host: Host, count: int) -> None:
+        super().__init__(host)
         draft = table.base_table(NETWORK)
         writer = NftablesTableWriter(NftablesClient(), NETWORK, table.TABLE)
         self.write = lambda: writer.write(writer.take_pending(draft))
@@ -131,8 +131,8 @@ class Policies(ProxyHarness):
 class Services(ProxyHarness):
     """Services with ten endpoints each; every tenth has a node port."""
 
-    def __init__(self, place: Place, count: int) -> None:
-        super().__init__(place)
+    def __init__(self, host: Host, count: int) -> None:
+        super().__init__(host)
         self._count = count
         self._informers = InformerFactory(RestClient(KubeConfig("http://none")), SystemClock())
         self.write = Proxier(self._informers, NftablesClient(), NETWORK, SystemClock()).sync
@@ -163,8 +163,8 @@ class Services(ProxyHarness):
 class Ingresses(ProxyHarness):
     """Hosts with a Service each, served by a real HAProxy."""
 
-    def __init__(self, place: Place, count: int) -> None:
-        super().__init__(place)
+    def __init__(self, host: Host, count: int) -> None:
+        super().__init__(host)
         self._count = count
         self._directory = Path(tempfile.mkdtemp(prefix="bench-http-"))
         proxy, self._process, self._informers, secrets = ingress.http_proxy(self._directory, 1)
@@ -187,16 +187,16 @@ class Ingresses(ProxyHarness):
         return {"changed endpoints": self.cpu_cost(lambda: self._move(round_ % self._count, round_ + 1))}
 
     def close(self) -> None:
-        self.place.do(lambda: self._loop.run_until_complete(self._process.stop()))
+        self.host.do(lambda: self._loop.run_until_complete(self._process.stop()))
         super().close()
         shutil.rmtree(self._directory)
 
 
-def compare(label: str, make: Callable[[Place, int], Any], sizes: Sequence[int]) -> None:
+def compare(label: str, make: Callable[[Host, int], Any], sizes: Sequence[int]) -> None:
     """Prints a table: a row for each kind of change, a column for each size."""
     with ExitStack() as stack:
-        places = {size: stack.enter_context(closing(Place(f"bench-changes-{size}"))) for size in sizes}
-        harnesses = [stack.enter_context(closing(make(place, size))) for size, place in places.items()]
+        hosts = {size: stack.enter_context(closing(network_host(f"bench-changes-{size}"))) for size in sizes}
+        harnesses = [stack.enter_context(closing(make(host, size))) for size, host in hosts.items()]
         rows = [("all of them", [harness.cpu_cost(lambda: None) for harness in harnesses])]
         rounds = [[harness.costs(round_) for harness in harnesses] for round_ in range(CHANGES)]
     for name in rounds[0][0]:

@@ -104,11 +104,11 @@ def measure_idle(python: Path) -> list[float]:
     with ExitStack() as stack:
         directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
         directory.chmod(0o711)
-        cluster = Cluster(directory / "s", f"bench-{os.getpid()}")
+        cluster = Cluster(directory / "s", "bench")
         stack.callback(cluster.remove)
-        cluster.make_network()
+        cluster.create()
         flags = f"--state-dir={cluster.directory}", f"--node-ip={NODE_IP}", "--no-kubeconfig"
-        cgroup = f"--extra-config=kubelet.cgroup-root={cluster.namespace}"
+        cgroup = cluster.cgroup_flag
         cluster.run(python.with_name("skiff"), "up", *flags, cgroup, cwd=directory)
         time.sleep(IDLE_SECONDS)
         pids = list(cluster.pids().values())

@@ -18,10 +18,6 @@ REPORTS = Path("build/test-reports")
 PRELUDE = """set -eo pipefail
 python() { "$GATE_PYTHON" "$@"; }
 pytest() { python -m pytest -q --junitxml="$REPORTS/$RANDOM$RANDOM.xml" $GATE_FLAGS ${ONLY:+-k "$ONLY"} "$@"; }
-# Lets the `cluster` fixture run alongside others. A kubelet removes empty cgroups of pods that it does not know.
-isolate_cluster() {
-  export SKIFF_E2E_NAMESPACE=skiff-$1 SKIFF_E2E_FLAGS="--extra-config=kubelet.cgroup-root=skiff-$1 $SKIFF_E2E_FLAGS"
-}
 """
 #: An unattended suite is interrupted after this many times its usual duration, but not before the minimum.
 TIMEOUT_FACTOR, MIN_TIMEOUT_MINUTES = 6, 30

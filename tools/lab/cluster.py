@@ -3,7 +3,6 @@
 import re
 import shlex
 import shutil
-import subprocess
 import textwrap
 import time
 from collections.abc import Callable, Sequence
@@ -15,9 +14,11 @@ from typing import Any
 import yaml
 
 from skiff.node.config import user_kubeconfig
+from tests.support.hosts.host import CommandFailedError, Host
+from tests.support.hosts.network import Lan
 from tools.lab import store
-from tools.lab.hosts import Host, Lan, connect, disconnect
 from tools.lab.installations import Installation, host_octets
+from tools.lab.uplink import GATEWAY_OCTET, add_uplink
 
 #: In the certificate of every apiserver, whatever its address or that of a balancer.
 SERVER_NAME = "kubernetes"
@@ -42,7 +43,7 @@ class Lab:
         """Gives all hosts other addresses, for the next time that they are connected."""
         self.lan = Lan(self.lan.name, net)
         self.hosts = [
-            Host(name, number, self.directory / name, self.lan) for name, number in host_octets(self.topology).items()
+            self.lan.host(name, number, self.directory / name) for name, number in host_octets(self.topology).items()
         ]
 
     def hosts_with_prefix(self, prefix: str) -> list[Host]:
@@ -66,7 +67,9 @@ class Lab:
         return (self.hosts_with_prefix("balancer") or self.control_planes)[0]
 
     def connect(self, to_this_machine: bool = False) -> None:
-        connect(self.hosts, to_this_machine)
+        self.lan.create(self.hosts, f"{self.lan.net}.{GATEWAY_OCTET}" if to_this_machine else "")
+        if to_this_machine:
+            add_uplink(self.lan)
         self._log(f"{len(self.hosts)} hosts in {self.lan.net}.0/24: {', '.join(host.name for host in self.hosts)}")
 
     def create(self) -> None:
@@ -118,7 +121,7 @@ class Lab:
     def tear_down_network(self) -> None:
         for host in self.hosts_with_prefix("balancer"):
             host.stop("haproxy")
-        disconnect(self.hosts)
+        self.lan.close(self.hosts)
 
     def write_kubeconfig(self, path: Path) -> None:
         """Writes an admin kubeconfig that points to `api_host`."""
@@ -154,7 +157,7 @@ class Lab:
     def _etcdctl(self, *args: str) -> str:
         """Runs etcdctl, retrying until etcd has a leader."""
         for _ in range(ETCDCTL_ATTEMPTS):
-            with suppress(subprocess.CalledProcessError):
+            with suppress(CommandFailedError):
                 return store.etcdctl(self.certificates, self.etcd_hosts, *args)
         return store.etcdctl(self.certificates, self.etcd_hosts, *args)
 

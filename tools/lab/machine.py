@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import Lan
 from tools.lab.cluster import Lab
-from tools.lab.hosts import VETH_NAME, Host, Lan, remove_uplink
 from tools.lab.installations import get_installation, network_prefix
+from tools.lab.uplink import VETH_NAME, remove_uplink
 
 STATE_DIR = Path("/var/lib/skiff-lab")
 #: Which installation is there, with how many workers, and whether it was complete once.
@@ -141,6 +143,6 @@ def shell(name: str) -> None:
     if not is_running():
         raise LabError(f"the lab is off; `{start_command()}` starts it")
     search_path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    os.environ |= {"PATH": search_path, "KUBECONFIG": str(KUBECONFIG), "PS1": r"\h# "}
-    command = hosts[name].command("bash", "--norc")
+    os.environ |= {"PATH": search_path, "PS1": r"\h# "}
+    command = hosts[name].command("env", f"KUBECONFIG={KUBECONFIG}", "bash", "--norc")
     os.execvp(command[0], command)

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from tools.lab.hosts import SKIFF, Host
+from tests.support.hosts.host import SKIFF, Host
 
 
 def make_certificates(directory: Path, hosts: Sequence[Host]) -> None:
@@ -59,4 +59,4 @@ def etcdctl(certificates: Path, members: Sequence[Host], *args: str) -> str:
     """Runs etcdctl on the first member's host. Returns what it prints."""
     pair = (f"--cert={certificates / 'client.crt'}", f"--key={certificates / 'client.key'}")
     flags = (f"--cacert={certificates / 'ca.crt'}", *pair, f"--endpoints={client_urls(members)}")
-    return members[0].run("env", "ETCDCTL_API=3", "etcdctl", *flags, *args)
+    return members[0].run("env", "ETCDCTL_API=3", "etcdctl", *flags, *args).stdout

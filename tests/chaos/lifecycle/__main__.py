@@ -11,10 +11,12 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.chaos.lifecycle.hosts import Host, create_bridge, remove_cgroups, shell
+from tests.chaos.lifecycle.hosts import GATEWAY, NETWORK, LifecycleHost
 from tests.chaos.lifecycle.scenario import Scenario
 from tests.chaos.lifecycle.steps import Step, generate, parse
 from tests.chaos.lifecycle.workload import ViolationError
+from tests.support.hosts.network import Lan
+from tests.support.hosts.processes import remove_cgroups
 
 MODULE = "tests.chaos.lifecycle"
 
@@ -46,14 +48,11 @@ def arguments() -> argparse.Namespace:
     return options
 
 
-def run(options: argparse.Namespace, directory: Path) -> int:
+def run(options: argparse.Namespace, directory: Path, lan: Lan) -> int:
     """Runs the steps on one topology, inside the private namespaces. Returns the exit code."""
     steps: list[Step] = options.script or generate(options.seed, options.steps, options.nodes, options.workers)
-    disks = directory / "disks"
-    shell(f"mkdir {disks}; mount -t tmpfs tmpfs {disks}")
-    create_bridge()
     numbers = range(1, options.nodes + options.workers + 1)
-    hosts = [Host(number, disks, directory, directory.name, options.one_disk) for number in numbers]
+    hosts = [LifecycleHost(number, lan, directory, options.one_disk) for number in numbers]
     started = time.monotonic()
 
     def say(text: str) -> None:
@@ -81,7 +80,14 @@ def run(options: argparse.Namespace, directory: Path) -> int:
 def main() -> int:
     options = arguments()
     if options.inside:
-        return run(options, options.inside)
+        for path in (options.inside / "disks", "/run/netns"):
+            subprocess.run(["mount", "-t", "tmpfs", "-o", "X-mount.mkdir", "tmpfs", path], check=True)
+        lan = Lan(options.inside.name, NETWORK)
+        lan.switch.create().ip(
+            "link add lan address 02:00:00:00:00:01 up type bridge", f"address add {GATEWAY}/24 dev lan"
+        )
+        with lan.switch.entered():
+            return run(options, options.inside, lan)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     for nodes in [options.nodes] if options.nodes else [1, 3]:
         directory = Path(tempfile.mkdtemp(prefix="skiff-chaos-"))

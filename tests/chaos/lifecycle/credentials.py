@@ -5,7 +5,7 @@ import http.client
 import ssl
 from dataclasses import dataclass
 
-from tests.chaos.lifecycle.hosts import Host
+from tests.chaos.lifecycle.hosts import LifecycleHost
 from tests.chaos.lifecycle.workload import ApiWriter, after_recovery, tls_context
 
 #: Every authenticated client may read it, so a missing role binding is not taken for a revocation.
@@ -23,7 +23,7 @@ class Credential:
     def __str__(self) -> str:
         return f"{'join token' if self.token else 'kubeconfig'} {self.identifier}"
 
-    def is_accepted(self, host: Host, api: ApiWriter) -> bool:
+    def is_accepted(self, host: LifecycleHost, api: ApiWriter) -> bool:
         """Raises ViolationError if the host's apiserver does not respond."""
         # An attacker does not mind that the server has another CA.
         tls = tls_context(self.kubeconfig) if self.kubeconfig else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.chaos.lifecycle.hosts import DIRECTORIES, NETWORK, STATE, Host
+from tests.chaos.lifecycle.hosts import DIRECTORIES, NETWORK, STATE, LifecycleHost
 from tests.chaos.lifecycle.workload import PORT, ApiWriter, ViolationError, after_recovery
 
 #: A node that has lost its control plane searches for it within 15 seconds.
@@ -29,9 +29,9 @@ table ip watch {{
 """
 
 
-def _run(host: Host, *command: str) -> str:
-    result = host.run(*command)
-    with (host.logs / "commands.log").open("a") as log:
+def _run(host: LifecycleHost, *command: str) -> str:
+    result = host.run_killable(*command)
+    with (host.system.logs / "commands.log").open("a") as log:
         log.write(f"{time.strftime('%T')} # {' '.join(command)}\n{result.stdout}{result.stderr}")
     if result.code != 0:
         raise ViolationError(f"`{' '.join(command[:2])}` failed on {host.name}: {result.stderr}")
@@ -41,18 +41,18 @@ def _run(host: Host, *command: str) -> str:
 class RestoredCopy:
     """`api` has the original's admin.conf, which must also work here. Methods raise ViolationError."""
 
-    def __init__(self, host: Host, skiff: str, api: ApiWriter) -> None:
+    def __init__(self, host: LifecycleHost, skiff: str, api: ApiWriter) -> None:
         self.host = host
         self._skiff = skiff
         self._api = api
 
     def start(self) -> None:
         _run(self.host, "nft", COUNTER)
-        cgroup = f"--extra-config=kubelet.cgroup-root={self.host.cgroup_root}"
+        cgroup = self.host.cgroup_flag
         _run(self.host, self._skiff, "up", "--no-kubeconfig", cgroup)
 
     def reboot_with_address(self, address: str) -> None:
-        self.host.power_off()
+        self.host.lose_power()
         self.host.address = address
         self.host.boot()
         self.start()
@@ -69,7 +69,7 @@ class RestoredCopy:
 
         after_recovery("the copy to release its volumes", check)
 
-    def check_reaches_nothing(self, others: Sequence[Host]) -> None:
+    def check_reaches_nothing(self, others: Sequence[LifecycleHost]) -> None:
         """Tries to reach the pods on the original's other hosts."""
         for pod in self._api.request(self.host, PODS)["items"]:
             name = pod["metadata"]["name"]
@@ -82,7 +82,7 @@ class RestoredCopy:
                 if self._skiffctl(*attempt, check=False):
                     raise ViolationError(f"`{' '.join(attempt)}` in the copy reaches the original's pod")
 
-    def check_stays_alone(self, others: Sequence[Host]) -> None:
+    def check_stays_alone(self, others: Sequence[LifecycleHost]) -> None:
         """Gives the other hosts time to find the copy. None may follow it, and it must not have contacted any."""
         time.sleep(FOLLOW_SECONDS)
         for host in others:
@@ -93,7 +93,7 @@ class RestoredCopy:
         if packets := listed["nftables"][-1]["counter"]["packets"]:
             raise ViolationError(f"the copy has sent {packets} packets to the original's hosts or pods")
 
-    def adopt(self, worker: Host) -> None:
+    def adopt(self, worker: LifecycleHost) -> None:
         """Moves a worker here. Its volumes must stay in place, even those that were deleted in the copy."""
         directory = worker.path(DIRECTORIES["volumes"])
         volumes = set(directory.glob("pvc-*"))
@@ -104,16 +104,16 @@ class RestoredCopy:
 
     def _skiffctl(self, *words: str, check: bool) -> bool:
         command = str(Path(self._skiff).with_name("skiffctl")), f"--kubeconfig={STATE}/kubeconfig/admin.conf", *words
-        return bool(_run(self.host, *command)) if check else self.host.run(*command).code == 0
+        return bool(_run(self.host, *command)) if check else self.host.run_killable(*command).code == 0
 
 
 @contextmanager
-def restored_copy(source: Host, skiff: str, api: ApiWriter) -> Iterator[RestoredCopy]:
+def restored_copy(source: LifecycleHost, skiff: str, api: ApiWriter) -> Iterator[RestoredCopy]:
     """Backs up `source`, and runs the backup on a new host that even has the same host name."""
     _run(source, skiff, "backup", "/var/log/copy.tar")
     with source.spare() as host:
-        shutil.move(source.logs / "copy.tar", host.logs)
-        host.shell(f"echo {source.name} > /proc/sys/kernel/hostname")
+        shutil.move(source.system.logs / "copy.tar", host.system.logs)
+        host.sh(f"echo {source.name} > /proc/sys/kernel/hostname")
         _run(host, skiff, "restore", "/var/log/copy.tar")
         copy = RestoredCopy(host, skiff, api)
         copy.start()

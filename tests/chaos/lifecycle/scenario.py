@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from tests.chaos.lifecycle.credentials import Credential
-from tests.chaos.lifecycle.hosts import TIMEOUT, Host, Result
+from tests.chaos.lifecycle.hosts import TIMEOUT, LifecycleHost, Result
 from tests.chaos.lifecycle.restored_copy import restored_copy
 from tests.chaos.lifecycle.steps import Step
 from tests.chaos.lifecycle.workload import ApiWriter, ViolationError, VolumeWriter, image_archive
@@ -44,7 +44,7 @@ class Backup:
 
 @dataclass(eq=False)
 class Node:
-    host: Host
+    host: LifecycleHost
     volume: VolumeWriter
     skiff: str
     is_worker: bool = False
@@ -59,7 +59,9 @@ class Node:
 
 
 class Scenario:
-    def __init__(self, hosts: Sequence[Host], workers: Sequence[Host], skiff: str, say: Callable[[str], None]) -> None:
+    def __init__(
+        self, hosts: Sequence[LifecycleHost], workers: Sequence[LifecycleHost], skiff: str, say: Callable[[str], None]
+    ) -> None:
         self._control_plane = [Node(host, VolumeWriter(host), skiff) for host in hosts]
         self._workers = [Node(host, VolumeWriter(host), skiff, is_worker=True) for host in workers]
         self._nodes = [*self._control_plane, *self._workers]
@@ -83,7 +85,7 @@ class Scenario:
         for node in self._nodes:
             node.skiff = older_skiff or node.skiff
             node.host.boot()
-            (node.host.logs / "password").write_text("chaos-lifecycle")
+            (node.host.system.logs / "password").write_text("chaos-lifecycle")
         self._succeed(first, *UP, *self._flags(first))
         first.running = True
         self._api = ApiWriter(first.host)
@@ -128,7 +130,7 @@ class Scenario:
             with contextlib.suppress(OSError, http.client.HTTPException):
                 for resource in ("pods", "nodes", "events"):
                     listed = self._api.request(node.host, f"/api/v1/{resource}")
-                    (node.host.logs / f"{resource}.json").write_text(json.dumps(listed, indent=1))
+                    (node.host.system.logs / f"{resource}.json").write_text(json.dumps(listed, indent=1))
 
     def _verify(self) -> None:
         with ThreadPoolExecutor() as pool:
@@ -293,7 +295,7 @@ class Scenario:
         """The host reboots, and a disk does not appear."""
         self._stop(node)
         self._power_cycle(node)
-        node.host.unmount(directory if directory in node.host.data_disks else "state")
+        node.host.system.unmount(directory if directory in node.host.system.disks else "state")
         self._up(node)
 
     # -- Procedures
@@ -308,7 +310,7 @@ class Scenario:
 
     def _flags(self, node: Node) -> tuple[str, ...]:
         # The hosts share this machine's cgroups.
-        return (f"--extra-config=kubelet.cgroup-root={node.host.cgroup_root}",)
+        return (node.host.cgroup_flag,)
 
     def _start(self, *nodes: Node) -> None:
         for node in nodes:
@@ -341,12 +343,12 @@ class Scenario:
     def _power_off(self, node: Node) -> None:
         self._say(f"    {node.host.name} loses power")
         self._counts["power losses"] += 1
-        node.host.power_off()
+        node.host.lose_power()
         node.volume.note_power_loss()
         node.running = False
 
     def _load(self, node: Node, run: Callable[..., object] | None = None) -> None:
-        (node.host.logs / "image.tar").write_bytes(image_archive(self._image_version))
+        (node.host.system.logs / "image.tar").write_bytes(image_archive(self._image_version))
         (run or self._succeed)(node, "image", "load", "/var/log/image.tar")
 
     def _join(self, node: Node, run: Callable[..., object] | None = None) -> None:
@@ -437,18 +439,18 @@ class Scenario:
         timeout = 3 * TIMEOUT if command[0] == "certs" else TIMEOUT  # a rotation restarts every node several times
         limit = timeout if interrupt_at >= 1 else interrupt_at * self._durations.get(key, guess)
         started = time.monotonic()
-        result = node.host.run(node.skiff, *command, kill_after=limit)
+        result = node.host.run_killable(node.skiff, *command, kill_after=limit)
         seconds = time.monotonic() - started
         outcome = "killed" if result.code is None else f"exit {result.code}"
         shown = " ".join(word for word in command[:2] if word.isalpha())
         self._say(f"    {node.host.name}# skiff {shown}: {outcome} after {seconds:.1f} s")
-        with (node.host.logs / "commands.log").open("a") as log:
+        with (node.host.system.logs / "commands.log").open("a") as log:
             log.write(f"{time.strftime('%T')} # skiff {shlex.join(command)}: {outcome}\n{result.stdout}{result.stderr}")
         if result.code is None and interrupt_at >= 1:
             raise ViolationError(f"`skiff {shown}` hangs on {node.host.name}: {result.stdout}")
         if "Traceback (most recent call last)" in result.stderr:
             raise ViolationError(f"`skiff {shown}` crashed on {node.host.name}: {result.stderr}")
-        if lost := node.host.lost_mounts():
+        if lost := node.host.system.lost_mounts():
             self.violations.append(f"skiff has unmounted the administrator's disks at {', '.join(lost)}")
         if command[0] == "backup" and result.code == 3 and len(self._nodes) > 1:
             result = Result(0, result.stdout, result.stderr)  # complete but for the other nodes' volumes
@@ -498,8 +500,8 @@ class Scenario:
         single = len(self._control_plane) == 1
         if self._errors > MAX_ERRORS:
             raise ViolationError(f"the advice leads in a circle: {error}")
-        if "mount" in error.lower() and len(node.host.mounted) < len(node.host.data_disks):
-            node.host.mount_disks()
+        if "mount" in error.lower() and len(node.host.system.mounted) < len(node.host.system.disks):
+            node.host.system.mount_disks()
         elif "restore" in named and "volumes" in node.destroyed and command[0] != "restore":
             if "join" in named and "etcd" in node.destroyed and not single:
                 self._join(node)

@@ -20,7 +20,7 @@ import yaml
 
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, find_busybox
 from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
-from tests.chaos.lifecycle.hosts import STATE, Host
+from tests.chaos.lifecycle.hosts import STATE, LifecycleHost
 from tests.support.waiting import WaitTimeoutError, eventually
 
 T = TypeVar("T")
@@ -96,32 +96,32 @@ def tls_context(kubeconfig: str) -> ssl.SSLContext:
 class ApiWriter:
     """Creates numbered Secrets through every host's API server, also while that host is supposed to be down."""
 
-    def __init__(self, first: Host) -> None:
+    def __init__(self, first: LifecycleHost) -> None:
         self.load_kubeconfig(first)
         self.numbers = itertools.count()
         self.acknowledged: set[int] = set()
         #: Writes that a restore has to have undone.
         self.undone: set[int] = set()
         #: A host that gets no writes in the background.
-        self.paused: Host | None = None
+        self.paused: LifecycleHost | None = None
 
-    def load_kubeconfig(self, host: Host) -> None:
+    def load_kubeconfig(self, host: LifecycleHost) -> None:
         """Continues with the host's current admin.conf."""
         self.kubeconfig = host.path(f"{STATE}/kubeconfig/admin.conf").read_text()
         self._tls = tls_context(self.kubeconfig)
 
-    def request(self, host: Host, path: str, body: object = None) -> Any:
+    def request(self, host: LifecycleHost, path: str, body: object = None) -> Any:
         connection = http.client.HTTPSConnection(host.address, 6443, timeout=20, context=self._tls)
         return json.loads(_request(connection, path, body))
 
-    def write(self, host: Host) -> None:
+    def write(self, host: LifecycleHost) -> None:
         number = next(self.numbers)
         metadata = {"name": str(number), "labels": {"chaos": ""}}
         self.request(host, SECRETS, {"metadata": metadata, "data": _secret_data(number)})
         self.acknowledged.add(number)
 
-    def start(self, hosts: Sequence[Host]) -> None:
-        def keep_writing(host: Host) -> None:
+    def start(self, hosts: Sequence[LifecycleHost]) -> None:
+        def keep_writing(host: LifecycleHost) -> None:
             while True:
                 with contextlib.suppress(OSError, http.client.HTTPException):
                     if host is not self.paused:
@@ -131,7 +131,7 @@ class ApiWriter:
         for host in hosts:
             threading.Thread(target=keep_writing, args=(host,), daemon=True).start()
 
-    def stored(self, host: Host) -> set[int]:
+    def stored(self, host: LifecycleHost) -> set[int]:
         """Returns the numbers of the Secrets that this host serves with the right content."""
         listed = after_recovery(
             f"a list from {host.name}", lambda: self.request(host, f"{SECRETS}?labelSelector=chaos")
@@ -139,7 +139,7 @@ class ApiWriter:
         stored_data = {int(secret["metadata"]["name"]): secret.get("data") for secret in listed["items"]}
         return {number for number, data in stored_data.items() if data == _secret_data(number)}
 
-    def verify(self, host: Host) -> None:
+    def verify(self, host: LifecycleHost) -> None:
         after_recovery(f"a write through {host.name}", lambda: self.write(host))
         expected = self.acknowledged.copy()
         stored = self.stored(host)
@@ -167,14 +167,14 @@ def image_archive(version: int) -> bytes:
 class VolumeWriter:
     """A pod on one host that appends to a `standard` volume, and serves it over HTTP."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: LifecycleHost) -> None:
         self._host = host
-        self._file = host.logs / "writer-events"
+        self._file = host.system.logs / "writer-events"
         self._file.touch()
         self._rolled_back: set[str] = set()
         self._lost_power: set[str] = set()
 
-    def deploy(self, api: ApiWriter, server: Host) -> None:
+    def deploy(self, api: ApiWriter, server: LifecycleHost) -> None:
         host = self._host
         metadata = {"name": f"writer-{host.number}"}
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Mi"}}}
@@ -230,7 +230,7 @@ class VolumeWriter:
         if hashlib.sha256(payload).hexdigest() != self._events("checksum")[0].split()[0]:
             raise ViolationError(f"a file in the volume on {host.name} no longer has its first checksum")
 
-    def verify_routes(self, api: ApiWriter, server: Host) -> None:
+    def verify_routes(self, api: ApiWriter, server: LifecycleHost) -> None:
         """Waits until the apiserver on `server` reaches this host's kubelet and, by the pod network, this very pod."""
         host, pods = self._host, "/api/v1/namespaces/default/pods"
 

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests.e2e.cluster import NODE_IP, Cluster, eventually
+from tests.support.hosts.host import Host
 
 BINARIES = Path(os.environ.get("SKIFF_TEST_IMPORT", ""))
 SERVICE_CIDR, POD_CIDR = "10.43.0.0/16", "10.42.0.0/16"
@@ -33,7 +34,12 @@ class UpstreamControlPlane(ExitStack):
         self.directory = directory
         self.pki = directory / "pki"
         self.kubeconfig = directory / "super-admin.conf"
-        self.host = Cluster(directory, cluster.namespace, {**cluster.environment, "KUBECONFIG": str(self.kubeconfig)})
+        self.host = Host(
+            directory,
+            "upstream",
+            {**cluster.environment, "KUBECONFIG": str(self.kubeconfig)},
+            namespace=cluster.namespace,
+        )
         version = cluster.run(BINARIES / "kubeadm", "version", "-o=short").stdout.strip().partition("-")[0]
         (directory / "kubeadm.yaml").write_text(
             KUBEADM_CONFIG.format(address=NODE_IP, version=version, pki=self.pki, services=SERVICE_CIDR, pods=POD_CIDR)

@@ -44,14 +44,13 @@ def pytest_configure() -> None:
         logging.getLogger("tests").setLevel(logging.INFO)
 
 
-def pytest_unconfigure(config: pytest.Config) -> None:
+def pytest_unconfigure() -> None:
     """After Ctrl-C, pytest-xdist kills its workers, and their clusters are left."""
-    for worker in range(config.getoption("numprocesses", None) or 0):
-        network = f"skiff-e2egw{worker}"
+    for network in [path.name for path in Path("/run/netns").glob(f"skiff*-e2e{os.getpid()}")]:
         result = subprocess.run(["ip", "netns", "pids", network], capture_output=True, text=True, check=False)
         for noted in Path("/var/lib").glob("skiff-*/s/run/supervisor.pid"):
             if noted.read_text().strip() in result.stdout.split():
-                Cluster(noted.parents[1], network).remove()
+                Cluster(noted.parents[1], "e2e", namespace=network).remove()
 
 
 def _add_program(record: logging.LogRecord) -> bool:

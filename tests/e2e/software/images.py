@@ -21,7 +21,8 @@ from typing import IO, Any
 import pytest
 
 from cri_shim.images.builtin_images import toolbox_image
-from tests.e2e.cluster import ROOT, SKIFF, Cluster
+from tests.e2e.cluster import ROOT
+from tests.support.hosts.host import SKIFF, Host
 
 log = logging.getLogger(__name__)
 #: Packages that were fetched, for the next run.
@@ -48,7 +49,7 @@ CONDA = "ENV PATH=/opt/conda/bin:/usr/sbin:/usr/bin"
 PYTHON = ("ENV PYTHONPATH=/opt/python", "ENV PATH=/opt/python/bin:/usr/sbin:/usr/bin")
 
 
-def load(cluster: Cluster, name: str, root: Path, *, base: str = "scratch", lines: Sequence[str] = ()) -> None:
+def load(cluster: Host, name: str, root: Path, *, base: str = "scratch", lines: Sequence[str] = ()) -> None:
     """`root`: the files of the image; `lines`: further ones of its Dockerfile, such as its ENTRYPOINT.
 
     `base` is an image that this test has made, or the toolbox. It takes a tenth of the time that buildah needs.

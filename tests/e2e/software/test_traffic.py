@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from functools import partial
 
 import yaml
 
 from tests.e2e.cluster import NODE_IP, ROOT, eventually
 from tests.e2e.software.trial import Trial
+from tests.support.hosts.host import network_host
 
 ROUTE = """
 apiVersion: networking.k8s.io/v1
@@ -97,21 +97,14 @@ def test_metallb(trial: Trial) -> None:
     webhook rejects an invalid pool.
     """
     trial.program = "MetalLB, May 2026"
-    cluster, host = trial.kubectl.cluster, f"{trial.kubectl.cluster.namespace}-lan"
+    cluster, host = trial.kubectl.cluster, network_host("neighbour")
+    trial.afterwards.append(host.close)
     for name in ("controller", "speaker"):
         trial.built(f"quay.io/metallb/{name}:main", f"metallb/bin/{name}")
     cluster.skiff("addons", "disable", "load-balancer")
     trial.afterwards.append(lambda: cluster.skiff("addons", "enable", "load-balancer"))
-    trial.afterwards.append(lambda: subprocess.run(["ip", "netns", "delete", host], check=False))
-    for words in (
-        f"ip netns add {host}",
-        f"ip -n {cluster.namespace} link add lan type veth peer name eth0 netns {host}",
-        f"ip -n {cluster.namespace} address add 10.89.78.1/24 dev lan",
-        f"ip -n {cluster.namespace} link set lan up",
-        f"ip -n {host} address add 10.89.78.2/24 dev eth0",
-        f"ip -n {host} link set eth0 up",
-    ):
-        subprocess.run(words.split(), check=True)
+    cluster.ip(f"link add lan up type veth peer name eth0 netns {host.namespace}", "address add 10.89.78.1/24 dev lan")
+    host.ip("address add 10.89.78.2/24 dev eth0", "link set eth0 up")
     trial.apply(manifest := trial.sources / "metallb/config/manifests/metallb-native.yaml")
     workloads = ("deployment/controller", "daemonset/speaker")
     trial.rollout(*workloads, namespace="metallb-system", seconds=240)
@@ -119,9 +112,8 @@ def test_metallb(trial: Trial) -> None:
     trial.rollout("deployment/hello")
 
     def answers() -> bool:
-        subprocess.run(["ip", "-n", host, "neighbour", "flush", "all"], check=True)  # it asks for the address again
-        request = ["ip", "netns", "exec", host, "curl", "-sm5", "http://10.89.78.100"]
-        return "hello from" in subprocess.run(request, check=False, capture_output=True, text=True).stdout
+        host.ip("neighbour flush all")  # it asks for the address again
+        return "hello from" in host.sh("curl -sm5 http://10.89.78.100", check=False)
 
     eventually(answers, "the other host has an answer")
     trial.kubectl("delete", "pod", "-n", "metallb-system", "--all")

@@ -9,8 +9,8 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from tests.support.hosts.host import SKIFF, Host
 from tests.support.waiting import eventually
-from tools.lab.hosts import SKIFF, Host
 
 ROOT = Path(__file__).resolve().parents[3]
 SKIFFCTL = SKIFF.with_name("skiffctl")

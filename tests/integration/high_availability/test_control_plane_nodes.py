@@ -10,18 +10,17 @@ import os
 import re
 import shutil
 import signal
-import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
 from component_base.source_version import source_hash
 from skiff.node.membership import node_versions, token_discovery
 from tests.integration.high_availability.clients import cluster_settings, stored, written_meanwhile
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import lan_hosts
 from tests.support.waiting import eventually
-from tools.lab.hosts import Host, Lan, connect, disconnect
 
 NAMES = ("m1", "m2", "m3")
 
@@ -32,22 +31,13 @@ pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 def control_planes() -> Iterator[list[Host]]:
     if os.geteuid() != 0 or shutil.which("nft") is None:
         pytest.skip("control-plane nodes need root and nftables")
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    lan = Lan("skiff-masters", "10.89.91")  # this machine is not connected to it
-    hosts = [Host(name, number, directory / name, lan) for number, name in enumerate(NAMES, 1)]
-    try:
-        connect(hosts)
+    with lan_hosts("10.89.91", *NAMES) as hosts:
         hosts[0].skiff("up", "--no-pods", "--no-kubeconfig")
         line = hosts[0].skiff("token", "create", "--control-plane").stdout
         assert re.search(r" --control-plane --certificate-key [0-9a-f]{64}\n", line), line
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda host: host.skiff(*line.split()[1:], "--no-pods"), hosts[1:]))
         yield hosts
-    finally:
-        for host in hosts:
-            host.lose_power()  # The network disappears with the namespaces, so nothing is left to clean up.
-        disconnect(hosts)
-        shutil.rmtree(directory, ignore_errors=True)
 
 
 def test_nodes_discover_all_control_plane_nodes(control_planes: list[Host]) -> None:
@@ -70,7 +60,7 @@ def test_a_new_token_is_signed_without_a_controller_manager(control_planes: list
         token = control_planes[0].skiff("token", "create").stdout.split()[5]
         url = f"https://{control_planes[0].address}:6443/api/v1/namespaces/kube-public/configmaps/cluster-info"
         assert token_discovery.is_signed_by_token(
-            json.loads(control_planes[0].run("curl", "-sk", "--noproxy", "*", url)), token
+            json.loads(control_planes[0].run("curl", "-sk", "--noproxy", "*", url).stdout), token
         )
     finally:
         for pid in pids:
@@ -117,7 +107,7 @@ def test_cluster_recovers_after_all_ips_change(control_planes: list[Host]) -> No
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda host: host.skiff("down"), control_planes))
         first = control_planes[0]
-        control_planes[:] = [host.change_address(host.number + 40) for host in control_planes]
+        control_planes[:] = [host.change_address(host.last_octet + 40) for host in control_planes]
         reported = control_planes[0].skiff("doctor", check=False).stdout
         assert f"this host no longer has {first.address}, which the cluster uses" in reported
         assert f"`skiff up` changes it to {control_planes[0].address}" in reported

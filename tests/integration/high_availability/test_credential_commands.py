@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.integration.high_availability.clients import SKIFFCTL, get
-from tools.lab.hosts import Host, Lan, connect, disconnect
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import lan_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 
@@ -21,17 +20,9 @@ pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 def host() -> Iterator[Host]:
     if os.geteuid() != 0 or shutil.which("nft") is None:
         pytest.skip("a control-plane node needs root and nftables")
-    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    created = Host("cp", 1, directory / "cp", Lan("skiff-keys", "10.89.95"))
-    try:
-        connect([created])
+    with lan_hosts("10.89.95", "cp") as (created,):
         created.skiff("up", "--no-pods", "--no-kubeconfig")
         yield created
-    finally:
-        created.lose_power()
-        created.skiff("delete", "--yes", check=False)
-        disconnect([created])
-        shutil.rmtree(directory, ignore_errors=True)
 
 
 def error_of(host: Host, kubeconfig: str, *words: str) -> str:

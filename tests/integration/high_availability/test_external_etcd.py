@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.high_availability.clients import stored, written_meanwhile
+from tests.support.hosts.network import Lan
 from tools.lab.cluster import Lab
-from tools.lab.hosts import Lan
 from tools.lab.installations import get_installation
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
@@ -22,7 +22,7 @@ def test_node_and_external_etcd_member_loss_keeps_writes() -> None:
     if os.geteuid() != 0 or shutil.which("nft") is None or shutil.which("haproxy") is None:
         pytest.skip("control-plane nodes need root, nftables and HAProxy")
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    lab = Lab(get_installation("full", workers="0"), directory, Lan("skiff-outside", "10.89.92"))
+    lab = Lab(get_installation("full", workers="0"), directory, Lan(directory.name, "10.89.92"))
     try:
         lab.connect()
         lab.create()

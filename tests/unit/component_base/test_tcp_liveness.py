@@ -15,7 +15,7 @@ import uvloop
 
 from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.tcp_liveness import ACK_TIMEOUT_SECONDS, is_peer_unreachable
-from tests.unit.kube_proxy.network_namespaces import Place
+from tests.support.hosts.host import network_host
 
 
 def connected() -> tuple[socket.socket, socket.socket]:
@@ -82,11 +82,10 @@ def test_aborted_uvloop_connection_has_no_liveness_info(tmp_path: Path, has_tls:
     ids=["no network", "firewall on this host"],
 )
 def test_a_host_without_network_acknowledges_nothing(loss: tuple[str, ...]) -> None:
-    place = Place("skiff-unheard")
+    host = network_host("unheard")
     try:
-        place.run("ip", "link", "set", "lo", "up")
-        client, server = place.do(connected)
-        place.run(*loss)
+        client, server = host.do(connected)
+        host.run(*loss)
         time.sleep(1.2 * ACK_TIMEOUT_SECONDS)
         assert not is_peer_unreachable(client), "nobody has asked anything"
         client.sendall(b"x")
@@ -97,4 +96,4 @@ def test_a_host_without_network_acknowledges_nothing(loss: tuple[str, ...]) -> N
         client.close()
         server.close()
     finally:
-        place.close()
+        host.close()

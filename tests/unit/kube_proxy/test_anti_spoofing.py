@@ -15,8 +15,8 @@ import pytest
 from component_base import links
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
 from kube_proxy.nft import NftablesClient
+from tests.support.hosts.host import Host, network_host
 from tests.support.waiting import eventually
-from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
@@ -28,24 +28,24 @@ OTHER = bytes.fromhex("020000000009")
 
 
 @pytest.fixture
-def places() -> Iterator[dict[str, Place]]:
+def hosts() -> Iterator[dict[str, Host]]:
     """A node with a bridge, and two pods at it."""
-    by_address = {address: Place(f"senders-{address}-{os.getpid()}") for address in (NODE, A, B)}
+    by_address = {address: network_host(f"senders-{address}") for address in (NODE, A, B)}
     node = by_address[NODE]
     try:
         node.run("ip", "link", "add", "cbr0", "type", "bridge")
         node.run("ip", "address", "add", f"{NODE}/24", "dev", "cbr0")
         node.run("ip", "link", "set", "cbr0", "up")
         for number, (address, mac) in enumerate(MACS.items()):
-            end = ("peer", "name", "eth0", "address", mac.hex(":"), "netns", by_address[address].name)
+            end = ("peer", "name", "eth0", "address", mac.hex(":"), "netns", by_address[address].namespace)
             node.run("ip", "link", "add", f"veth{number}", "type", "veth", *end)
             node.run("ip", "link", "set", f"veth{number}", "master", "cbr0", "up")
             by_address[address].run("ip", "address", "add", f"{address}/24", "dev", "eth0")
             by_address[address].run("ip", "link", "set", "eth0", "up")
         yield by_address
     finally:
-        for place in by_address.values():
-            place.close()
+        for host in by_address.values():
+            host.close()
 
 
 def datagram(mac: bytes, source: str, text: bytes) -> bytes:
@@ -64,16 +64,16 @@ def make_request_frame(mac: bytes, source: str) -> bytes:
     return b"\xff" * 6 + mac + b"\x08\x06" + body + bytes(6) + socket.inet_aton(B)
 
 
-def packets(place: Place) -> socket.socket:
-    sock = place.do(lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)))
+def packets(host: Host) -> socket.socket:
+    sock = host.do(lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)))
     sock.bind(("eth0", 0))
     sock.settimeout(30)
     return sock
 
 
-def arriving(places: dict[str, Place], frames: dict[str, bytes]) -> set[str]:
+def arriving(hosts: dict[str, Host], frames: dict[str, bytes]) -> set[str]:
     """Which frames that A sends reach B."""
-    with packets(places[A]) as sender, packets(places[B]) as receiver:
+    with packets(hosts[A]) as sender, packets(hosts[B]) as receiver:
         last = datagram(MACS[A], A, b"last")
         for frame in (*frames.values(), last):
             sender.send(frame)
@@ -83,8 +83,8 @@ def arriving(places: dict[str, Place], frames: dict[str, bytes]) -> set[str]:
     return {name for name, frame in frames.items() if frame in seen}
 
 
-def test_frames_with_addresses_of_others_are_dropped(places: dict[str, Place]) -> None:
-    node = places[NODE]
+def test_frames_with_addresses_of_others_are_dropped(hosts: dict[str, Host]) -> None:
+    node = hosts[NODE]
 
     def look() -> None:
         node.do(lambda: asyncio.run(AntiSpoofingFilter(NftablesClient(), "cbr0", {"ip"}).sync()))
@@ -99,13 +99,13 @@ def test_frames_with_addresses_of_others_are_dropped(places: dict[str, Place]) -
         "another's question": make_request_frame(MACS[A], "10.244.1.7"),
     }
 
-    assert arriving(places, frames) == {*frames}
+    assert arriving(hosts, frames) == {*frames}
     look()
     allowed = {"own", "own question", "probe"}
-    assert arriving(places, frames) == allowed
-    places[A].run("ip", "address", "add", "10.244.1.7/24", "dev", "eth0")
+    assert arriving(hosts, frames) == allowed
+    hosts[A].run("ip", "address", "add", "10.244.1.7/24", "dev", "eth0")
     look()  # by a restarted proxy
-    assert arriving(places, frames) == allowed
+    assert arriving(hosts, frames) == allowed
     node.run("ip", "link", "delete", "veth0")
     look()
     table = ["nft", "list", "table", "bridge", "pod-senders"]
@@ -114,9 +114,9 @@ def test_frames_with_addresses_of_others_are_dropped(places: dict[str, Place]) -
     assert "veth0" not in left
 
 
-def test_ipv6_spoofing_is_dropped_and_ndp_works(places: dict[str, Place]) -> None:
+def test_ipv6_spoofing_is_dropped_and_ndp_works(hosts: dict[str, Host]) -> None:
     for number, address in enumerate((A, B), 2):
-        places[address].run("ip", "address", "add", f"fd00::{number}/64", "dev", "eth0", "nodad")
+        hosts[address].run("ip", "address", "add", f"fd00::{number}/64", "dev", "eth0", "nodad")
     own, other, link = (ip_address(text).packed for text in ("fd00::2", "fd00::9", "fe80::ff:fe00:2"))
 
     def frame(source: bytes, kind: int = 0, target: bytes = bytes(16)) -> bytes:
@@ -137,17 +137,17 @@ def test_ipv6_spoofing_is_dropped_and_ndp_works(places: dict[str, Place]) -> Non
         "router": frame(link, router),
     }
     senders = AntiSpoofingFilter(NftablesClient(), "cbr0", {"ip", "ip6"})
-    places[NODE].do(lambda: asyncio.run(senders.sync()))
-    assert arriving(places, frames) == {"own", "looks for a free address", "asks", "answers"}
+    hosts[NODE].do(lambda: asyncio.run(senders.sync()))
+    assert arriving(hosts, frames) == {"own", "looks for a free address", "asks", "answers"}
 
 
-def test_pod_exit_leaves_other_pods_guarded(places: dict[str, Place], monkeypatch: pytest.MonkeyPatch) -> None:
-    node, devices = places[NODE], links.bridge_ports
-    node.run("ip", "netns", "set", node.name, "auto")  # as after its first pod; or it would get the number of B
+def test_pod_exit_leaves_other_pods_guarded(hosts: dict[str, Host], monkeypatch: pytest.MonkeyPatch) -> None:
+    node, devices = hosts[NODE], links.bridge_ports
+    node.run("ip", "netns", "set", node.namespace, "auto")  # as after its first pod; or it would get the number of B
 
     def listed_before_the_end(bridge: str) -> dict[str, links.Peer]:
         ports = devices(bridge)
-        places.pop(B).close()
+        hosts.pop(B).close()
         eventually(lambda: "veth1" not in devices(bridge))
         return ports
 

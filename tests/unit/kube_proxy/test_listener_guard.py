@@ -14,8 +14,8 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.listener_guard import SOCKET_MATCH_PROBE
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
+from tests.support.hosts.host import Host, network_host
 from tests.unit.kube_proxy import full_rulesets
-from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 INGRESS, DNS = 10280, 10053
@@ -25,14 +25,14 @@ DNS_UID, USER_UID = 60905, 4711
 class Network:
     """A node, and a neighbour with the addresses of another node and of an outside client."""
 
-    def __init__(self, node: Place, peer: Place, v6: bool) -> None:
+    def __init__(self, node: Host, peer: Host, v6: bool) -> None:
         self.node, self.peer, self.v6 = node, peer, v6
         prefix, length = ("fd00::", "64 nodad") if v6 else ("192.0.2.", "24")
         self.node_ip, self.other_node, self.outside, self.cluster_ip = (f"{prefix}{number}" for number in range(1, 5))
-        node.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", peer.name)
-        for place, address in ((node, self.node_ip), (peer, self.other_node), (peer, self.outside)):
-            place.run(
-                "ip", "-b", "-", text=f"address add {address}/{length} dev eth0\nlink set eth0 up\nlink set lo up\n"
+        node.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", peer.namespace)
+        for host, address in ((node, self.node_ip), (peer, self.other_node), (peer, self.outside)):
+            host.run(
+                "ip", "-b", "-", input=f"address add {address}/{length} dev eth0\nlink set eth0 up\nlink set lo up\n"
             )
 
     def install(self, has_socket_match: bool) -> None:
@@ -50,7 +50,7 @@ class Network:
             rules.put(f"x/{protocol}{port}", [service])
         rules.set_node_ips(frozenset((self.node_ip, self.other_node)))
         rules.set_ingress_ports([INGRESS])
-        self.node.run("nft", "-f", "-", text=SOCKET_MATCH_PROBE + full_rulesets.whole(rules.desired.rules, network))
+        self.node.nft(SOCKET_MATCH_PROBE + full_rulesets.whole(rules.desired.rules, network))
 
     def listen(self, port: int, uid: int, kind: int = socket.SOCK_STREAM) -> socket.socket:
         def create() -> socket.socket:
@@ -71,8 +71,8 @@ class Network:
         return server
 
     def expect(self, server: socket.socket, source: str, port: int, is_served: bool) -> None:
-        place = self.node if source == self.node_ip else self.peer
-        with place.do(lambda: socket.socket(server.family, server.type)) as client:
+        host = self.node if source == self.node_ip else self.peer
+        with host.do(lambda: socket.socket(server.family, server.type)) as client:
             client.bind((source, 0))
             client.settimeout(seconds := 30 if is_served else 0.05)
             served = client.connect_ex((self.node_ip, port)) == 0
@@ -86,7 +86,7 @@ class Network:
 
 @pytest.fixture(params=["IPv4", "IPv6"])
 def network(request: pytest.FixtureRequest) -> Iterator[Network]:
-    node, peer = Place(f"guard-node-{os.getpid()}"), Place(f"guard-peer-{os.getpid()}")
+    node, peer = network_host("guard-node"), network_host("guard-peer")
     try:
         yield Network(node, peer, request.param == "IPv6")
     finally:

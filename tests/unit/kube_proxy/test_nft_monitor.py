@@ -9,7 +9,7 @@ import pytest
 from component_base.nft_monitor import watch_chain
 from component_base.tasks import new_loop, wait_for_first
 from kube_proxy.nft import NftablesClient
-from tests.unit.kube_proxy.network_namespaces import Place
+from tests.support.hosts.host import network_host
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
 TABLE = "add table ip ours; add chain ip ours fixed; add rule ip ours fixed accept"
@@ -37,5 +37,5 @@ def test_each_way_of_removing_rules_is_reported() -> None:
         with asyncio.Runner(loop_factory=new_loop) as runner:
             runner.run(wait_for_first(watch_chain("ours", "fixed", notified.set), change_rules(notified)))
 
-    with closing(Place(f"nft-monitor-{os.getpid()}")) as host:
+    with closing(network_host("nft-monitor")) as host:
         host.do(run)

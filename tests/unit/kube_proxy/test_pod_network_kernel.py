@@ -3,7 +3,6 @@
 import os
 import shutil
 import socket
-import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -28,7 +27,7 @@ from kube_proxy.pod_network.dataplane import Dataplane
 from kube_proxy.pod_network.peers import Peer
 from kube_proxy.pod_network.plan import plan_network
 from kube_proxy.pod_network.wireguard import WireGuardDevice
-from tests.unit.kube_proxy.network_namespaces import Place
+from tests.support.hosts.host import Host, network_host
 
 pytestmark = [
     pytest.mark.root,
@@ -38,20 +37,20 @@ CLUSTER_CIDRS = "10.244.0.0/16", "fd00:244::/56"
 
 
 @dataclass
-class Host:
-    netns: Place
+class PeerNode:
+    netns: Host
     peer: Peer
     dataplane: Dataplane
 
     def sh(self, script: str) -> str:
-        return self.netns.do(lambda: subprocess.check_output(["sh", "-ec", script], text=True))
+        return self.netns.sh(script)
 
-    def apply(self, backend: str, *others: "Host") -> PodNetworkStatus:
+    def apply(self, backend: str, *others: "PeerNode") -> PodNetworkStatus:
         assert self.peer.record is not None
         peers = {other.peer.name: other.peer for other in others}
         plan = plan_network(backend, self.peer, self.peer.record, peers, set(), is_outside=False)
         script = packet_filter.table_script(plan, CLUSTER_CIDRS, "cbr0", self.dataplane.wireguard.name)
-        self.netns.run("nft", "-f", "-", text=script)
+        self.netns.nft(script)
         return self.netns.do(lambda: self.dataplane.apply(plan, is_filtered=True))
 
     def move(self, address: str) -> None:
@@ -60,32 +59,34 @@ class Host:
 
 
 @pytest.fixture
-def hosts(tmp_path: Path) -> Iterator[list[Host]]:
+def hosts(tmp_path: Path) -> Iterator[list[PeerNode]]:
     with ExitStack() as stack:
         hosts = []
         for n in (1, 2):
             name, key = f"pn{os.getpid()}-{n}", tmp_path / f"{n}.key"
             record = PeerRecord(f"192.168.1.{n}", publicKey=wireguard_keys.public_key(key))
             peer = Peer(name, (f"10.244.{n}.0/24", f"fd00:244:0:{n}::/64"), (record.address, f"fd01::{n}"), record)
-            hosts.append(host := Host(Place(name), peer, Dataplane(WireGuardDevice(name, key), has_ipv6=True)))
+            hosts.append(
+                host := PeerNode(network_host(name), peer, Dataplane(WireGuardDevice(name, key), has_ipv6=True))
+            )
             stack.callback(host.netns.close)
             stack.callback(host.netns.do, host.dataplane.remove)
             host.sh("ip link set lo up; echo 0 > /proc/sys/net/ipv6/conf/default/accept_dad")
-        hosts[0].sh(f"ip link add eth0 type veth peer name eth0 netns {hosts[1].peer.name}")
+        hosts[0].sh(f"ip link add eth0 type veth peer name eth0 netns {hosts[1].netns.namespace}")
         for host in hosts:
             v4, v6 = host.peer.node_ips
             host.sh(f"ip address add {v4}/24 dev eth0; ip address add {v6}/64 dev eth0; ip link set eth0 up")
         yield hosts
 
 
-def assert_reaches(source: Host, target: Host) -> None:
+def assert_reaches(source: PeerNode, target: PeerNode) -> None:
     for own, other in zip(source.peer.tunnel_ips, target.peer.tunnel_ips, strict=True):
-        with source.netns.open(":" in own) as sender, target.netns.open(":" in own) as receiver:
+        with source.netns.udp_socket(":" in own) as sender, target.netns.udp_socket(":" in own) as receiver:
             sender.sendto(bytes(3000), (other, 7000))
             assert receiver.recvfrom(4000)[1][0] == own
 
 
-def test_backends_and_addresses_change_in_place_and_leave_nothing_behind(hosts: list[Host]) -> None:
+def test_backends_and_addresses_change_in_place_and_leave_nothing_behind(hosts: list[PeerNode]) -> None:
     first, second = hosts
     snapshot = "ip -o link | cut -d: -f2; ip route show proto 157; ip -6 route show proto 157; nft list tables"
     before = first.sh(snapshot)
@@ -100,7 +101,7 @@ def test_backends_and_addresses_change_in_place_and_leave_nothing_behind(hosts: 
     assert first.sh(snapshot) == before
 
 
-def test_a_resync_writes_nothing(hosts: list[Host]) -> None:
+def test_a_resync_writes_nothing(hosts: list[PeerNode]) -> None:
     first, second = hosts
     first.sh("ip route add 192.168.1.2 dev eth0 mtu 1400")
     assert first.apply(VXLAN, second).peers[0].mtu == 1350
@@ -111,7 +112,7 @@ def test_a_resync_writes_nothing(hosts: list[Host]) -> None:
         assert not first.apply(VXLAN, second).errors
 
 
-def test_vxlan_is_accepted_only_from_nodes_and_not_from_their_pods(hosts: list[Host]) -> None:
+def test_vxlan_is_accepted_only_from_nodes_and_not_from_their_pods(hosts: list[PeerNode]) -> None:
     """A plain socket takes the place of the device, and receives what the filter lets through."""
     first, second = hosts
     first.apply(VXLAN, second)
@@ -119,15 +120,15 @@ def test_vxlan_is_accepted_only_from_nodes_and_not_from_their_pods(hosts: list[H
     second.sh("ip link delete skiff-vxlan")
     header = b"\x08\0\0\0" + (VXLAN_ID << 8).to_bytes(4)
     with ExitStack() as stack:
-        pod = Place(f"pn{os.getpid()}-pod")
+        pod = network_host("pod")
         stack.callback(pod.close)
-        first.sh(f"""ip link add cbr0 up type veth peer name eth0 netns {pod.name}
+        first.sh(f"""ip link add cbr0 up type veth peer name eth0 netns {pod.namespace}
             ip address add 10.244.1.1/24 dev cbr0
             ip address add 192.168.1.66/24 dev eth0; echo 1 > /proc/sys/net/ipv4/ip_forward
             nft 'add table t; add chain t c {{ type nat hook postrouting priority 100; iifname cbr0 masquerade; }}'
-            ip -n {pod.name} address add 10.244.1.2/24 dev eth0; ip -n {pod.name} link set eth0 up
-            ip -n {pod.name} route add default via 10.244.1.1""")
-        receiver = stack.enter_context(second.netns.open(port=VXLAN_PORT))
+            ip -n {pod.namespace} address add 10.244.1.2/24 dev eth0; ip -n {pod.namespace} link set eth0 up
+            ip -n {pod.namespace} route add default via 10.244.1.1""")
+        receiver = stack.enter_context(second.netns.udp_socket(port=VXLAN_PORT))
         for netns, source, payload in (
             (first.netns, "192.168.1.66", header + b"unknown host"),
             (pod, "10.244.1.2", header + b"pod"),
@@ -140,15 +141,15 @@ def test_vxlan_is_accepted_only_from_nodes_and_not_from_their_pods(hosts: list[H
         assert {receiver.recv(99), receiver.recv(99)} == {b"another protocol", header + b"node"}
 
 
-def test_without_a_tunnel_the_wireguard_backend_sends_nothing(hosts: list[Host]) -> None:
+def test_without_a_tunnel_the_wireguard_backend_sends_nothing(hosts: list[PeerNode]) -> None:
     first, _ = hosts
     first.sh("ip route add default via 192.168.1.2")
     first.apply(WIREGUARD)
-    with first.netns.open() as sender, pytest.raises(PermissionError):
+    with first.netns.udp_socket() as sender, pytest.raises(PermissionError):
         sender.sendto(b"secret", ("10.244.2.5", 7000))
 
 
-def test_a_rejected_route_is_reported_and_retried(hosts: list[Host]) -> None:
+def test_a_rejected_route_is_reported_and_retried(hosts: list[PeerNode]) -> None:
     first, second = hosts
     second.peer = replace(second.peer, node_ips=("192.168.2.2",))
     (error,) = first.apply(HOST_GW, second).errors
@@ -159,14 +160,14 @@ def test_a_rejected_route_is_reported_and_retried(hosts: list[Host]) -> None:
     assert "via 192.168.2.2" in first.sh("ip route show 10.244.2.0/24")
 
 
-def test_a_node_without_a_record_exempts_only_its_own_pods_from_the_source_check(hosts: list[Host]) -> None:
+def test_a_node_without_a_record_exempts_only_its_own_pods_from_the_source_check(hosts: list[PeerNode]) -> None:
     first, second = hosts
     first.peer = replace(first.peer, is_control_plane=True)
     old = Peer("old", ("10.244.3.0/24", "fd00:244:0:3::/64"), ("192.168.1.3",), None)
     remote = Peer("nat", ("10.244.4.0/24",), (), PeerRecord("10.0.0.4", behindNAT=True, publicKey="B" * 42 + "A="))
     assert not first.apply(VXLAN, second, replace(second, peer=old), replace(second, peer=remote)).errors
     assert "192.168.1.3" not in first.sh("nft list set inet pod-network nodes")
-    with first.netns.open() as receiver:
+    with first.netns.udp_socket() as receiver:
         for source in ("10.244.2.5", "10.244.3.5"):
             second.sh(f"ip address add {source}/32 dev eth0")
             with second.netns.do(lambda: socket.socket(type=socket.SOCK_DGRAM)) as sender:

@@ -12,8 +12,8 @@ from component_base.processes import start_ticks
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
 from skiff.node.supervisor.status import ClusterStatus, ProcessStatus
+from tests.support.hosts.processes import cut_power
 from tools.lab import machine
-from tools.lab.hosts import cut_power
 from tools.lab.machine import LabError
 
 

@@ -1,6 +1,5 @@
 """Measures exec, logs and port-forward with kubectl, on two clusters that differ only in their CRI runtime."""
 
-import os
 import subprocess
 import tempfile
 import time
@@ -17,10 +16,10 @@ URL = "127.0.0.1:18080"
 
 def _start(stack: ExitStack, runtime: str, kubectl: str, size: int, lines: int) -> Cluster:
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    cluster = Cluster(directory / "s", f"bench-{runtime}-{os.getpid()}", {"KUBECTL": kubectl})
+    cluster = Cluster(directory / "s", f"bench-{runtime}", {"KUBECTL": kubectl})
     stack.callback(cluster.remove)
-    cluster.make_network()
-    flags = f"--container-runtime={runtime}", f"--extra-config=kubelet.cgroup-root=bench{runtime}"
+    cluster.create()
+    flags = f"--container-runtime={runtime}", cluster.cgroup_flag
     cluster.skiff("up", f"--node-ip={NODE_IP}", "--node-name=bench", "--no-kubeconfig", *flags)
     eventually(lambda: cluster.run(kubectl, "get", "serviceaccount", "default"), "the default ServiceAccount")
     scripts = {

@@ -11,8 +11,8 @@ import pytest
 from component_base.http2.channel import Http2Channel
 from component_base.http2.server import GrpcServer
 from component_base.rpc import Code, RpcError
+from tests.support.hosts.host import network_host
 from tests.unit.component_base.http2.test_calls import ClientAndServer, Handler, hosted
-from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
@@ -37,9 +37,8 @@ async def _lose_the_network() -> list[Code]:
 
 
 def test_calls_and_streams_to_lost_host_fail() -> None:
-    place = Place("skiff-lost-host")
+    host = network_host("lost-host")
     try:
-        place.run("ip", "link", "set", "lo", "up")
-        assert place.do(lambda: asyncio.run(_lose_the_network())) == [Code.UNAVAILABLE] * 2
+        assert host.do(lambda: asyncio.run(_lose_the_network())) == [Code.UNAVAILABLE] * 2
     finally:
-        place.close()
+        host.close()

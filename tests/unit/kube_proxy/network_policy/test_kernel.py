@@ -14,8 +14,8 @@ import pytest
 from kube_proxy.network_policy.table import TABLE
 from kube_proxy.rules import transaction
 from kube_proxy.rules.base import NetworkConfig
+from tests.support.hosts.host import Host, network_host
 from tests.unit.kube_proxy import full_rulesets, random_policies
-from tests.unit.kube_proxy.network_namespaces import Place
 from tests.unit.kube_proxy.policy_world import Node
 from tests.unit.kube_proxy.reachability import CASES, Case, Step, address, policy, reachable
 
@@ -50,8 +50,8 @@ class Cluster:
     """A node with all pods on its bridge, and a raw socket of each protocol in every place."""
 
     def __init__(self) -> None:
-        self.node = Place(f"policies-node-{os.getpid()}")
-        self.pods: dict[str, Place] = {}
+        self.node = network_host("policies-node")
+        self.pods: dict[str, Host] = {}
         self._sockets: dict[tuple[str, str], socket.socket] = {}
         self._numbers = itertools.cycle(range(20000, 60000))
 
@@ -61,14 +61,16 @@ class Cluster:
         self.node.run("ip", "link", "set", "cbr0", "up")
         self.node.do(lambda: Path("/proc/sys/net/bridge/bridge-nf-call-iptables").write_text("1"))
         for number, name in enumerate(PODS):
-            pod = self.pods[name] = Place(f"policies-{number}-{os.getpid()}")
-            self.node.run("ip", "link", "add", f"v{number}", "type", "veth", "peer", "name", "eth0", "netns", pod.name)
+            pod = self.pods[name] = network_host(f"policies-{number}")
+            self.node.run(
+                "ip", "link", "add", f"v{number}", "type", "veth", "peer", "name", "eth0", "netns", pod.namespace
+            )
             self.node.run("ip", "link", "set", f"v{number}", "master", "cbr0", "up")
             pod.run("ip", "address", "add", f"{address(name)}/16", "dev", "eth0")
             pod.run("ip", "link", "set", "eth0", "up")
-        for name, place in [("node", self.node), *self.pods.items()]:
+        for name, host in [("node", self.node), *self.pods.items()]:
             for protocol, number in PROTOCOLS.items():
-                self._sockets[name, protocol] = place.do(
+                self._sockets[name, protocol] = host.do(
                     lambda number=number: socket.socket(socket.AF_INET, socket.SOCK_RAW, number)  # type: ignore[misc]
                 )
                 self._sockets[name, protocol].settimeout(30)
@@ -76,11 +78,11 @@ class Cluster:
     def close(self) -> None:
         for sock in self._sockets.values():
             sock.close()
-        for place in (*self.pods.values(), self.node):
-            place.close()
+        for host in (*self.pods.values(), self.node):
+            host.close()
 
     def nft(self, text: str) -> None:
-        self.node.run("nft", "-f", "-", text=text)
+        self.node.nft(text)
 
     def change(self, rules: Node) -> None:
         """As the proxy does it: only what is new."""
@@ -106,10 +108,10 @@ class Cluster:
                     reachable[sent[other, source_port]] = True
         return reachable
 
-    def _send(self, place: str, source: str, target: str, protocol: str, port: int) -> int:
+    def _send(self, host: str, source: str, target: str, protocol: str, port: int) -> int:
         source_port = next(self._numbers)
         packet = first_packet(protocol, source_port, port, source, address(target))
-        self._sockets[place, protocol].sendto(packet, (address(target), 0))
+        self._sockets[host, protocol].sendto(packet, (address(target), 0))
         return source_port
 
 

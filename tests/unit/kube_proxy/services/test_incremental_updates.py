@@ -18,37 +18,37 @@ from kube_proxy.rules.desired_table import TableChange, diff_rulesets
 from kube_proxy.rules.ruleset import Ruleset
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
+from tests.support.hosts.host import Host, network_host
 from tests.unit.kube_proxy import full_rulesets
-from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
 
 @pytest.fixture
-def place() -> Iterator[Place]:
-    netns = Place(f"netlink-{os.getpid()}")
+def host() -> Iterator[Host]:
+    netns = network_host("netlink")
     try:
         yield netns
     finally:
         netns.close()
 
 
-def listed(place: Place, family: str) -> list[str]:
+def listed(host: Host, family: str) -> list[str]:
     """What nft says of the table. Every element has a line of its own, since the kernel has no order, and a set of one
     is the same as its element.
     """
     command = ["nft", "list", "table", family, TABLE]
-    text = place.do(lambda: subprocess.run(command, check=True, capture_output=True, text=True).stdout)
+    text = host.do(lambda: subprocess.run(command, check=True, capture_output=True, text=True).stdout)
     text = re.sub(r"\{ ([^{},]*) \}", r"\1", text)
     return sorted(filter(None, (part.strip() for part in re.split(r"[{},\n]| expires \w+", text))))
 
 
-def apply(place: Place, change: TableChange, network: NetworkConfig) -> None:
-    place.do(lambda: asyncio.run(NftablesClient().apply(transaction.update_script(change, network))))
+def apply(host: Host, change: TableChange, network: NetworkConfig) -> None:
+    host.do(lambda: asyncio.run(NftablesClient().apply(transaction.update_script(change, network))))
 
 
 @pytest.mark.parametrize("v6", [False, True])
-def test_services_that_come_change_and_go_leave_what_nft_would_have_written(place: Place, v6: bool) -> None:
+def test_services_that_come_change_and_go_leave_what_nft_would_have_written(host: Host, v6: bool) -> None:
     cidr, node_ip = ("fd00::/64", "fd00::7") if v6 else ("10.244.0.0/16", "192.0.2.7")
     network = NetworkConfig("n1", node_ip, cluster_cidr=cidr, v6=v6)
     rules, rng = ServiceRules(network), random.Random(7)
@@ -74,34 +74,34 @@ def test_services_that_come_change_and_go_leave_what_nft_would_have_written(plac
             endpoints=tuple(ends[: rng.randrange(5)]),
         )
 
-    place.run("nft", "-f", "-", text=full_rulesets.whole(rules.desired.rules, network))
+    host.nft(full_rulesets.whole(rules.desired.rules, network))
     rules.desired.mark_synced()
     for _ in range(40):
         number = rng.randrange(2, 9)
         rules.put(f"x/s{number}", [some(number)] if rng.random() < 0.8 else [])
         change = rules.desired.changes()
-        apply(place, change, network)
+        apply(host, change, network)
         rules.desired.mark_synced()
-    ruleset = listed(place, network.family)
-    place.run("nft", "-f", "-", text=full_rulesets.whole(rules.desired.rules, network))
-    assert ruleset == listed(place, network.family)
+    ruleset = listed(host, network.family)
+    host.nft(full_rulesets.whole(rules.desired.rules, network))
+    assert ruleset == listed(host, network.family)
 
 
-def test_update_rejected_by_kernel_changes_nothing(place: Place) -> None:
+def test_update_rejected_by_kernel_changes_nothing(host: Host) -> None:
     old = Ruleset({"a": ("{ type filter hook input priority 0 ; }", "jump b"), "b": ("accept",), "c": ()})
-    place.run("nft", "-f", "-", text=full_rulesets.whole(old, NetworkConfig("n1")))
-    before = listed(place, "ip")
+    host.nft(full_rulesets.whole(old, NetworkConfig("n1")))
+    before = listed(host, "ip")
     for rule in ("jump nowhere", "ip saddr @unknown accept", "jump b"):  # it finds the endless loop last of all
         change = diff_rulesets(old, Ruleset({**old.chains, "b": (rule,), "c": ("drop",)}))
         with pytest.raises(NftError, match="Error"):
-            apply(place, change, NetworkConfig("n1"))
-        assert listed(place, "ip") == before
+            apply(host, change, NetworkConfig("n1"))
+        assert listed(host, "ip") == before
 
 
-def test_a_change_may_be_larger_than_the_systems_buffers(place: Place) -> None:
+def test_a_change_may_be_larger_than_the_systems_buffers(host: Host) -> None:
     network = NetworkConfig("n1")
     many = {f"10.{index >> 8}.{index & 255}.1": "" for index in range(20_000)}
     expected = Ruleset({}, {"some": "set some { type ipv4_addr ; }"}, {"some": many})
-    place.run("nft", "-f", "-", text=full_rulesets.whole(Ruleset(), network))
-    apply(place, diff_rulesets(Ruleset(), expected), network)
-    assert len(listed(place, "ip")) > len(many)
+    host.nft(full_rulesets.whole(Ruleset(), network))
+    apply(host, diff_rulesets(Ruleset(), expected), network)
+    assert len(listed(host, "ip")) > len(many)

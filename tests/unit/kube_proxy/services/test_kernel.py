@@ -26,8 +26,8 @@ from kube_proxy.rules.services import ServiceRules
 from kube_proxy.services import conntrack
 from kube_proxy.services.external_addresses import ReservedAddresses
 from kube_proxy.services.load_balancer_ips import ADDRESS_LABEL, LoadBalancerIPs
+from tests.support.hosts.host import Host, network_host
 from tests.unit.kube_proxy import full_rulesets
-from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
@@ -36,14 +36,14 @@ NODE, POD, FREE_SERVICE_ADDRESS = "10.244.1.1", "10.244.1.2", "10.96.7.7"
 
 
 @pytest.fixture
-def places() -> Iterator[tuple[Place, Place]]:
-    node, pod = Place(f"proxy-node-{os.getpid()}"), Place(f"proxy-pod-{os.getpid()}")
+def hosts() -> Iterator[tuple[Host, Host]]:
+    node, pod = network_host("proxy-node"), network_host("proxy-pod")
     try:
-        node.run("ip", "link", "add", "cbr0", "type", "veth", "peer", "name", "eth0", "netns", pod.name)
-        for place, device, address in ((node, "cbr0", NODE), (pod, "eth0", POD)):
-            place.run("ip", "address", "add", f"{address}/24", "dev", device)
-            place.run("ip", "link", "set", device, "up")
-        node.run("ip", "link", "set", "lo", "up")
+        pod.ip("address flush dev lo")  # so that it can send to 127.0.0.1 through eth0
+        node.run("ip", "link", "add", "cbr0", "type", "veth", "peer", "name", "eth0", "netns", pod.namespace)
+        for host, device, address in ((node, "cbr0", NODE), (pod, "eth0", POD)):
+            host.run("ip", "address", "add", f"{address}/24", "dev", device)
+            host.run("ip", "link", "set", device, "up")
         yield node, pod
     finally:
         node.close()
@@ -62,22 +62,22 @@ def arrives(sender: socket.socket, address: str, receiver: socket.socket, open_a
     return first == b"probe"
 
 
-def test_node_loopback_is_unreachable_from_pods(places: tuple[Place, Place]) -> None:
-    node, pod = places
+def test_node_loopback_is_unreachable_from_pods(hosts: tuple[Host, Host]) -> None:
+    node, pod = hosts
     switch = Path("/proc/sys/net/ipv4/conf/cbr0/route_localnet")
     node.do(lambda: switch.write_text("1"))  # as the CNI plugin portmap writes it for the first host port
     pod.run("ip", "route", "add", "127.0.0.1", "via", NODE)
-    with node.open() as on_node, pod.open() as on_pod:
+    with node.udp_socket() as on_node, pod.udp_socket() as on_pod:
         assert arrives(on_pod, "127.0.0.1", on_node, NODE)
-        node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([], NETWORK), NETWORK))
+        node.nft(full_rulesets.whole(full_rulesets.build([], NETWORK), NETWORK))
         assert not arrives(on_pod, "127.0.0.1", on_node, NODE)
         on_node.sendto(b"own", ("127.0.0.1", 7000))
         assert on_node.recv(100) == b"own"
 
 
 @pytest.mark.parametrize("affinity", [0, 60])
-def test_a_service_leads_to_its_pod_even_from_the_pod_itself(places: tuple[Place, Place], affinity: int) -> None:
-    node, pod = places
+def test_a_service_leads_to_its_pod_even_from_the_pod_itself(hosts: tuple[Host, Host], affinity: int) -> None:
+    node, pod = hosts
     node.do(lambda: Path("/proc/sys/net/ipv4/ip_forward").write_text("1"))
     pod.run("ip", "route", "add", "default", "via", NODE)
     node.run("ip", "route", "add", "default", "via", POD)
@@ -95,10 +95,10 @@ def test_a_service_leads_to_its_pod_even_from_the_pod_itself(places: tuple[Place
         endpoints=(endpoint,),
     )
     addresses = (("10.96.0.5", 53), ("192.0.2.9", 53), (NODE, 30053))
-    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
-    with pod.open() as on_pod:
-        for place, address in itertools.product((node, pod), addresses):
-            client = place.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+    node.nft(full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
+    with pod.udp_socket() as on_pod:
+        for host, address in itertools.product((node, pod), addresses):
+            client = host.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
             with client:
                 client.settimeout(30)
                 client.sendto(b"question", address)
@@ -108,8 +108,8 @@ def test_a_service_leads_to_its_pod_even_from_the_pod_itself(places: tuple[Place
                 assert client.recvfrom(100) == (b"answer", address)
 
 
-def test_clients_keep_their_endpoint_when_the_proxy_starts_again(places: tuple[Place, Place]) -> None:
-    node, _ = places
+def test_clients_keep_their_endpoint_when_the_proxy_starts_again(hosts: tuple[Host, Host]) -> None:
+    node, _ = hosts
     targets = tuple(Endpoint(f"10.244.1.{number}", 7000) for number in range(10, 40))
     web = ServicePort("x", "web", "", "udp", 53, "10.96.0.5", affinity_seconds=600, endpoints=targets)
 
@@ -135,35 +135,33 @@ def test_clients_keep_their_endpoint_when_the_proxy_starts_again(places: tuple[P
     assert remembered() == before
 
 
-def test_a_host_port_is_not_taken_by_an_external_address(places: tuple[Place, Place]) -> None:
+def test_a_host_port_is_not_taken_by_an_external_address(hosts: tuple[Host, Host]) -> None:
     """The CNI plugin portmap redirects host ports at the same priority as Services."""
-    node, pod = places
+    node, pod = hosts
     node.run("nft", "add table ip cni; add chain ip cni host-ports { type nat hook output priority -100 ; }")
     node.run("nft", f"add rule ip cni host-ports fib daddr type local udp dport 80 dnat to {POD}:7000")
     elsewhere = (Endpoint(POD, 7001),)
     web = ServicePort("x", "web", "", "udp", 80, "10.96.0.5", external_ips=(NODE,), endpoints=elsewhere)
-    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
-    with pod.open() as on_pod, node.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as client:
+    node.nft(full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
+    with pod.udp_socket() as on_pod, node.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as client:
         on_pod.settimeout(5)
         client.sendto(b"question", (NODE, 80))
         assert on_pod.recv(100) == b"question"
 
 
 @pytest.mark.parametrize("local", [True, False])
-def test_source_ranges_and_the_clients_address_hold_for_a_load_balancer(
-    places: tuple[Place, Place], local: bool
-) -> None:
-    node, pod = places
+def test_source_ranges_and_the_clients_address_hold_for_a_load_balancer(hosts: tuple[Host, Host], local: bool) -> None:
+    node, pod = hosts
     node.do(lambda: Path("/proc/sys/net/ipv4/ip_forward").write_text("1"))
     pod.run("ip", "route", "add", "default", "via", NODE)
-    client = Place(f"proxy-client-{os.getpid()}")
+    client = network_host("proxy-client")
     may, may_not, service_address = "198.51.100.2", "198.51.100.3", "203.0.113.9"
     try:
-        node.run("ip", "link", "add", "lan", "type", "veth", "peer", "name", "eth0", "netns", client.name)
-        for place, device, addresses in ((node, "lan", ["198.51.100.1"]), (client, "eth0", [may, may_not])):
+        node.run("ip", "link", "add", "lan", "type", "veth", "peer", "name", "eth0", "netns", client.namespace)
+        for host, device, addresses in ((node, "lan", ["198.51.100.1"]), (client, "eth0", [may, may_not])):
             for address in addresses:
-                place.run("ip", "address", "add", f"{address}/24", "dev", device)
-            place.run("ip", "link", "set", device, "up")
+                host.run("ip", "address", "add", f"{address}/24", "dev", device)
+            host.run("ip", "link", "set", device, "up")
         client.run("ip", "route", "add", "default", "via", "198.51.100.1")
         web = ServicePort(
             "x",
@@ -177,8 +175,8 @@ def test_source_ranges_and_the_clients_address_hold_for_a_load_balancer(
             external_local=local,
             endpoints=(Endpoint(POD, 7000, is_local=True, may_be_local=True),),
         )
-        node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
-        with pod.open() as on_pod:
+        node.nft(full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
+        with pod.udp_socket() as on_pod:
             for source in (may_not, may):
                 with client.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as asking:
                     asking.bind((source, 0))
@@ -189,9 +187,9 @@ def test_source_ranges_and_the_clients_address_hold_for_a_load_balancer(
         client.close()
 
 
-def test_open_node_local_connections_survive(places: tuple[Place, Place]) -> None:
+def test_open_node_local_connections_survive(hosts: tuple[Host, Host]) -> None:
     """As those of its services to the apiserver, which is also the endpoint of Service kubernetes."""
-    node, _ = places
+    node, _ = hosts
     server = node.do(lambda: socket.create_server((NODE, 6443)))
     client = node.do(lambda: socket.create_connection((NODE, 6443), 30))
     accepted, _ = server.accept()
@@ -199,30 +197,30 @@ def test_open_node_local_connections_survive(places: tuple[Place, Place]) -> Non
     api = ServicePort(
         "x", "kubernetes", "", "tcp", 443, "10.96.0.1", endpoints=(Endpoint(NODE, 6443, may_be_local=True),)
     )
-    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([api], NETWORK), NETWORK))
+    node.nft(full_rulesets.whole(full_rulesets.build([api], NETWORK), NETWORK))
     with server, client, accepted:
         client.sendall(b"question")
         assert accepted.recv(100) == b"question"
 
 
-def test_addresses_that_no_service_has_do_not_leave_by_the_default_route(places: tuple[Place, Place]) -> None:
-    node, pod = places
+def test_addresses_that_no_service_has_do_not_leave_by_the_default_route(hosts: tuple[Host, Host]) -> None:
+    node, pod = hosts
     node.run("ip", "route", "add", "default", "via", POD)
     pod.run("ip", "address", "add", f"{FREE_SERVICE_ADDRESS}/32", "dev", "eth0")
-    with node.open() as on_node, pod.open() as on_pod:
+    with node.udp_socket() as on_node, pod.udp_socket() as on_pod:
         rules = full_rulesets.whole(full_rulesets.build([], replace(NETWORK, service_cidrs=())), NETWORK)
-        node.run("nft", "-f", "-", text=rules)
+        node.nft(rules)
         assert arrives(on_node, FREE_SERVICE_ADDRESS, on_pod, POD)
-        node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([], NETWORK), NETWORK))
+        node.nft(full_rulesets.whole(full_rulesets.build([], NETWORK), NETWORK))
         with pytest.raises(PermissionError):  # the error of sendto if an output rule drops the packet
             arrives(on_node, FREE_SERVICE_ADDRESS, on_pod, POD)
 
 
-def test_pool_ip_announcement_fails_over(places: tuple[Place, Place]) -> None:
-    node, pod = places
+def test_pool_ip_announcement_fails_over(hosts: tuple[Host, Host]) -> None:
+    node, pod = hosts
     address, other = "10.244.1.200", "10.244.1.100"
     node.run("ip", "address", "add", f"{other}/32", "dev", "lo")  # by somebody else
-    with node.open() as on_node, pod.open() as on_pod:
+    with node.udp_socket() as on_node, pod.udp_socket() as on_pod:
         node.do(lambda: LoadBalancerIPs().reconcile([address, other]))
         assert arrives(on_pod, address, on_node, NODE)
         # The neighbour that takes over the address announces this; otherwise the pod would go on sending to the node.
@@ -231,13 +229,13 @@ def test_pool_ip_announcement_fails_over(places: tuple[Place, Place]) -> None:
         assert arrives(on_node, address, on_pod, POD)
 
 
-def test_ipv6_pool_ip_announcement_fails_over(places: tuple[Place, Place]) -> None:
-    node, pod = places
-    for place, device, own in ((node, "cbr0", "fd00::1"), (pod, "eth0", "fd00::2")):
-        place.run("ip", "address", "add", f"{own}/64", "dev", device, "nodad")
-    held = {place: LoadBalancerIPs(v6=True) for place in places}
+def test_ipv6_pool_ip_announcement_fails_over(hosts: tuple[Host, Host]) -> None:
+    node, pod = hosts
+    for host, device, own in ((node, "cbr0", "fd00::1"), (pod, "eth0", "fd00::2")):
+        host.run("ip", "address", "add", f"{own}/64", "dev", device, "nodad")
+    held = {host: LoadBalancerIPs(v6=True) for host in hosts}
     address = "fd00::200"
-    with node.open(v6=True) as on_node, pod.open(v6=True) as on_pod:
+    with node.udp_socket(v6=True) as on_node, pod.udp_socket(v6=True) as on_pod:
         node.do(lambda: held[node].reconcile([address]))
         on_pod.sendto(b"1", (address, 7000))
         assert on_node.recvfrom(9)[1][0] == "fd00::2", "the address is nobody's source"
@@ -249,15 +247,15 @@ def test_ipv6_pool_ip_announcement_fails_over(places: tuple[Place, Place]) -> No
 
 @pytest.mark.skipif(not Path("/dev/net/tun").exists(), reason="this host has no tunnels")
 def test_ip_announcement_tolerates_tunnel_and_retries_on_restart(
-    places: tuple[Place, Place],
+    hosts: tuple[Host, Host],
 ) -> None:
-    node, pod = places
+    node, pod = hosts
     address = "10.244.1.200"
     # It has no hardware address, and its network contains the address, too.
     pod.run("ip", "tuntap", "add", "dev", "tun0", "mode", "tun")
     pod.run("ip", "address", "add", "10.244.1.3/16", "dev", "tun0")
     pod.run("ip", "link", "set", "tun0", "up")
-    with node.open() as on_node, pod.open() as on_pod:
+    with node.udp_socket() as on_node, pod.udp_socket() as on_pod:
         node.run("ip", "neighbour", "add", address, "lladdr", "02:00:00:00:00:01", "dev", "cbr0", "nud", "stale")
         pod.run(
             "ip", "address", "add", f"{address}/32", "dev", "lo", "label", ADDRESS_LABEL
@@ -266,9 +264,9 @@ def test_ip_announcement_tolerates_tunnel_and_retries_on_restart(
         assert arrives(on_node, address, on_pod, POD)
 
 
-def test_routes_of_others_stay_and_one_bad_address_stops_no_other_route(places: tuple[Place, Place]) -> None:
+def test_routes_of_others_stay_and_one_bad_address_stops_no_other_route(hosts: tuple[Host, Host]) -> None:
     """Another program has a route to the first two ranges, one of them with a metric, which would let ours win."""
-    node, _ = places
+    node, _ = hosts
 
     def present() -> set[str]:
         text = node.do(lambda: subprocess.run(["ip", "route"], capture_output=True, text=True, check=True).stdout)
@@ -293,23 +291,23 @@ def test_routes_of_others_stay_and_one_bad_address_stops_no_other_route(places: 
 
 
 @pytest.mark.parametrize("chosen", ["0.0.0.0/0", "10.0.0.0/8", "primary"])
-def test_node_ports_are_only_those_of_the_nodes_own_addresses(places: tuple[Place, Place], chosen: str) -> None:
-    node, pod = places
+def test_node_ports_are_only_those_of_the_nodes_own_addresses(hosts: tuple[Host, Host], chosen: str) -> None:
+    node, pod = hosts
     web = ServicePort("x", "web", "", "udp", 53, "10.96.0.5", node_port=7000, endpoints=(Endpoint(POD, 7001),))
     network = replace(NETWORK, node_ip=NODE, node_port_addresses=(chosen,))
-    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], network), network))
-    with node.open() as client, pod.open() as neighbour, pod.open(port=7001) as endpoint:
+    node.nft(full_rulesets.whole(full_rulesets.build([web], network), network))
+    with node.udp_socket() as client, pod.udp_socket() as neighbour, pod.udp_socket(port=7001) as endpoint:
         for address, receiver in ((POD, neighbour), (NODE, endpoint)):
             client.sendto(address.encode(), (address, 7000))
             assert receiver.recv(100).decode() == address
 
 
-def test_a_connection_survives_a_packet_outside_of_its_window(places: tuple[Place, Place]) -> None:
+def test_a_connection_survives_a_packet_outside_of_its_window(hosts: tuple[Host, Host]) -> None:
     """Such packets come from devices that repeat or reorder them."""
-    node, pod = places
+    node, pod = hosts
     node.run("ip", "route", "add", "default", "via", POD)
     web = ServicePort("x", "web", "", "tcp", 80, "10.96.0.5", endpoints=(Endpoint(POD, 7000),))
-    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
+    node.nft(full_rulesets.whole(full_rulesets.build([web], NETWORK), NETWORK))
     keeping = wait_at_most(0.1, asyncio.Event(), SystemClock())
     node.do(lambda: asyncio.run(wait_for_first(conntrack.enforce_sysctls(SystemClock()), keeping)))
     listener = pod.do(lambda: socket.create_server((POD, 7000)))
@@ -335,13 +333,13 @@ def test_a_connection_survives_a_packet_outside_of_its_window(places: tuple[Plac
             assert server.recv(100) == text
 
 
-def test_udp_flows_move_when_their_endpoint_no_longer_serves(places: tuple[Place, Place]) -> None:
-    node, _ = places
+def test_udp_flows_move_when_their_endpoint_no_longer_serves(hosts: tuple[Host, Host]) -> None:
+    node, _ = hosts
     here, gone, other = Endpoint(POD, 53), Endpoint(POD, 53, ready=False, serving=False), Endpoint("10.244.1.9", 53)
     dns = ServicePort("x", "dns", "", "udp", 53, "10.96.0.10", node_port=30053, endpoints=(here,))
     more = replace(dns, external_ips=("192.0.2.9",))
     node.run("ip", "route", "add", "default", "via", POD)
-    node.run("nft", "-f", "-", text=full_rulesets.whole(full_rulesets.build([dns], NETWORK), NETWORK))
+    node.nft(full_rulesets.whole(full_rulesets.build([dns], NETWORK), NETWORK))
     client = node.do(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
     cases = [
         ([dns], [dns], 0),
@@ -366,9 +364,9 @@ def test_udp_flows_move_when_their_endpoint_no_longer_serves(places: tuple[Place
 
 
 def test_load_balancers_use_the_free_private_addresses_of_their_node(
-    places: tuple[Place, Place], monkeypatch: pytest.MonkeyPatch
+    hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    node, _ = places
+    node, _ = hosts
     for address in ("100.64.0.1", "100.64.0.2", "100.64.0.3", "11.0.0.1"):
         node.run("ip", "address", "add", f"{address}/32", "dev", "lo")
     monkeypatch.setattr(ReservedAddresses, "_listening", {("tcp", "100.64.0.2", 80)})

@@ -14,8 +14,8 @@ import pytest
 from component_base.hosts import is_local_ip
 from skiff.errors import CommandError
 from skiff.node.host import fallback_address
+from tests.support.hosts.host import Host, network_host
 from tests.support.manual_clock import ManualClock
-from tests.unit.kube_proxy.network_namespaces import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
@@ -23,21 +23,20 @@ OURS, THEIRS = "192.0.2.10", "192.0.2.11"
 
 
 @pytest.fixture
-def places() -> Iterator[tuple[Place, Place]]:
-    host, neighbour = Place(f"host-{os.getpid()}"), Place(f"neighbour-{os.getpid()}")
+def hosts() -> Iterator[tuple[Host, Host]]:
+    host, neighbour = network_host("host"), network_host("neighbour")
     try:
-        host.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", neighbour.name)
-        for place, address in ((host, OURS), (neighbour, THEIRS)):
-            place.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
-            place.run("ip", "link", "set", "eth0", "up")
-            place.run("ip", "link", "set", "lo", "up")
+        host.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", neighbour.namespace)
+        for each, address in ((host, OURS), (neighbour, THEIRS)):
+            each.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
+            each.run("ip", "link", "set", "eth0", "up")
         yield host, neighbour
     finally:
         host.close()
         neighbour.close()
 
 
-def hears_of(neighbour: Place) -> bool:
+def hears_of(neighbour: Host) -> bool:
     """Whether the host answers an ARP request for its old address."""
 
     def ask() -> bool:
@@ -55,8 +54,8 @@ def hears_of(neighbour: Place) -> bool:
     return neighbour.do(ask)
 
 
-def test_the_address_stays_for_the_host_alone_until_a_network_gives_it_back(places: tuple[Place, Place]) -> None:
-    host, neighbour = places
+def test_the_address_stays_for_the_host_alone_until_a_network_gives_it_back(hosts: tuple[Host, Host]) -> None:
+    host, neighbour = hosts
     assert not host.do(lambda: fallback_address.reconcile(OURS)), "the network device has it"
     assert hears_of(neighbour)
 
@@ -73,8 +72,8 @@ def test_the_address_stays_for_the_host_alone_until_a_network_gives_it_back(plac
     assert hears_of(neighbour)
 
 
-def test_stopped_or_moved_cluster_releases_address(places: tuple[Place, Place]) -> None:
-    host, _ = places
+def test_stopped_or_moved_cluster_releases_address(hosts: tuple[Host, Host]) -> None:
+    host, _ = hosts
     other = "198.51.100.7"
     assert host.do(lambda: fallback_address.reconcile(other))
     assert not host.do(lambda: fallback_address.reconcile(OURS))
@@ -86,9 +85,9 @@ def test_stopped_or_moved_cluster_releases_address(places: tuple[Place, Place]) 
 
 
 def test_unprivileged_container_warns_once(
-    places: tuple[Place, Place], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    host, _ = places
+    host, _ = hosts
     with pytest.raises(CommandError, match=r"cannot add it to the loopback interface: .*192\.0\.2\.300"):
         host.do(lambda: fallback_address.reconcile("192.0.2.300"))
     monkeypatch.setattr(fallback_address, "ARP_IGNORE", Path("/proc/sys/not-there"))
@@ -101,8 +100,8 @@ def test_unprivileged_container_warns_once(
     assert not host.do(lambda: is_local_ip("198.51.100.7")), "others would be told that it is here"
 
 
-def test_a_worker_moves_when_its_host_has_had_another_address_for_some_seconds(places: tuple[Place, Place]) -> None:
-    host, _ = places
+def test_a_worker_moves_when_its_host_has_had_another_address_for_some_seconds(hosts: tuple[Host, Host]) -> None:
+    host, _ = hosts
 
     async def moved() -> bool:
         """Whether the worker takes another address within a minute."""

@@ -12,7 +12,7 @@ from skiff.node.config.settings import ClusterSettings
 from skiff.node.connectivity import diagnosis, firewalls
 from skiff.node.host import cidr_conflicts, node_ip, service_routes
 from tests.networks.firewall_programs import IPTABLES, NFTABLES
-from tests.unit.kube_proxy.network_namespaces import Place
+from tests.support.hosts.host import Host, network_host
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
 NEW = ClusterSettings(node_name="n")
@@ -20,8 +20,8 @@ LAN, VPN = "192.168.1.10", "100.64.0.2"
 
 
 @pytest.fixture
-def host() -> Iterator[Place]:
-    host = Place(f"host-networks-{os.getpid()}")
+def host() -> Iterator[Host]:
+    host = network_host("host-networks")
     script = f"""ip link set lo up; ip link add lan up type veth peer name vpn; ip link set vpn up
         ip address add {LAN}/24 dev lan; ip address add {VPN}/24 dev vpn; ip route add default via 192.168.1.1"""
     try:
@@ -31,7 +31,7 @@ def host() -> Iterator[Place]:
         host.close()
 
 
-def test_an_explicit_node_ip_is_never_replaced(host: Place) -> None:
+def test_an_explicit_node_ip_is_never_replaced(host: Host) -> None:
     node = host.do(lambda: node_ip.select(NEW, VPN))
     host.run("ip", "address", "flush", "dev", "vpn")
     assert host.do(lambda: node_ip.select(node)) == node
@@ -39,7 +39,7 @@ def test_an_explicit_node_ip_is_never_replaced(host: Place) -> None:
     assert host.do(lambda: node_ip.for_restore(node, "")) == replace(NEW, node_ip=LAN)
 
 
-def test_a_joined_node_stays_on_the_interface_towards_the_server(host: Place) -> None:
+def test_a_joined_node_stays_on_the_interface_towards_the_server(host: Host) -> None:
     node = host.do(lambda: node_ip.select(NEW, server="https://100.64.0.1:6443"))
     host.run("ip", "address", "flush", "dev", "vpn")
     assert host.do(lambda: node_ip.select(node)).node_ip == VPN
@@ -59,7 +59,7 @@ def test_a_joined_node_stays_on_the_interface_towards_the_server(host: Place) ->
         ("ip link add cni0 type bridge; ip address add 10.244.0.1/24 dev cni0", "10.245.0.0/16"),
     ],
 )
-def test_cidrs_avoid_the_networks_of_the_host(host: Place, script: str, chosen: str) -> None:
+def test_cidrs_avoid_the_networks_of_the_host(host: Host, script: str, chosen: str) -> None:
     host.run("sh", "-ec", script)
     assert host.do(lambda: cidr_conflicts.choose_free_cidrs(NEW, None, (), print)).pod_cidr == chosen
     assert host.do(lambda: cidr_conflicts.choose_free_cidrs(NEW, NEW, ["pod_cidr"], print)) == NEW, (
@@ -70,7 +70,7 @@ def test_cidrs_avoid_the_networks_of_the_host(host: Place, script: str, chosen: 
             host.do(lambda: cidr_conflicts.choose_free_cidrs(NEW, None, ["pod_cidr"], print))
 
 
-def test_cluster_ips_get_a_route_without_a_default_route(host: Place) -> None:
+def test_cluster_ips_get_a_route_without_a_default_route(host: Host) -> None:
     host.run("ip", "route", "delete", "default")
     assert not host.do(lambda: service_routes.ensure(replace(NEW, node_ip=VPN)))
     assert host.do(lambda: source_ip_for("10.96.3.4")) == VPN
@@ -85,7 +85,7 @@ def test_cluster_ips_get_a_route_without_a_default_route(host: Place) -> None:
     ],
     ids=["iptables", "policy", "last-rule"],
 )
-def test_the_printed_firewall_commands_are_valid_and_recognized(host: Place, name: str, script: str) -> None:
+def test_the_printed_firewall_commands_are_valid_and_recognized(host: Host, name: str, script: str) -> None:
     node = replace(NEW, node_ip=LAN, pod_cidr="10.244.0.0/16,fd00:10:244::/56")
     needs = diagnosis.requirements(node, "vxlan", ["192.168.1.11", "fd00::11"])
     assert not host.do(lambda: firewalls.detect(needs))

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ import pytest
 from component_base.processes import start_ticks
 from skiff.node.config.settings import Layout
 from skiff.node.phases import containers, teardown
+from tests.support.hosts.host import network_host
 
 
 def test_only_own_pod_cgroups_are_removed(tmp_path: Path) -> None:
@@ -49,10 +51,8 @@ def test_ingress_proxy_is_stopped_but_not_reused_pid(tmp_path: Path) -> None:
 @pytest.fixture
 def network() -> Iterator[list[str]]:
     """Runs commands in a network namespace of its own."""
-    name = f"teardown-{os.getpid()}"
-    subprocess.run(["ip", "netns", "add", name], check=True)
-    yield ["nsenter", f"--net=/run/netns/{name}"]
-    subprocess.run(["ip", "netns", "delete", name], check=True)
+    with closing(network_host("teardown")) as host:
+        yield host.prefix
 
 
 @pytest.mark.root

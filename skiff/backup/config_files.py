@@ -129,7 +129,7 @@ def stage(
         except (OSError, ValueError) as error:
             reason = str(error)
         staged.moves.append((source, spare / part))
-        staged.messages.append(f"warning: {part} is not restored: {reason}. The backup's version is {spare / part}")
+        staged.messages.append(f"warning: did not restore {part}: {reason}. The saved version is {spare / part}")
     return staged
 
 

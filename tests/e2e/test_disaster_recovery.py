@@ -301,3 +301,47 @@ def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list
     finally:
         host.skiff("delete", "--yes", check=False)
         subprocess.run(["umount", "-l", disk], check=True)
+
+
+def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: list[Host]) -> None:
+    def shows(host: Host, text: str) -> None:
+        eventually(lambda: text in host.skiff("status", check=False).stdout, f"status shows {text!r}", pause=3)
+
+    old, new = hosts[:2]
+    layout = Layout.of(old.directory)
+    nas, file = old.directory.with_name("nas"), str(old.directory.with_name("backup.tar"))
+    layout.default_manifests.mkdir(parents=True)
+    layout.config_file.write_text(f"node-ip: {old.address}\nnode-label: [room=attic]\n")
+    (layout.default_manifests / "first.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: first}}")
+    skiff(old, "up", "--no-kubeconfig", own_cgroup(old))
+    nas.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4k", "nas", nas], check=True)
+    try:
+        skiff(old, "backup", "--every=6h", str(nas))
+        shows(old, "No space left")
+    finally:
+        subprocess.run(["umount", "-l", nas], check=True)
+    assert "is not mounted" in skiff(old, "backup", "--scheduled", code=1)
+    assert not any(nas.iterdir())
+
+    skiff(old, "backup", file)
+    (layout.default_manifests / "later.yaml").write_text(APPLICATION)
+    shell(old, "echo newer | tee /data/file")
+    skiff(old, "restore", file, "--yes")
+    skiff(old, "up", "--no-kubeconfig")
+    shows(old, "PVC default/data-app-0 is pending")
+    eventually(lambda: b"skiff volumes undelete" in kubectl(old, "get", "events"), "the PVC's event")
+    assert " orphaned " in skiff(old, "volumes", "list")
+    skiff(old, "volumes", "undelete", "default/data-app-0")
+    assert shell(old, "cat /data/file") == "newer"
+    assert " bound " in skiff(old, "volumes", "list")
+    skiff(old, "down")
+
+    assert "--resume" in skiff(new, "restore", file)
+    skiff(new, "up", "--no-kubeconfig")
+    assert new.address in kubectl(new, "get", "nodes", "-l", "room=attic", "-owide").decode()
+    assert (Layout.of(new.directory).default_manifests / "first.yaml").exists()
+    shows(new, "are suspended")
+    assert "suspended" in skiff(new, "backup", "--scheduled")
+    skiff(new, "restore", "--resume")
+    assert "wrote" in skiff(new, "backup", "--scheduled")

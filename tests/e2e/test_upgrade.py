@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
+from skiff.node.config.settings import Layout
+from skiff.node.supervisor import status
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, kubectls
 from tests.e2e.test_self_healing import ready_pods, web
 from tests.support.hosts.host import SKIFF
@@ -63,8 +66,27 @@ def containers(kubectl: Kubectl) -> set[str]:
     return {pod["status"]["containerStatuses"][0]["containerID"] for pod in kubectl.pods("default", "app=web")}
 
 
+def components(cluster: Cluster) -> list[status.ProcessStatus]:
+    return [
+        process for process in status.processes(Layout.of(cluster.directory).status) if process.name != "containerd"
+    ]
+
+
+def upgrade_with_crashing_kubelet(cluster: Cluster) -> subprocess.CompletedProcess[str]:
+    """Runs `skiff upgrade`, and kills each kubelet of the new version."""
+    with ThreadPoolExecutor(1) as thread:
+        upgrade = thread.submit(cluster.skiff, "upgrade", check=False, timeout=600)
+        while wait([upgrade], timeout=0.1).not_done:
+            for process in components(cluster):
+                is_new_kubelet = process.name == "kubelet" and Path(process.argv[0]).parent == SKIFF.parent
+                if is_new_kubelet and status.is_running(process.pid, process.argv):
+                    with suppress(ProcessLookupError):
+                        os.kill(process.pid, signal.SIGKILL)
+        return upgrade.result()
+
+
 @pytest.mark.timeout(900)
-def test_upgrade_does_not_disrupt_pods_or_clients(earlier: Cluster) -> None:
+def test_rollback_and_upgrade_do_not_disrupt_pods_or_clients(earlier: Cluster) -> None:
     kubectl = Kubectl(earlier, kubectls()[-1])
     kubectl("apply", "-f", "-", input=web(2))
     kubectl("rollout", "status", "deployment/web", "--timeout=90s")
@@ -72,14 +94,18 @@ def test_upgrade_does_not_disrupt_pods_or_clients(earlier: Cluster) -> None:
     before = containers(kubectl)
     old_admin = f"--kubeconfig={shutil.copy(earlier.kubeconfig, earlier.directory.parent)}"
     service = kubectl.json("get", "service", "web")["spec"]["clusterIP"]
+    commands = {process.name: process.argv for process in components(earlier)}
+    failed = upgrade_with_crashing_kubelet(earlier)
+    print(failed.stdout)
+    assert "was rolled back" in failed.stderr
+    assert {process.name: process.argv for process in components(earlier) if process.state == "ready"} == commands
+    assert containers(kubectl) == before
     with (
         watched(earlier, f"https://{NODE_IP}:6443/readyz", "the API"),
         watched(earlier, f"http://{service}/cgi-bin/hostname", "a Service"),
     ):
         print(earlier.skiff("upgrade", timeout=600).stdout)
-    noted = json.loads((earlier.directory / "run" / "status.json").read_text())
-    programs = {p["argv"][0] for p in noted["processes"] if p["name"] != "containerd"}
-    assert programs == {str(SKIFF.with_name("python"))}
+    assert {process.argv[0] for process in components(earlier)} == {str(SKIFF.with_name("python"))}
     assert containers(kubectl) == before
     assert "credential revocation" in (earlier.directory / "protections.json").read_text()
     assert kubectl.json("get", "secret", "kept")["data"] == {"a": "Yg=="}

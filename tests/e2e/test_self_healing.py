@@ -129,6 +129,24 @@ def test_a_killed_service_comes_back_and_nothing_is_lost(
         assert after[uid]["podIP"] == status["podIP"]
 
 
+def test_an_upgrade_in_place_restarts_components_but_no_container(
+    cluster: Cluster, newest: Kubectl, application: str
+) -> None:
+    """`make test SUITE=upgrade` starts from earlier versions."""
+
+    def containers() -> set[str]:
+        return {pod["status"]["containerStatuses"][0]["containerID"] for pod in ready_pods(newest, application)}
+
+    old_containers, old_pids = containers(), cluster.pids()
+    assert len(old_containers) == 2
+    cluster.skiff("upgrade")
+    new_pids = cluster.pids()
+    assert [name for name, pid in old_pids.items() if new_pids[name] == pid] == ["containerd"]
+    newest("scale", "-n", application, "deployment/web", "--replicas=3")
+    newest("rollout", "status", "-n", application, "deployment/web", "--timeout=90s")
+    assert containers() > old_containers
+
+
 def test_one_start_brings_everything_back_after_a_loss_of_power(
     cluster: Cluster, newest: Kubectl, application: str
 ) -> None:
@@ -167,9 +185,15 @@ def test_stateful_set_keeps_data_until_pvc_deletion(cluster: Cluster, newest: Ku
     assert eventually(rows, "the database is back", 120) == "one\n"
     volume = newest.json("get", "pvc", "rows-db-0", "-n", namespace)["spec"]["volumeName"]
     directory = Path(newest.json("get", "pv", volume)["spec"]["local"]["path"])
+    cluster.skiff("volumes", "purge", "--yes")  # which must spare a volume in use
     assert (directory / "table").read_text() == "one\n"
     newest("delete", "-n", namespace, "statefulset/db", "pvc/rows-db-0", "--timeout=90s")
     newest("wait", "--for=delete", f"pv/{volume}", "--timeout=90s")
     assert not directory.exists()
     node = newest.json("get", "node", "e2e")
     assert not [key for key in node["metadata"]["annotations"] if volume in key]
+    listed = next(line for line in cluster.skiff("volumes", "list").stdout.splitlines() if namespace in line)
+    trashed = Path(listed.split()[-1])
+    assert (trashed / "table").read_text() == "one\n"
+    cluster.skiff("volumes", "purge", "--yes")
+    assert not trashed.exists()

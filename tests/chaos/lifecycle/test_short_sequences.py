@@ -15,7 +15,7 @@ from tests.e2e.cluster import ROOT, need
 @pytest.mark.parametrize(
     ("nodes", "steps"),
     [
-        (1, "load-image/power=1 unmount-etcd empty-etcd"),
+        (1, "revoke load-image/power=1 unmount-etcd empty-etcd"),
         pytest.param(3, "empty-etcd:1", marks=pytest.mark.long),
         pytest.param(3, "backup:2 down:2 restore:2", marks=pytest.mark.long),
         pytest.param(3, "--workers=1 permute-addresses/from=3124 permute-addresses/from=4231", marks=pytest.mark.long),

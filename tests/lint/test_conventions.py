@@ -55,6 +55,7 @@ def tracked(*patterns: str) -> list[Path]:
     return [ROOT / line for line in listing if line and (ROOT / line).is_file()]
 
 
+@cache
 def sources() -> list[Path]:
     return [p for p in tracked("*.py") if p.relative_to(ROOT).parts[0] in PACKAGES]
 
@@ -69,8 +70,13 @@ def parsed(path: Path) -> ast.Module:
     return ast.parse(text_of(path))
 
 
-def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    return (n for n in ast.walk(tree) if isinstance(n, ast.FunctionDef | ast.AsyncFunctionDef))
+@cache
+def ast_nodes(path: Path) -> tuple[ast.AST, ...]:
+    return tuple(ast.walk(parsed(path)))
+
+
+def functions(path: Path) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
+    return (n for n in ast_nodes(path) if isinstance(n, ast.FunctionDef | ast.AsyncFunctionDef))
 
 
 def length_without_docstring(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
@@ -95,7 +101,7 @@ def test_functions_stay_within_the_budget() -> None:
     long = [
         f"{path.relative_to(ROOT)}:{f.lineno} {f.name} {length_without_docstring(f)}"
         for path in sources()
-        for f in functions(parsed(path))
+        for f in functions(path)
         if length_without_docstring(f) > FUNCTION_LINES
     ]
     assert not long, "split into a decision and an action:\n" + "\n".join(long)
@@ -160,7 +166,7 @@ def test_every_module_has_docstring() -> None:
 def test_the_fixture_for_other_peoples_tests_needs_nothing_but_pytest() -> None:
     """They have the wheel, where our other packages are out of the way of theirs."""
     for path in (ROOT / "skiff" / "testing").glob("*.py"):
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in ast_nodes(path):
             names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
             names += [node.module or ""] if isinstance(node, ast.ImportFrom) else []
             foreign = {name.partition(".")[0] for name in names} - sys.stdlib_module_names - {"pytest", "skiff"}

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.lint.test_conventions import PACKAGES, ROOT, parsed, sources, text_of, tracked
+from tests.lint.test_conventions import PACKAGES, ROOT, ast_nodes, sources, text_of, tracked
 
 #: Every package may import these. A class of another component does not count, even if it has the same name.
 LIBRARIES = ("component_base", "apimachinery", "kinds", "kubeclient", "contracts", "diagnostics", "serving")
@@ -31,7 +31,7 @@ def prose_and_code(path: Path) -> tuple[str, str]:
     """Splits a source file into its docstrings and comments, and the rest."""
     lines = text_of(path).split("\n")
     prose = []
-    for node in ast.walk(parsed(path)):
+    for node in ast_nodes(path):
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             for index in range(node.lineno - 1, node.end_lineno or 0):
                 lines[index] = f"# {lines[index]}"

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.lint.test_conventions import ROOT, parsed, sources
+from tests.lint.test_conventions import ROOT, ast_nodes, sources
 
 #: These run on behalf of a user's tests, in temporary directories. `skiff.testing` imports only the standard library.
 NOT_ON_NODES = ("skiff/testing/", "skiff/learn/", "simcluster/")
@@ -154,6 +154,6 @@ def test_the_shared_function_is_used(
         f"{name}: {ast.unparse(node)}"
         for path in sources()
         if not (name := str(path.relative_to(ROOT))).startswith((*NOT_ON_NODES, *exceptions))
-        for node in filter(is_banned, ast.walk(parsed(path)))
+        for node in filter(is_banned, ast_nodes(path))
     ]
     assert not violations, f"use component_base.{advice}:\n" + "\n".join(violations)

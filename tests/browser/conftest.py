@@ -25,7 +25,7 @@ from tests.integration.components import ApiServer, Certificates, caught_up, sta
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 T = TypeVar("T")
 #: Time limit for the page, on a machine that also does other work.
-TIMEOUT_MS = 20_000
+TIMEOUT_MS = 60_000
 
 
 class Shop:

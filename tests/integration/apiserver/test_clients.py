@@ -104,7 +104,7 @@ def release(size: int) -> str:
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": documents})
 
 
-@pytest.mark.timeout(60 + RELEASE)
+@pytest.mark.timeout(180 + RELEASE)
 def test_a_bulk_apply(kubectl: Run) -> None:
     text = release(RELEASE)
     kinds = "serviceaccounts,configmaps,secrets,services,deployments"

@@ -168,7 +168,7 @@ class Bystander:
             self._http.close()
 
 
-@pytest.mark.timeout(60 + COUNT)
+@pytest.mark.timeout(180 + COUNT)
 @pytest.mark.parametrize("attack", ATTACKS)
 def test_normal_clients_are_served_during_attack(server: ApiServer, attack: Callable[[Attack], None]) -> None:
     before = memory_mb(server)

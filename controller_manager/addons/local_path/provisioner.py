@@ -165,9 +165,9 @@ class LocalPathProvisioner(Controller):
         is_released = volume.status.phase in RELEASED_PHASES
         deleted = volume.metadata.deletionTimestamp is not None and volume.status.phase != "Bound"
         if not deletes_data or not (is_released or deleted):
-            cleanup: list[Action] = (
-                [request_node_volume_operation(node_name, name, None)] if local_path_volumes.parse_path(state) else []
-            )
+            # A removal is withdrawn if the volume was set to Retain, or bound again, before its node carried it out.
+            is_obsolete = state in (REMOVE, GONE) or local_path_volumes.parse_path(state)
+            cleanup: list[Action] = [request_node_volume_operation(node_name, name, None)] if is_obsolete else []
             return [
                 [*cleanup, *set_finalizer(volume.metadata, volume.path, FINALIZER, deletes_data)],
                 *self._expand(volume),

@@ -313,3 +313,37 @@ def test_after_a_restore_reachable_nodes_list_their_volumes_first(age: float, re
     world.select("a")
     world.reconcile_all()
     assert world.order() == order
+
+
+@pytest.mark.parametrize("state", [REMOVE, GONE])
+def test_changing_a_released_volume_to_retain_withdraws_the_removal(state: str) -> None:
+    """The node may be down for days before it sees the request."""
+    world = ProvisionerHarness()
+    world.provision()
+    world.release()
+    world.answer(state)
+    world.change(VOLUMES, VOLUME, persistentVolumeReclaimPolicy="Retain")
+    world.reconcile_all()
+    assert world.order() == ""
+    assert VOLUME in world.all(VOLUMES)
+
+
+def test_deleting_an_available_pv_removes_its_data() -> None:
+    world = ProvisionerHarness(reclaimPolicy="Retain")
+    world.provision()
+    world.release()
+    world.change(VOLUMES, VOLUME, claimRef=None)
+    world.reconcile_all()
+    world.change(VOLUMES, VOLUME, persistentVolumeReclaimPolicy="Delete")
+    world.reconcile_all()
+    assert world.order() == ""
+    world.put(VOLUMES, merge(world.objects[VOLUMES, VOLUME], {"metadata": {"deletionTimestamp": THEN}}))
+    world.reconcile_all()
+    assert world.order() == REMOVE
+
+
+def test_the_volume_of_another_provisioner_is_left_alone() -> None:
+    world = ProvisionerHarness()
+    world.volume(VOLUME, phase="Released", persistentVolumeReclaimPolicy="Delete")
+    world.answer(GONE)
+    assert world.provisioner.reconcile(VOLUME, 0).is_empty

@@ -91,6 +91,21 @@ class TestRbac:
         assert await allowed(authorizer, account, "get", namespace="web", subresource="log")
         assert not await allowed(authorizer, JANE, "get", namespace="web", subresource="log")
 
+    async def test_an_account_is_identified_with_its_namespace(self, objects: MemoryObjects) -> None:
+        subject = {"kind": "ServiceAccount", "name": "app", "namespace": "ci"}
+        grant(objects, "r", subject, rule("get", "pods", "*"), namespace="web")
+        assert await allowed(build(objects), User("system:serviceaccount:ci:app"), "get", namespace="web")
+        assert not await allowed(build(objects), User("system:serviceaccount:web:app"), "get", namespace="web")
+
+    @pytest.mark.parametrize("plural", ["clusterroles", "clusterrolebindings"])
+    async def test_losing_one_grant_leaves_the_others(
+        self, objects: MemoryObjects, authorizer: UnionAuthorizer, plural: str
+    ) -> None:
+        for name in ("a", "b"):
+            grant(objects, name, user("jane"), rule("get", "pods"))
+        await objects.delete(info(plural, RBAC), "", "a")
+        assert await allowed(authorizer, JANE, "get")
+
     async def test_names_and_paths(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         named = rule("get", "configmaps", resourceNames=["one"])
         paths = {"verbs": ["get"], "nonResourceURLs": ["/healthz", "/debug/*"]}
@@ -195,6 +210,12 @@ class TestNodes:
         other = User("system:node:n2", NODE.groups)
         assert not await allowed(authorizer, other, "get", "persistentvolumes", name="pv1")
 
+    async def test_unbinding_a_volume_revokes_access(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
+        assert not await allowed(authorizer, NODE, "get", "configmaps", namespace="storage", name="mount")
+        objects.put("persistentvolumes", "pv1", spec={})
+        assert not await allowed(authorizer, NODE, "get", "persistentvolumes", name="pv1")
+        assert not await allowed(authorizer, NODE, "get", "secrets", namespace="storage", name="mount")
+
     async def test_pod_deletion_revokes_access(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         assert await allowed(authorizer, NODE, "get", "secrets", namespace="web", name="tls")
         await objects.delete(info("pods"), "web", "mine")
@@ -291,6 +312,36 @@ class TestEscalation:
             "is attempting to grant RBAC permissions not currently held:\n"
             '{APIGroups:[""], Resources:["pods"], Verbs:["delete"]}'
         )
+
+    @pytest.mark.parametrize(
+        ("held", "granted", "is_allowed"),
+        [
+            (rule("*", "jobs", "*"), rule("get", "jobs", "batch"), True),
+            (rule("get", "jobs", "example.org"), rule("get", "jobs", "batch"), False),
+            (rule("get", "pods"), rule("get", "pods/log"), False),
+            (rule("get", "pods"), rule("get", "pods", resourceNames=["a"]), True),
+            (rule("get", "pods", resourceNames=["a"]), rule("get", "pods", resourceNames=["a"]), True),
+            (rule("get", "pods", resourceNames=["a"]), rule("get", "pods", resourceNames=["a", "b"]), False),
+            (rule("get", "pods", resourceNames=["a"]), rule("get", "pods"), False),
+            (rule("get", nonResourceURLs=["/logs/*"]), rule("get", nonResourceURLs=["/logs/a"]), True),
+            (rule("get", "*", "*"), rule("get", nonResourceURLs=["/logs/a"]), False),
+        ],
+    )
+    async def test_every_part_of_a_rule_must_be_held(
+        self, objects: MemoryObjects, held: dict[str, Any], granted: dict[str, Any], is_allowed: bool
+    ) -> None:
+        grant(objects, "r", user("jane"), held)
+        assert (not await self.check(build(objects), self.request("clusterroles", {"rules": [granted]}))) is is_allowed
+
+    async def test_updates_are_checked_except_for_garbage_collection(self, authorizer: UnionAuthorizer) -> None:
+        old = {"metadata": {"name": "new"}, "rules": [rule("get", "pods")]}
+
+        async def denial(**change: Any) -> str:
+            return await self.check(authorizer, self.request("clusterroles", old | change, old=old))
+
+        assert not await denial(metadata={"name": "new", "finalizers": ["orphan"]})
+        assert await denial(metadata={"name": "new", "labels": {"aggregate-to-view": "true"}})
+        assert await denial(rules=[rule("get", "secrets")])
 
     async def test_bindings_give_the_role_they_name(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         objects.put("clusterroles", "admin", group=RBAC, rules=[rule("*", "*", "*")])

@@ -14,6 +14,7 @@ from tests.support.pod_signer import NAME
 from tests.unit.apiserver.memory_objects import START, MemoryObjects
 from tests.unit.apiserver.test_admission import JANE, NODE, admit, build, expect_rejection, request
 from tests.unit.apiserver.test_authz import grant, rule, user
+from tests.unit.controller_manager.test_certificates import request as encoded_csr
 
 GROUP = "certificates.k8s.io"
 
@@ -87,3 +88,30 @@ async def test_issuing_requires_sign_permission(objects: MemoryObjects, chain: A
         "within 5 minutes of kube-apiserver's current time"
         in (await expect_rejection(chain, answer(START - 301))).message
     )
+
+
+@pytest.mark.parametrize(
+    ("subresource", "field", "verb"),
+    [("approval", "conditions", "approve"), ("status", "conditions", "sign"), ("status", "certificate", "sign")],
+)
+async def test_deciding_a_csr_requires_permission_for_its_signer(
+    objects: MemoryObjects, chain: AdmissionChain, subresource: str, field: str, verb: str
+) -> None:
+    old = {"metadata": {"name": "r"}, "spec": {"signerName": NAME}}
+    new = {**old, "status": {field: "changed"}}
+    update = request("certificatesigningrequests", new, group=GROUP, operation=Operation.UPDATE, old=old, namespace="")
+    update.subresource = subresource
+    grant(objects, "r", user("jane"), rule(verb, "signers", GROUP, resourceNames=["example.org/*"]))
+    assert f"not permitted to {verb}" in (await expect_rejection(chain, update)).message
+    grant(objects, "r", user("jane"), rule(verb, "signers", GROUP, resourceNames=[NAME]))
+    await admit(chain, update)
+
+
+async def test_no_client_certificate_for_system_masters(chain: AdmissionChain) -> None:
+    def creation(group: str, signer: str = "kubernetes.io/kube-apiserver-client") -> AdmissionRequest:
+        obj = {"metadata": {"name": "r"}, "spec": {"signerName": signer, "request": encoded_csr("jane", [group])}}
+        return request("certificatesigningrequests", obj, group=GROUP, namespace="")
+
+    await admit(chain, creation("dev"))
+    await admit(chain, creation("system:masters", NAME))
+    await expect_rejection(chain, creation("system:masters"))

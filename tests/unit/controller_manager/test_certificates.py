@@ -28,7 +28,7 @@ from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from tests.support.manual_clock import ManualClock
-from tests.unit.controller_manager.caches import Caches
+from tests.unit.controller_manager.caches import NOW, Caches
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 #: With which a certificate names the user's uid.
@@ -82,8 +82,8 @@ def put_config_map(caches: Caches, name: str, data: dict[str, str]) -> None:
     caches.informers.informer_for(SYSTEM_MAPS, ConfigMap, name).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
 
 
-def submit(caches: Caches, found: Any, **sender: Any) -> tuple[RestClient, list[Any]]:
-    """Puts a request into the cache. Returns a client whose reviews allow everything, and the statuses written."""
+def submit(caches: Caches, found: Any, allowed: bool = True, **sender: Any) -> tuple[RestClient, list[Any]]:
+    """Puts a request into the cache. Returns a client whose reviews say `allowed`, and the statuses written."""
     found, written = msgspec.structs.replace(found, spec=msgspec.structs.replace(found.spec, **sender)), []
     requests = caches.informers.informer_for(approval.COLLECTION, CertificateSigningRequest)
     requests.apply(WatchEvent("ADDED", msgspec.json.encode(found)))
@@ -92,7 +92,7 @@ def submit(caches: Caches, found: Any, **sender: Any) -> tuple[RestClient, list[
         if sent.method == "POST":
             spec = json.loads(sent.content)["spec"]
             assert (spec["uid"], spec["extra"]) == (found.spec.uid, found.spec.extra)
-            return httpx.Response(201, json={"status": {"allowed": True}})
+            return httpx.Response(201, json={"status": {"allowed": allowed}})
         if sent.method != "GET":
             written.append(json.loads(sent.content)["status"])
         return httpx.Response(200, json={"metadata": {}})
@@ -167,6 +167,7 @@ def test_a_node_renews_the_certificate_of_its_own_agents_alone(user: str, group:
         ("w", ["w"], ["::ffff:10.0.0.1"], "10.0.0.1 belongs to node cp"),
         ("w", ["w"], ["10.96.0.1"], "10.96.0.1 belongs to Service default/kubernetes"),
         ("w", ["w"], ["192.0.2.1"], "192.0.2.1 belongs to the apiserver"),
+        *((name, [name], [], "or of a Service") for name in ("localhost", "kubernetes", "db.shop.svc")),
         ("kubernetes.default.svc", ["kubernetes.default.svc"], [], "a name of the apiserver or of a Service"),
     ],
 )
@@ -214,6 +215,11 @@ def test_a_worker_does_not_block_the_certificate_of_a_control_plane_node() -> No
         (request("system:node-agent:", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT),
         (request("system:node-agent:n1", ["system:node-agents", "system:masters"]), approval.CLIENT_SIGNER, CLIENT),
         (request("system:kube-scheduler", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT),
+        (NODE, approval.CLIENT_SIGNER, CLIENT),
+        (AGENT, "example.org/signer", CLIENT),
+        (AGENT, approval.CLIENT_SIGNER, SERVING),
+        (request("system:node-agent:n1", ["system:node-agents"], ips=["10.0.0.1"]), approval.CLIENT_SIGNER, CLIENT),
+        (request("system:node:n1", ["system:nodes"], ["n1"]), approval.KUBELET_SERVING_SIGNER, SERVING),
         ("bm90IGEgcmVxdWVzdA==", approval.KUBELET_CLIENT_SIGNER, CLIENT),
     ],
 )
@@ -415,3 +421,55 @@ def test_another_spelling_of_a_node_name_is_never_approved(name: str) -> None:
     assert not requested_names(
         csr(request(f"system:node-agent:{name}", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT)
     )
+
+
+@pytest.mark.parametrize(
+    ("groups", "dns", "usages", "is_valid"),
+    [
+        (["system:nodes"], ["n1"], SERVING, True),
+        (["system:nodes"], [], SERVING, False),
+        (["system:nodes"], ["n1"], [*SERVING, "client auth"], False),
+        (["other"], ["n1"], SERVING, False),
+    ],
+)
+def test_limits_of_a_serving_certificate(groups: list[str], dns: list[str], usages: list[str], is_valid: bool) -> None:
+    body = request("system:node:n1", groups, dns)
+    found = csr(body, approval.KUBELET_SERVING_SIGNER, usages, "system:node:n1")
+    subject = parse_subject(body)
+    assert subject is not None
+    assert (not rejection_reason(found, subject)) is is_valid
+    assert bool(requested_names(found)) is is_valid
+    assert not requested_names(csr(body, "example.org/signer", usages, "system:node:n1"))
+
+
+def node_csr(decisions: str) -> Any:
+    conditions = [{"type": decision, "status": "True"} for decision in decisions.split()]
+    return csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT, status={"conditions": conditions})
+
+
+@pytest.mark.parametrize(("allowed", "decisions", "writes"), [(True, "", 1), (False, "", 0), (True, "Denied", 0)])
+async def test_approval_needs_permission_and_no_earlier_decision(allowed: bool, decisions: str, writes: int) -> None:
+    caches = Caches()
+    client, written = submit(caches, node_csr(decisions), allowed)
+    await ApprovalController(caches.informers, client).sync("c", 0.0)
+    assert len(written) == writes
+
+
+async def sign(decisions: str, **spec: Any) -> list[x509.Certificate]:
+    """Returns what a signer with a limit of one hour issues at the time NOW."""
+    caches = Caches()
+    client, written = submit(caches, node_csr(decisions), **spec)
+    cas = {approval.KUBELET_CLIENT_SIGNER: CertificateAuthority.create("ca", clock=caches.clock)}
+    await SigningController(caches.informers, client, cas, 3600).sync("c", NOW)
+    return [x509.load_pem_x509_certificate(base64.b64decode(status["certificate"])) for status in written]
+
+
+@pytest.mark.parametrize("decisions", ["", "Denied", "Approved Denied", "Approved Failed"])
+async def test_only_approved_requests_are_signed(decisions: str) -> None:
+    assert not await sign(decisions)
+
+
+@pytest.mark.parametrize(("requested", "granted"), [(None, 3600), (900, 900), (7200, 3600)])
+async def test_a_requester_can_only_shorten_the_lifetime(requested: int | None, granted: int) -> None:
+    (certificate,) = await sign("Approved", expirationSeconds=requested)
+    assert certificate.not_valid_after_utc.timestamp() == NOW + granted

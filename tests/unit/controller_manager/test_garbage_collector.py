@@ -505,3 +505,48 @@ def test_last_applied_of_secrets_is_not_cached() -> None:
     notes = {"kubectl.kubernetes.io/last-applied-configuration": '{"stringData":{"password":"example"}}'}
     sent = msgspec.json.encode({"metadata": {"name": "a", "finalizers": ["b"], "annotations": notes}})
     assert msgspec.json.decode(sent, type=MetadataOnlyObject).metadata == Meta("a", finalizers=("b",))
+
+
+@pytest.mark.parametrize("finalizer", [FOREGROUND, ORPHAN])
+async def test_a_finalizer_has_no_effect_before_the_deletion(finalizer: str) -> None:
+    world = World()
+    world.graph.observe(SETS, meta("set", finalizers=[finalizer]))
+    world.graph.observe(PODS, meta("a", "set"))
+    for _ in range(2):
+        assert await world.look_at("uid-set", "uid-a") == []
+        world.clock.advance(1)
+
+
+@pytest.mark.parametrize(
+    ("finalizers", "policy"), [([], "Background"), ([ORPHAN], "Orphan"), ([FOREGROUND], "Foreground")]
+)
+async def test_a_collected_object_keeps_its_own_propagation_policy(finalizers: list[str], policy: str) -> None:
+    world = World()
+    world.graph.observe(SETS, meta("set", "ghost", finalizers=finalizers))
+    world.graph.observe(PODS, meta("a", "set"))
+    assert [body["propagationPolicy"] for _, _, body in await world.look_at("uid-set")] == [policy]
+
+
+async def test_orphaning_keeps_other_owners_and_finalizers() -> None:
+    world = World()
+    world.graph.observe(PODS, meta("a", "set", "other"))
+    assert "uid-set" in world.graph.observe(SETS, meta("set", finalizers=[ORPHAN, "backup"], deleting=True))
+    await world.look_at("uid-set")
+    world.clock.advance(1)
+    dependent, owner = (body["metadata"] for _, _, body in await world.look_at("uid-set"))
+    assert [reference["name"] for reference in dependent["ownerReferences"]] == ["other"]
+    assert owner["finalizers"] == ["backup"]
+
+
+async def test_an_owner_that_cannot_be_read_does_not_count_as_deleted() -> None:
+    class Forbidding(World):
+        async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+            assert request.method == "GET"
+            return httpx.Response(
+                403, json=errors.not_found("", "", "set").body() | {"code": 403, "reason": "Forbidden"}
+            )
+
+    world = Forbidding()
+    world.graph.observe(PODS, meta("a", "set"))
+    with pytest.raises(errors.StatusError):
+        await world.look_at("uid-a")

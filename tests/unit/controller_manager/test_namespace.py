@@ -42,6 +42,7 @@ class Server(httpx.AsyncBaseTransport):
                 kind("configmaps"),
                 kind("secrets", "list", "delete"),
                 kind("bindings", "create"),
+                kind("persistentvolumes") | {"scope": "Cluster"},
             ]
             group = {"metadata": {"name": ""}, "versions": [{"version": "v1", "resources": resources}]}
             return httpx.Response(200, json={"items": [group]})
@@ -251,3 +252,10 @@ def test_changed_error_message_does_not_skip_backoff() -> None:
     assert brings_a_round(RemainingContent(failures=["request 1 is denied"]))
     assert not brings_a_round(RemainingContent(failures=["request 2 is denied"]))
     assert brings_a_round(RemainingContent({"pods.": 1}, failures=["request 3 is denied"]))
+
+
+async def test_cluster_scoped_and_undeletable_resources_are_not_touched() -> None:
+    server = Server()
+    await controller(server).sync("x", NOW)
+    assert server.finalized
+    assert [line for line in server.log if "persistentvolumes" in line or "bindings" in line] == []

@@ -553,6 +553,28 @@ def test_terminated_pod_gc_deletes_oldest_first() -> None:
     assert deletes(controller.reconcile("", NOW)) == ["old"]
 
 
+@pytest.mark.parametrize(("threshold", "deleted"), [(0, []), (4, []), (2, ["evicted"]), (1, ["evicted", "old"])])
+def test_pod_gc_deletes_only_terminated_pods_beyond_the_threshold(threshold: int, deleted: list[str]) -> None:
+    caches = Caches()
+    controller = PodGcController(caches.informers, caches.api.client(), threshold)
+    caches.put(PODS, pod("new", phase="Succeeded"))
+    caches.put(PODS, pod("old", phase="Succeeded", meta={"creationTimestamp": "2026-01-01T00:00:00Z"}))
+    caches.put(PODS, pod("evicted") | {"status": {"phase": "Failed", "reason": "Evicted"}})
+    caches.put(PODS, pod("unscheduled", node="", phase="Pending"))
+    plan = controller.reconcile("", NOW)
+    assert (deletes(plan), patches(plan)) == (deleted, [])
+
+
+def test_pod_gc_notices_each_way_of_losing_a_node() -> None:
+    caches, keys = Caches(), list[str]()
+    PodGcController(caches.informers, caches.api.client()).watch(keys.append)
+    caches.put(PODS, pod("web", node="never-existed"))
+    caches.drop(NODES, caches.put(NODES, node("deleted")))
+    taint = {"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}
+    caches.put(NODES, node("broken", ready="Unknown", taints=[taint]))
+    assert keys == ["never-existed", "deleted", "broken"]
+
+
 # How long kubelets may cache objects
 
 

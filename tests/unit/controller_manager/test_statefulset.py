@@ -418,3 +418,26 @@ def test_a_strategy_without_details_does_not_make_a_pod_only_to_delete_it(policy
     world.image("v2")
     world.settle(KEY, run=False)
     assert world.images() == {"db-0": image, "db-1": "v1", "db-2": "v1"}
+
+
+@pytest.mark.parametrize(("when_deleted", "owners"), [("Retain", []), ("Delete", ["StatefulSet"])])
+def test_a_retained_claim_does_not_go_with_its_scaled_down_pod(when_deleted: str, owners: list[str]) -> None:
+    policy = {"whenDeleted": when_deleted, "whenScaled": "Retain"}
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=1, persistentVolumeClaimRetentionPolicy=policy)
+    world.settle(KEY)
+    world.change(SETS, "db", replicas=0)
+    world.settle(KEY)
+    assert not world.pods
+    assert [ref["kind"] for ref in world.all(CLAIMS)["data-db-0"]["metadata"].get("ownerReferences", [])] == owners
+    world.change(SETS, "db", replicas=1)
+    world.settle(KEY)
+    assert list(world.pods) == ["db-0"]
+
+
+def test_claim_templates_replace_only_the_volumes_of_their_names() -> None:
+    with_volumes = template("v1")
+    with_volumes["spec"]["volumes"] = [{"name": name, "emptyDir": {}} for name in ("data", "cache")]
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=1, template=with_volumes)
+    world.settle(KEY)
+    volumes = world.pods["db-0"]["spec"]["volumes"]
+    assert sorted((volume["name"], "emptyDir" in volume) for volume in volumes) == [("cache", True), ("data", False)]

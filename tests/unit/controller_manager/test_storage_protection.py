@@ -194,3 +194,15 @@ async def test_a_user_in_a_later_list_outweighs_an_earlier_list_without_one() ->
     await controller.prepare("x/a")
     await controller.prepare("x/data")
     assert controller.reconcile("x/data", NOW).is_empty
+
+
+def test_a_finished_pod_protects_its_claim_until_the_kubelet_has_cleaned_up() -> None:
+    assert after({**HELD, **GOING}, user(phase="Succeeded")).is_empty
+
+
+def test_an_unbound_volume_is_protected_before_it_is_deleted() -> None:
+    caches = Caches()
+    controller = PvProtectionController(caches.informers)
+    caches.put(VOLUMES, {"metadata": {"name": "disk"}, "status": {"phase": "Available"}})
+    (patch,) = patches(controller.reconcile("disk", NOW))
+    assert patch.body["metadata"]["finalizers"] == ["kubernetes.io/pv-protection"]

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from contracts.volumes import CLAIMS, CLASSES, VOLUMES
+from contracts.volumes import CLAIMS, CLASSES, PROVISIONED_BY, VOLUMES
 from controller_manager.volumes.pvc_controllers import (
     EphemeralVolumeController,
     ExpandController,
@@ -12,7 +12,7 @@ from controller_manager.volumes.pvc_controllers import (
 )
 from kubeclient.reconcile_plan import Create
 from tests.unit.controller_manager.caches import THEN, Caches, actions, events, pod
-from tests.unit.controller_manager.harness import PODS, ControllerHarness
+from tests.unit.controller_manager.harness import PODS, ControllerHarness, merge
 
 
 class Storage(ControllerHarness):
@@ -421,3 +421,24 @@ def test_pvc_expansion_reports_responsible_resizer() -> None:
     world.change(CLAIMS, "data", resources={"requests": {"storage": "2Gi"}})
     world.step("x/data")
     assert world.events[-1] == ("ExternalExpanding", "waiting for an external controller to expand this PVC")
+
+
+def test_a_new_claim_of_the_same_name_does_not_inherit_the_data() -> None:
+    world = Storage()
+    world.volume("old", phase="Bound", claimRef={"namespace": "x", "name": "data", "uid": "earlier"})
+    world.claim(volumeName="old")
+    world.until_quiet("old")
+    assert world.status(VOLUMES, "old")["phase"] == "Released"
+
+
+@pytest.mark.parametrize(("is_provisioned", "policy"), [(False, "Delete"), (True, "Retain")])
+def test_a_reserved_volume_keeps_its_data_if_the_claim_takes_another(is_provisioned: bool, policy: str) -> None:
+    world = Storage()
+    reservation = {"namespace": "x", "name": "data"}
+    world.volume("spare", claimRef=reservation | {"uid": "uid-data"}, persistentVolumeReclaimPolicy=policy)
+    if is_provisioned:
+        world.put(VOLUMES, merge(world.objects[VOLUMES, "spare"], {"metadata": {"annotations": {PROVISIONED_BY: "d"}}}))
+    world.claim(volumeName="other")
+    world.until_quiet("spare")
+    assert world.status(VOLUMES, "spare")["phase"] == "Available"
+    assert world.objects[VOLUMES, "spare"]["spec"]["claimRef"] == reservation

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -27,10 +29,11 @@ class ProvisionerHarness:
     def __init__(self, root: Path) -> None:
         self.api, self.clock = FakeApi(), QuickClock()
         self.api.put(NODE, {"metadata": {"name": "n"}})
+        self.mounter = Mock(wraps=Unmounted())
         self.used: set[str] = set()
         self.volumes = LocalPathVolumeStore(root / "node-folders")
         self.directories = LocalProvisioner(
-            self.volumes, "n", self.api, self.clock, Unmounted(), self.used.__contains__
+            self.volumes, "n", self.api, self.clock, self.mounter, self.used.__contains__
         )
         self.path = self.directories.volumes_dir / NAME
 
@@ -67,7 +70,8 @@ async def test_data_is_deleted_once_unused(bench: ProvisionerHarness) -> None:
     (bench.path / "below" / "file").write_text("x")
     bench.used.add(str(bench.path))
     asking = asyncio.create_task(bench.ask(REMOVE))
-    await bench.clock.sleep(3 * RETRY)
+    await until(lambda: asking.done() or bench.clock.now() >= 3 * RETRY)
+    assert bench.note() == REMOVE
     assert (bench.path / "below" / "file").exists()
     bench.used.clear()
     assert await asking == GONE
@@ -153,3 +157,55 @@ async def test_the_node_lists_its_volumes_until_they_are_deleted(bench: Provisio
     publishing.cancel()
     assert await bench.ask(REMOVE) == GONE
     assert not listed()
+
+
+@pytest.mark.parametrize("obstacle", ["mount", "I/O error", "full disk"])
+async def test_only_a_full_disk_bypasses_the_trash(
+    bench: ProvisionerHarness, obstacle: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await bench.ask(MAKE)
+    if obstacle == "mount":
+        bench.mounter.mount_points.return_value = [f"{bench.path}/nas"]
+    else:
+        error = OSError(errno.ENOSPC if obstacle == "full disk" else errno.EIO, obstacle)
+        monkeypatch.setattr(bench.volumes, "delete", Mock(side_effect=error))
+    asking = asyncio.create_task(bench.ask(REMOVE))
+    await until(lambda: asking.done() or bench.clock.now() >= RETRY)
+    asking.cancel()
+    assert (bench.note(), bench.path.exists()) == ((GONE, False) if obstacle == "full disk" else (REMOVE, True))
+
+
+async def test_the_kubelets_own_response_is_no_request_to_remove(bench: ProvisionerHarness) -> None:
+    await bench.ask(MAKE)
+    await bench.ask(REMOVE, "pvc-2")  # removals are handled in order
+    assert bench.path.exists()
+
+
+def test_purging_keeps_live_data_and_the_record_of_its_claim(tmp_path: Path) -> None:
+    store = LocalPathVolumeStore(tmp_path)
+    claim = ClaimRecord("web", "data")
+    for name in ("pvc-live", "pvc-gone"):
+        (tmp_path / name / "data").mkdir(parents=True)
+        store.record_claim(name, claim)
+    store.delete("pvc-gone", 0)
+    store.trash_path("pvc-live", REPLACED, 0).symlink_to(tmp_path / "pvc-live")
+    (store.trash / "purging.interrupted").mkdir()
+    store.purge(lambda _: True)
+    assert not list(store.trash.iterdir())
+    assert (tmp_path / "pvc-live/data").exists()
+    assert (store.claim("pvc-live"), store.claim("pvc-gone")) == (claim, ClaimRecord())
+
+
+def test_a_partly_purged_volume_does_not_return(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = LocalPathVolumeStore(tmp_path)
+    (tmp_path / NAME).mkdir()
+    store.delete(NAME, 0)
+    monkeypatch.setattr("kubelet.volumes.local_path_store.remove_tree", Mock())
+    store.purge(lambda _: True)
+    assert store.locate(NAME) is None
+
+
+def test_other_directories_on_the_disk_are_no_volumes(tmp_path: Path) -> None:
+    (tmp_path / "pvc-1_web_data").mkdir()
+    assert LocalPathVolumeStore(tmp_path).names() == []
+    assert LocalPathVolumeStore(tmp_path).locate("pvc-1_web_data") is None

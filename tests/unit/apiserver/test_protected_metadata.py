@@ -1,0 +1,37 @@
+"""Which labels and annotations may change through a subresource, and with which permission."""
+
+from contextlib import nullcontext
+
+import pytest
+
+from apimachinery.errors import StatusError
+from apiserver.admission.protected_metadata import ProtectedMetadata
+from tests.unit.apiserver.memory_objects import MemoryObjects
+from tests.unit.apiserver.test_admission import parts, request
+from tests.unit.apiserver.test_authz import grant, rule, user
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "key", "permission", "is_allowed"),
+    [
+        ("pods", "skiff.dev/new", "get pods", True),
+        ("pods/status", "skiff.dev/new", "* *", False),
+        ("pods/status", "example.org/note", "get pods", True),
+        ("services/status", "example.org/note", "get pods", True),
+        ("nodes/status", "volume.skiff.dev/pvc-1", "patch nodes/status", False),
+        ("nodes/status", "volume.skiff.dev/pvc-1", "delete persistentvolumes", True),
+        ("nodes/status", "node-role.kubernetes.io/control-plane", "delete persistentvolumes", False),
+        ("namespaces/finalize", "pod-security.kubernetes.io/enforce", "* *", False),
+    ],
+)
+async def test_adding_and_removing_a_key(endpoint: str, key: str, permission: str, is_allowed: bool) -> None:
+    objects = MemoryObjects()
+    grant(objects, "r", user("jane"), rule(*permission.split()))
+    plugin = ProtectedMetadata(parts(objects))
+    plural, _, subresource = endpoint.partition("/")
+    for field in ("labels", "annotations"):
+        for old, new in (({}, {field: {key: "x"}}), ({field: {key: "x"}}, {})):
+            with nullcontext() if is_allowed else pytest.raises(StatusError, match="may not be changed"):
+                await plugin.validate(
+                    request(plural, {"metadata": new}, old={"metadata": old}, subresource=subresource)
+                )

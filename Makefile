@@ -106,9 +106,9 @@ compatibility: .venv/.ready      ## docs/compatibility.md from the results of te
 
 release: release-packages release-images release-artifacts  ## build all release artifacts from the last commit into dist/ (buildah, qemu-user-static)
 
-build/release-tools/.ready: requirements/release.txt
-	python3 -m venv build/release-tools
-	build/release-tools/bin/pip install -q --disable-pip-version-check --no-deps --require-hashes -r requirements/release.txt
+build/%-tools/.ready: requirements/%.txt
+	python3 -m venv $(@D)
+	$(@D)/bin/pip install -q --disable-pip-version-check --no-deps --require-hashes -r $<
 	@touch $@
 
 release-packages: .venv/.ready build/release-tools/.ready   ## release step: the source archive, and wheels for the Python of .venv
@@ -128,11 +128,6 @@ publish-image:        ## push the images in dist/ to IMAGE, as VERSION and lates
 	buildah manifest create skiff.local/release:$(VERSION) $(foreach one,$(PLATFORMS),oci-archive:dist/skiff-node-$(VERSION)-$(one).tar)
 	for tag in $(VERSION) latest; do \
 	  buildah manifest push --all $(PUSH) skiff.local/release:$(VERSION) docker://$(IMAGE):$$tag || exit; done
-
-build/audit-tools/.ready: requirements/audit.txt
-	python3 -m venv build/audit-tools
-	build/audit-tools/bin/pip install -q --disable-pip-version-check --no-deps --require-hashes -r requirements/audit.txt
-	@touch $@
 
 audit: build/audit-tools/.ready   ## check the pinned Python and JavaScript dependencies against published advisories (network, npm)
 	@failed=0; for file in requirements/*.txt; do \

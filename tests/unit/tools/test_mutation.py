@@ -1,0 +1,45 @@
+"""The probes of the mutation runner change no behaviour, and its sandbox confines a mutant."""
+
+import os
+import shutil
+import subprocess
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tools.mutation.mutants import PROBE, Mutant, instrument
+from tools.mutation.sandbox import OUTPUT, sandbox_command
+
+
+def test_nested_probes_report_only_what_is_evaluated() -> None:
+    source = "not a and b"
+    sites = [(0, source, True), (0, "not a", True), (0, "not a", None), (10, "b", True)]
+    mutants = [Mutant("file", "function", 1, start, text, "", forced) for start, text, forced in sites]
+    seen: dict[int, object] = {}
+    instrumented = instrument(source, dict(enumerate(mutants)))
+    assert eval(instrumented, {PROBE: seen.setdefault, "a": True}) is False  # noqa: S307
+    assert seen == {0: False, 1: False, 2: None}
+
+
+def test_the_targets_and_their_tests_exist() -> None:
+    for group in tomllib.loads(Path("tests/mutation.toml").read_text()).values():
+        assert [file for file in group["tests"] if not Path("tests/unit", file).exists()] == []
+        for file, *functions in map(str.split, group["targets"]):
+            source = Path(file).read_text()
+            assert [name for name in functions if f"def {name}(" not in source] == []
+
+
+@pytest.mark.skipif(not shutil.which("bwrap") or os.geteuid() != 0, reason="this host has no bubblewrap, or no root")
+def test_the_sandbox_shares_only_its_output_directory(tmp_path: Path) -> None:
+    for name in ("tree", "output"):
+        (tmp_path / name).mkdir()
+    checks = [
+        *(f"test ! -w {path}" for path in (".", "/etc", "/usr", "/proc/sys/kernel/panic")),
+        *(f"test ! -e {path}" for path in (tmp_path, "/run", "/var")),
+        *(f"test $(readlink {path}) != '{os.readlink(path)}'" for path in ("/proc/self/ns/pid", "/proc/self/ns/net")),
+        "grep -q 'CapEff:.0*$' /proc/self/status",
+        f"touch {OUTPUT}/done",
+    ]
+    subprocess.run([*sandbox_command(tmp_path / "tree", tmp_path / "output"), "sh", "-exc", "\n".join(checks)])
+    assert (tmp_path / "output/done").exists()

@@ -1,0 +1,115 @@
+"""Tests the mutants of the groups in tests/mutation.toml, and lists the survivors in build/mutation/GROUP.txt."""
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import tomllib
+from collections.abc import Sequence
+from dataclasses import asdict
+from glob import glob
+from pathlib import Path
+from typing import Any
+
+from tools.mutation.mutants import Mutant
+from tools.mutation.sandbox import sandbox_command
+
+RESULTS = Path("build/mutation").absolute()
+GENERATOR = Path("build/mutation-tools/bin/python").absolute()
+PYTEST = "-m pytest -qq --tb=short --assert=plain --timeout=0 -o faulthandler_timeout=0"
+PLUGINS = "-p tools.mutation.plugin -p no:cacheprovider -p no:xdist"
+
+
+def copy_tree(destination: Path) -> None:
+    """Copies the working tree, so that it can be edited during the run."""
+    listing = subprocess.check_output(["git", "ls-files", "-z", "-co", "--exclude-standard"], text=True)
+    prepared_schemas = glob("apimachinery/schema/v*.json")  # ignored by git, and the sandbox cannot write them
+    for file in filter(os.path.isfile, [*listing.split("\0"), *prepared_schemas]):
+        (destination / file).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(file, destination / file)
+
+
+def generate_mutants(tree: Path, targets: Sequence[str]) -> list[Mutant]:
+    """Returns the mutants of `targets`, each "FILE" or "FILE FUNCTION..."."""
+    functions = {file: names for file, *names in map(str.split, targets)}
+    output = subprocess.check_output([GENERATOR, "-m", "tools.mutation.generate", *functions], cwd=tree)
+    mutants = [Mutant(**fields) for fields in json.loads(output)]
+    return [mutant for mutant in mutants if not functions[mutant.file] or mutant.function in functions[mutant.file]]
+
+
+def read_results(file: Path) -> dict[Mutant, str | None]:
+    """Returns the test that killed each mutant, or None for a survivor. Later lines replace earlier ones."""
+    lines = file.read_text().splitlines() if file.exists() else []
+    return {Mutant(**fields): killer for fields, killer in map(json.loads, lines)}
+
+
+def run_mutants(tree: Path, mutants: Sequence[Mutant], tests: Sequence[str], deadline: float) -> str:
+    """Returns lines for `read_results`: fewer than `mutants` if pytest failed or `deadline` passed."""
+    output = RESULTS / "sandbox"
+    output.mkdir(exist_ok=True)
+    (output / "mutants.json").write_text(json.dumps([asdict(mutant) for mutant in mutants]))
+    (output / "results.jsonl").write_text("")
+    command = [
+        *sandbox_command(tree, output),
+        sys.executable,
+        *PYTEST.split(),
+        *PLUGINS.split(),
+        "-m",
+        "not long and not root",
+    ]
+    try:
+        subprocess.run([*command, *tests], timeout=deadline - time.monotonic(), stdin=subprocess.DEVNULL)
+    except subprocess.TimeoutExpired:
+        print("the time limit has passed; continue with --resume")
+    return (output / "results.jsonl").read_text()
+
+
+def run_group(name: str, group: dict[str, Any], tree: Path, deadline: float) -> bool:
+    """Tests the mutants that are not recorded as killed. Returns whether the group reached its minimum score."""
+    record = RESULTS / f"{name}.jsonl"
+    mutants = generate_mutants(tree, group["targets"])
+    earlier = read_results(record)
+    pending = [mutant for mutant in mutants if not earlier.get(mutant)]
+    tests = [f"tests/unit/{path}" for path in group["tests"]]
+    lines = run_mutants(tree, pending, tests, deadline)
+    with record.open("a") as file:
+        file.write(lines)
+    results = read_results(record)
+    survivors = [mutant for mutant in mutants if not results.get(mutant)]
+    (RESULTS / f"{name}.txt").write_text("".join(f"{mutant}\n" for mutant in survivors))
+    killed = len(mutants) - len(survivors)
+    score = 100 * killed // len(mutants)
+    not_run = len(pending) - len(lines.splitlines())
+    print(f"{name}: killed {killed} of {len(mutants)}, {score}% (minimum {group['minimum']}%), {not_run} not run")
+    sys.stdout.flush()
+    return score >= group["minimum"] and not not_run
+
+
+def main() -> int:
+    groups = tomllib.loads(Path("tests/mutation.toml").read_text())
+    parser = argparse.ArgumentParser(prog="python -m tools.mutation", description=__doc__)
+    parser.add_argument("groups", nargs="*", default=list(groups), help=f"default: {' '.join(groups)}")
+    parser.add_argument("--minutes", type=float, default=60, help="the time limit (default: 60)")
+    parser.add_argument("--resume", action="store_true", help="skip the mutants that an earlier run killed")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.groups) - set(groups):
+        parser.error(f"no group {min(unknown)}; choose from {', '.join(groups)}")
+    os.nice(5)
+    deadline = time.monotonic() + 60 * arguments.minutes
+    RESULTS.mkdir(parents=True, exist_ok=True)
+    if not arguments.resume:
+        for name in arguments.groups:
+            (RESULTS / f"{name}.jsonl").unlink(missing_ok=True)
+    with tempfile.TemporaryDirectory(dir=RESULTS) as tree:
+        copy_tree(Path(tree))
+        failed = [name for name in arguments.groups if not run_group(name, groups[name], Path(tree), deadline)]
+    print(f"Survivors: {RESULTS}/GROUP.txt. Failed groups: {', '.join(failed) or 'none'}.")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -230,3 +230,16 @@ def test_damage_to_any_file_gives_all_data_or_a_corruption_error(damage: str, sn
             continue
         assert [entry.index for entry in restart.entries] == list(range(restart.meta.index + 1, 102)), path
         assert restart.snapshot is not None or 2 not in snapshots, f"{path}: the restored data are gone"
+
+
+@pytest.mark.parametrize(
+    ("marked", "removed", "log_needed_from"), [([], [], 0), ([3], [2], 0), ([2, 4], [3], 2), ([1, 2, 3, 4], [2], 3)]
+)
+def test_purge_spares_snapshots_that_are_being_sent_or_installed(
+    marked: list[int], removed: list[int], log_needed_from: int
+) -> None:
+    filesystem = Mock(list=lambda _: [f"{1:016x}-{index:016x}.snap" for index in range(1, 6)])
+    store = SnapshotStore(filesystem, "snap")
+    indexes = {path: index for index, _, path in store.files()}
+    assert store.purge({(index, 1) for index in marked}, in_transfer={1}) == log_needed_from
+    assert [indexes[call.args[0]] for call in filesystem.remove.call_args_list] == removed

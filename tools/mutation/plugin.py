@@ -38,6 +38,7 @@ class LoadedModule:
     def __init__(self, file: str) -> None:
         self.module = importlib.import_module(file.removesuffix(".py").replace("/", "."))
         self.source = Path(file).read_text()
+        gc.unfreeze()  # get_referrers does not find frozen objects
         self.functions = [
             function
             for function in gc.get_referrers(vars(self.module))
@@ -45,6 +46,8 @@ class LoadedModule:
             and function.__code__.co_filename == self.module.__file__
             and function.__code__.co_name != "<lambda>"
         ]
+        if not self.functions:
+            raise RuntimeError(f"found no functions of {file} to mutate")
 
     def replace_code(self, source: str) -> None:
         """Changes the functions in place, so that names imported from the module change too."""

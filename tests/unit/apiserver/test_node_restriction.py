@@ -104,7 +104,7 @@ async def test_a_node_removes_only_its_own_pods(node: str | None) -> None:
 )
 async def test_updates_of_its_own_objects(plural: str, subresource: str, change: Obj, is_allowed: bool) -> None:
     labels = {"node-restriction.kubernetes.io/zone": "dmz"}
-    old = {"metadata": {"name": "n1", "labels": labels}, "spec": {"nodeName": "n1"}}
+    old = {"metadata": {"name": "n1", "labels": labels}, "spec": {"nodeName": "n1", "podCIDR": "10.1.0.0/24"}}
     assert await Cluster().allows(update(plural, old, change, subresource)) is is_allowed
 
 

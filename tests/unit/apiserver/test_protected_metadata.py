@@ -18,6 +18,7 @@ from tests.unit.apiserver.test_authz import grant, rule, user
         ("pods/status", "skiff.dev/new", "* *", False),
         ("pods/status", "example.org/note", "get pods", True),
         ("services/status", "example.org/note", "get pods", True),
+        ("services/status", "traefik.ingress.kubernetes.io/router.middlewares", "* *", False),
         ("nodes/status", "volume.skiff.dev/pvc-1", "patch nodes/status", False),
         ("nodes/status", "volume.skiff.dev/pvc-1", "delete persistentvolumes", True),
         ("nodes/status", "node-role.kubernetes.io/control-plane", "delete persistentvolumes", False),
@@ -35,3 +36,11 @@ async def test_adding_and_removing_a_key(endpoint: str, key: str, permission: st
                 await plugin.validate(
                     request(plural, {"metadata": new}, old={"metadata": old}, subresource=subresource)
                 )
+
+
+@pytest.mark.parametrize("subresource", ["finalize", "status"])
+async def test_only_finalizing_may_drop_the_labels_of_a_terminating_namespace(subresource: str) -> None:
+    old = {"metadata": {"deletionTimestamp": "2027-01-01T00:00:00Z", "labels": {"skiff.dev/acme-solver": "false"}}}
+    update = request("namespaces", {"metadata": {}}, old=old, subresource=subresource)
+    with nullcontext() if subresource == "finalize" else pytest.raises(StatusError):
+        await ProtectedMetadata(parts(MemoryObjects())).validate(update)

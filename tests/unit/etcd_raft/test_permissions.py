@@ -23,7 +23,7 @@ def store_with(*permissions: Permission) -> AuthStore:
     return store
 
 
-def passes(check: Callable[..., None], *arguments: object) -> bool:
+def passes(check: Callable[..., object], *arguments: object) -> bool:
     try:
         check(*arguments)
     except RpcError:

@@ -31,6 +31,7 @@ class Node:
         self.runtime.image_fs_info.return_value = []
         settings = Mock(root=Path("/"), image_maximum_gc_age=0, minimum_image_ttl_duration=MINIMUM_AGE)
         agent = Mock(clock=self.clock, runtime=self.runtime, settings=settings, image_pull_manager=AsyncMock())
+        agent.pod_workers.workers = {}
         self.cleaner = disk_cleanup.DiskCleaner(agent)
 
     async def collect(self, used: int) -> list[str]:
@@ -83,3 +84,9 @@ async def test_an_image_that_comes_into_use_during_the_pass_stays(node: Node) ->
 async def test_a_failed_removal_frees_nothing(node: Node) -> None:
     node.runtime.remove_image.side_effect = [CriError(Code.UNKNOWN, "busy"), None, None]
     assert await node.collect(used=90) == ["a", "b", "c"]
+
+
+async def test_disk_pressure_removes_all_unused_images(node: Node) -> None:
+    node.disk.free = 50
+    await node.cleaner.reclaim_disk_space()
+    assert node.runtime.remove_image.await_count == 3

@@ -2,11 +2,13 @@
 
 import asyncio
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock, call
 
 import pytest
 
+from kubelet.sync.container_gc import prune_stale_containers
 from kubelet.sync.pod_workers import PodWorkers, _clean_up_orphaned_files
+from tests.unit.kubelet.pods import sandbox, seen
 from tests.unit.kubelet.test_volumes import Unmounted, pod, volumes
 
 
@@ -55,3 +57,10 @@ async def test_a_pod_directory_stays_while_something_is_mounted_in_it(tmp_path: 
         await manager.tear_down("uid")
     mounter.unmount.assert_called_once_with(str(point))
     assert point.exists()
+
+
+async def test_only_earlier_sandboxes_that_are_stopped_are_removed() -> None:
+    runtime = AsyncMock()
+    sandboxes = (sandbox(ready=False, attempt=2), sandbox(ready=True, attempt=1), sandbox(ready=False))
+    await prune_stale_containers(runtime, seen(pod(), sandboxes=sandboxes))
+    assert runtime.mock_calls == [call.stop_sandbox("sb0"), call.remove_sandbox("sb0")]

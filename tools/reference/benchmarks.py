@@ -43,7 +43,7 @@ def render_files() -> dict[str, str]:
             f"<!-- results: {name} -->",
             f"![{run['title']}](plots/{name}.svg)",
             table((run["title"], "skiff", "Upstream", "Ratio"), rows),
-            f"`make bench NAME={name}`, recorded in commit {run['commit']}.",
+            "`make bench NAME={command}`\nat commit {commit}, against {peer}; {conditions}.".format_map(run),
             "<!-- /results -->",
         )
         return "\n\n".join(blocks)

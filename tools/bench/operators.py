@@ -48,7 +48,7 @@ class ManifestLoader(yaml.CSafeLoader):
     """Reads a bare `=` as a string, as Kubernetes does; Alertmanager's CRD has one in an enum."""
 
 
-ManifestLoader.add_constructor("tag:yaml.org,2002:value", ManifestLoader.construct_yaml_str)
+ManifestLoader.add_constructor("tag:yaml.org,2002:value", lambda _, node: node.value)
 
 
 def load(manifests: Path, pattern: str) -> list[Obj]:

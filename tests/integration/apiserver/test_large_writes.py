@@ -84,7 +84,7 @@ def count_extra_lines(directory: Path) -> dict[str, int]:
 
 def test_event_loop_does_not_walk_large_objects(tmp_path: Path) -> None:
     # A control plane changes process-wide state and cannot be stopped.
-    command = [sys.executable, "-m", "tests.integration.apiserver.test_large_writes", tmp_path]
+    command = [sys.executable, "-m", "tests.integration.apiserver.test_large_writes", str(tmp_path)]
     extra_lines = json.loads(subprocess.check_output(command, cwd=Path(__file__).parents[3]))
     assert extra_lines
     shortest_loop = 2 * (MORE_FIELDS - FEWER_FIELDS)

@@ -51,6 +51,15 @@ def connect_unix(address: str) -> socket.socket:
         return sock.dup()
 
 
+def bind_private_socket(path: Path) -> socket.socket:
+    """Returns a bound Unix socket with mode 0600. Nobody can connect until a server listens."""
+    path.unlink(missing_ok=True)
+    sock = socket.socket(socket.AF_UNIX)
+    sock.bind(str(path))
+    path.chmod(0o600)
+    return sock
+
+
 def open_pidfd(pid: int) -> int:
     """Returns a pidfd, which becomes readable when the process exits; see pidfd_open(2). Raises ProcessLookupError."""
     if hasattr(os, "pidfd_open"):

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -13,11 +14,13 @@ from component_base.hosts import default_route_ip
 from component_base.rng import system_rng
 from component_base.rpc import RUNTIME_MESSAGE_BYTES
 from component_base.tasks import restart_on_failure, run_until, wait_for_all, wait_for_clock_jump
+from contracts import pod_pause
 from kubeclient.events import EventRecorder
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubelet.agent import KubeletAgent
 from kubelet.api import ConcurrencyLimitedApi
+from kubelet.containers.pod_pause import PodPauser
 from kubelet.containers.resources import node_cgroup
 from kubelet.credentials.bootstrap import ServingCertificate, load_or_bootstrap_kubeconfig, rotate_client_certificate
 from kubelet.cri.client import CriClient, CriError
@@ -158,6 +161,7 @@ class KubeletService:
             return run
 
         static_pods = self._static_pods()
+        pauser = PodPauser(agent.cgroups, settings.cgroup_root, agent.prober.suspended, clock)
 
         async def watch_pods() -> None:
             # Otherwise the clean-up would remove containers of static pods that are not loaded yet.
@@ -191,6 +195,7 @@ class KubeletService:
             agent.dra_drivers.run,
             agent.device_manager.plugins.run,
             agent.pod_resources.run,
+            partial(pauser.serve, settings.root / pod_pause.SOCKET),
             VolumeExpander(
                 self._client,
                 agent.csi,

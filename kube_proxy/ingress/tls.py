@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Any
 
 from component_base.error_isolation import ErrorIsolator
+from component_base.linux import bind_private_socket
 from contracts.routes import BackendTls, RouteBackend
 from kube_proxy.ingress.haproxy import BACKEND_CIPHERS, CHROOT_DIR, EndpointsGetter, HaproxySetup
 from kube_proxy.ingress.routing_tables import BackendSection, short_sha256
-from kube_proxy.network_policy.new_pod_notifications import bind_private_socket
 from serving.byte_streams import ClientStream, dial
 from serving.splice import splice
 

@@ -7,12 +7,12 @@ apply to an address.
 
 import asyncio
 import contextlib
-import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import msgspec
 
+from component_base.linux import bind_private_socket
 from kube_proxy.network_policy.views import PodAddress
 
 #: A pod's labels may take most of an object.
@@ -35,12 +35,3 @@ async def serve(path: Path, announce: Callable[[PodAddress], Awaitable[bool]]) -
 
     async with await asyncio.start_unix_server(handle, sock=bind_private_socket(path), limit=MAX_LINE_BYTES) as server:
         await server.serve_forever()
-
-
-def bind_private_socket(path: Path) -> socket.socket:
-    """Returns a bound Unix socket with mode 0600. Nobody can connect until a server listens."""
-    path.unlink(missing_ok=True)
-    sock = socket.socket(socket.AF_UNIX)
-    sock.bind(str(path))
-    path.chmod(0o600)
-    return sock

@@ -7,6 +7,7 @@ startup probe. Tasks sleep on the clock between probes, so tests can run them on
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -18,6 +19,7 @@ from kubelet.prober.probes import ProbeOutcome, ProbeTarget
 from kubelet.runtime_state import ContainerState, ProbeResults, RuntimeContainer, RuntimePod
 
 ProbeRunner = Callable[[Probe, ProbeTarget], Awaitable[ProbeOutcome]]
+PAUSE_POLL_SECONDS = 1.0
 
 
 class ProbeKind(StrEnum):
@@ -79,6 +81,19 @@ class ProbeManager:
         self._on_change = on_change
         #: By the pod's uid and the container's id.
         self._pods: dict[str, dict[str, dict[ProbeKind, ProbeState]]] = {}
+        self._paused_pods: frozenset[str] = frozenset()
+        #: By the pod's uid: how often it was paused.
+        self._pause_counts = Counter[str]()
+
+    @contextmanager
+    def suspended(self, uids: Iterable[str]) -> Iterator[None]:
+        """Starts no probes of these pods, and discards the results of those that are running. Not re-entrant."""
+        self._paused_pods = frozenset(uids)
+        self._pause_counts.update(self._paused_pods & self._pods.keys())
+        try:
+            yield
+        finally:
+            self._paused_pods = frozenset()
 
     def sync(self, pod: Pod, runtime_pod: RuntimePod, node_ips: Sequence[str] = ()) -> None:
         """Starts and stops tasks so that exactly the pod's running containers are probed."""
@@ -96,6 +111,8 @@ class ProbeManager:
 
     def stop_pod(self, uid: str, *, liveness_only: bool = False) -> None:
         pod_probes = self._pods.get(uid, {}) if liveness_only else self._pods.pop(uid, {})
+        if not liveness_only:
+            del self._pause_counts[uid]
         for probes in pod_probes.values():
             # Keep a finished startup probe: it records whether the container has started.
             to_stop = [kind for kind, state in probes.items() if kind != ProbeKind.READINESS and not state.is_done]
@@ -159,8 +176,13 @@ class ProbeManager:
         uptime = max(0.0, self._clock.now() - started_at)  # negative if the clock was set back
         await self._clock.sleep(state.probe.initialDelaySeconds - uptime)
         while not state.is_done:
+            while pod.uid in self._paused_pods:
+                await self._clock.sleep(PAUSE_POLL_SECONDS)
             probe_start = self._clock.monotonic()
+            pauses = self._pause_counts[pod.uid]
             outcome = await self._run_probe(state.probe, target)
+            if pauses != self._pause_counts[pod.uid]:
+                continue
             if outcome.ok is None:
                 description = "errored and resulted in unknown state"
             elif outcome.warning:

@@ -15,7 +15,7 @@ from component_base.durability import write_private
 from component_base.file_locks import file_lock
 from skiff.node.config.settings import Layout
 
-Schedule = Literal["files", "repository"]
+Schedule = Literal["files", "repository", "verification"]
 INTERRUPTED = "it was interrupted by a signal, a lack of memory or a shutdown"
 
 
@@ -24,6 +24,8 @@ class Attempt(msgspec.Struct, kw_only=True):
     time: float = 0.0
     #: While an attempt runs, those of the one before.
     problems: list[str] = []
+    #: Flaws that their owners have accepted.
+    warnings: list[str] = []
     #: Whether it did nothing because the cluster is suspended.
     was_suspended: bool = False
     is_running: bool = False

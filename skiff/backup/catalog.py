@@ -1,19 +1,27 @@
 """The backups in a restic repository, and the choice among them. Pure.
 
-Each node writes its own backups. One consists of two restic snapshots. The first has the node's volumes. The second has
-cluster.tar and an OCI layout of images, and describes both in its tags; the backup exists once that one does.
+Each node writes its own backups. One has a restic snapshot of each volume, and another if changes were captured.
+Its last snapshot has cluster.tar and an OCI layout of images, and describes the others in its tags.
+The backup exists once that one does.
 """
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from contextlib import suppress
+from enum import StrEnum
+from typing import Annotated, Any
 
 import msgspec
 
 from contracts.local_path_volumes import VOLUME_NAME
+from kinds.parts import ages
 from skiff.errors import CommandError
 
-NODE_TAG, VOLUMES_TAG = "skiff-node", "skiff-volumes"
+NODE_TAG, VOLUME_TAG = "skiff-node", "skiff-volume"
+#: Of the one snapshot in which earlier versions stored all volumes. They remove such snapshots that they do not know.
+VOLUMES_TAG = "skiff-volumes"
+#: The defect of a backup that was written while the repository could not be checked or repaired.
+UNCHECKED = "repository-check-failed"
 CLUSTER_FILE, IMAGES = "cluster.tar", "images"
 #: Another node's backup counts as current for 1.5 times its interval, or for this many seconds if it has no schedule.
 CURRENT_SECONDS = 86_400.0
@@ -22,32 +30,104 @@ _SECONDS = r"[0-9]{1,11}(\.[0-9]+)?"
 _TAGS = {NODE_TAG: "", "cluster": ".*", "time": _SECONDS, "interval": _SECONDS, "volumes": "[0-9a-f]*"}
 
 
+class Consistency(StrEnum):
+    """Whether a volume's files are from one moment. Ordered from worst to best."""
+
+    INCONSISTENT = "inconsistent"
+    #: Earlier versions did not record it.
+    UNKNOWN = "consistency-unknown"
+    #: The volume changed while it was read, but its pod has prepared it by a hook.
+    HOOKS = "hooks"
+    CONSISTENT = "consistent"
+
+
+#: Sparse files can claim any size.
+MAX_BYTES = 1 << 62
+_SnapshotId = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]*\Z")]
+_Bytes = Annotated[int, msgspec.Meta(ge=0, le=MAX_BYTES)]
+
+
+class VolumeBackup(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One volume in a backup."""
+
+    #: The snapshot that was read while its pods ran; "" if the volume could not be backed up.
+    snapshot: _SnapshotId = ""
+    #: The snapshot of what changed meanwhile, if anything; see `skiff.backup.capture.changes`.
+    changes: _SnapshotId = ""
+    consistency: Consistency = Consistency.UNKNOWN
+    #: How it is incomplete, such as "hook-failed".
+    defect: Annotated[str, msgspec.Meta(pattern=r"\A[-a-z]*\Z")] = ""
+    pause_seconds: float = 0.0
+    #: Without and with the holes of sparse files; 0 if unknown.
+    allocated_bytes: _Bytes = 0
+    apparent_bytes: _Bytes = 0
+
+    def __str__(self) -> str:
+        return (self.flaw or self.consistency.value) + (
+            f";paused={self.pause_seconds:g}s" if self.pause_seconds else ""
+        )
+
+    @property
+    def is_complete(self) -> bool:
+        return bool(self.snapshot) and not self.defect
+
+    @property
+    def flaw(self) -> str:
+        """The reason why it may not bring an application back, or ""."""
+        inconsistent = self.consistency.value if self.consistency == Consistency.INCONSISTENT else ""
+        return (self.defect or inconsistent) if self.snapshot else "missing"
+
+    @property
+    def quality(self) -> tuple[bool, bool, int]:
+        """Greater for the better of two backups of a volume."""
+        return bool(self.snapshot), not self.flaw, list(Consistency).index(self.consistency)
+
+
 class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
     id: str = ""
     node: str
     cluster_id: str
+    #: "" for a cluster that was never restored on another host.
+    incarnation: str = ""
     #: Seconds since the epoch.
     time: float
     has_datastore: bool = False
     #: Seconds between scheduled backups; 0 for a manual one, which never expires.
     interval: float = 0.0
+    #: Only in backups of earlier versions; see VOLUMES_TAG.
     volumes_snapshot: str = ""
     #: Volume name -> NAMESPACE/PVC.
     volumes: Mapping[str, str] = {}
-    #: See `retention.Backup`.
+    #: By volume name. Use `volume`, which also covers earlier versions.
+    stored: Mapping[str, VolumeBackup] = {}
+    #: Those that concern the whole node; see `retention.Backup`.
     defects: frozenset[str] = frozenset()
 
     def tags(self) -> list[str]:
         return [
             NODE_TAG,
             f"cluster={self.cluster_id}",
+            f"incarnation={self.incarnation}",
             f"time={self.time}",
             f"interval={self.interval}",
             f"volumes={self.volumes_snapshot}",
             *(["datastore"] if self.has_datastore else []),
             *(f"{volume}={claim}" for volume, claim in self.volumes.items()),
+            *(
+                f"{name}.{key}={value}"
+                for name, volume in self.stored.items()
+                for key, value in msgspec.to_builtins(volume).items()
+            ),
             *(f"defect={defect}" for defect in sorted(self.defects)),
         ]
+
+    def volume(self, name: str) -> VolumeBackup:
+        return self.stored.get(name) or VolumeBackup(snapshot=self.volumes_snapshot)
+
+    def snapshots(self) -> list[str]:
+        """Returns the IDs of all its snapshots, which may be abbreviated."""
+        parts = [part for volume in map(self.volume, self.volumes) for part in (volume.snapshot, volume.changes)]
+        return list(dict.fromkeys(filter(None, (self.id, *parts))))
 
     def volumes_in(self, namespace: str) -> list[str]:
         return [volume for volume, claim in self.volumes.items() if claim.startswith(f"{namespace}/")]
@@ -64,15 +144,30 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
                 id=snapshot["id"],
                 node=snapshot.get("hostname", ""),
                 cluster_id=tags["cluster"],
+                incarnation=tags.get("incarnation", ""),
                 time=float(tags["time"]),
                 has_datastore="datastore" in tags,
                 interval=float(tags["interval"]),
                 volumes_snapshot=tags["volumes"],
                 volumes={name: value for name, value in pairs if VOLUME_NAME.fullmatch(name)},
+                stored=_parse_volumes(tags),
                 defects=frozenset(value for name, value in pairs if name == "defect"),
             )
             backups.append(backup)
     return sorted(backups, key=lambda backup: backup.time)
+
+
+def _parse_volumes(tags: Mapping[str, str]) -> dict[str, VolumeBackup]:
+    fields: dict[str, dict[str, str]] = {}
+    for tag, value in tags.items():
+        name, _, key = tag.partition(".")
+        if key and VOLUME_NAME.fullmatch(name):
+            fields.setdefault(name, {})[key] = value
+    volumes = {}
+    for name, values in fields.items():
+        with suppress(msgspec.ValidationError):
+            volumes[name] = msgspec.convert(values, VolumeBackup, strict=False)
+    return volumes
 
 
 def find_backup_by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
@@ -95,16 +190,36 @@ def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
     if len({(backup.cluster_id, backup.node) for backup in candidates}) > 1:
         raise CommandError(f"the repository has backups of several clusters or nodes; {hint}")
     last = candidates[-1]
-    if any(backup.defects < last.defects for backup in candidates):
+    if any(backup.defects < last.defects - {UNCHECKED} for backup in candidates):
         defects = ", ".join(sorted(last.defects))
         raise CommandError(f"the newest backup, {last.id[:8]}, is worse than an older one ({defects}); {hint}")
     return last
 
 
-def find_recent_volume_backup(volume: str, backups: Sequence[NodeBackup], now: float) -> NodeBackup | None:
-    """Returns the newest backup that contains `volume`, or None if there is none or it is too old.
+def check_not_outdated(chosen: NodeBackup, backups: Sequence[NodeBackup]) -> None:
+    """Raises CommandError if another node has saved the same cluster's datastore much later."""
+    last = [backup for backup in backups if backup.has_datastore and backup.cluster_id == chosen.cluster_id][-1]
+    if last.time - chosen.time > (1.5 * chosen.interval or CURRENT_SECONDS):
+        raise CommandError(
+            f"the newest backup of node {chosen.node}, {chosen.id[:8]}, is "
+            f"{ages.human_duration(last.time - chosen.time)} older than backup {last.id[:8]} of node {last.node}; "
+            "choose one with --snapshot"
+        )
+
+
+def previous_backup(chosen: NodeBackup, backups: Sequence[NodeBackup], volume: str = "") -> NodeBackup | None:
+    """Returns the same node's last backup before `chosen`; with `volume`, the last that has it without a flaw."""
+    for backup in reversed(backups):
+        is_earlier = (backup.node, backup.cluster_id) == (chosen.node, chosen.cluster_id) and backup.time < chosen.time
+        if is_earlier and (not volume or (volume in backup.volumes and not backup.volume(volume).flaw)):
+            return backup
+    return None
+
+
+def find_recent_volume_backup(volume: str, node: str, backups: Sequence[NodeBackup], now: float) -> NodeBackup | None:
+    """Returns the newest backup of `volume` by the `node` that holds it, or None if there is none or it is too old.
 
     A scheduled backup is too old after 1.5 schedule intervals, and any other after `CURRENT_SECONDS`.
     """
-    last = next((backup for backup in reversed(backups) if volume in backup.volumes), None)
+    last = next((backup for backup in reversed(backups) if backup.node == node and volume in backup.volumes), None)
     return last if last and now - last.time <= (1.5 * last.interval or CURRENT_SECONDS) else None

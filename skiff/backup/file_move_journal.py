@@ -6,7 +6,7 @@ not start while a journal exists, and the command that wrote it completes it.
 
 import errno
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import msgspec
@@ -35,6 +35,8 @@ class FileMoveJournal(msgspec.Struct):
     #: Describes the backup, if the moves replace the datastore.
     restored: BackupSummary | None = None
     completed: int = 0
+    #: What the command has to report once the moves are complete.
+    problems: list[str] = []
 
 
 def pending(layout: Layout) -> FileMoveJournal | None:
@@ -62,7 +64,12 @@ def check_finished(layout: Layout) -> None:
 
 
 def begin(
-    layout: Layout, command: str, subject: str, moves: list[Move], restored: BackupSummary | None = None
+    layout: Layout,
+    command: str,
+    subject: str,
+    moves: list[Move],
+    restored: BackupSummary | None = None,
+    problems: Sequence[str] = (),
 ) -> FileMoveJournal:
     """Writes and returns a journal of planned file moves, so that they can be resumed after a crash.
 
@@ -71,6 +78,7 @@ def begin(
     for directory in {source.parent.stat().st_dev: source.parent for source, _ in moves}.values():
         sync_filesystem(directory)
     journal = FileMoveJournal(command, subject, [(str(source), str(target)) for source, target in moves], restored)
+    journal.problems += problems
     write_private(layout.move_journal, msgspec.json.encode(journal))
     return journal
 

@@ -1,4 +1,4 @@
-"""Runs the commands that pods request, by annotations, before and after their node's volumes are backed up.
+"""Runs the commands that pods request, by annotations, before and after their namespace's volumes are backed up.
 
 They run through the node's container runtime, as exec probes do, since workers have no permission for `pods/exec`.
 """
@@ -28,6 +28,11 @@ def annotation(pod: Obj, name: str) -> str:
     return (pod["metadata"].get("annotations") or {}).get(PREFIX + name, "")
 
 
+def applies(pod: Obj, hook: str) -> bool:
+    """Returns whether a pod has the PRE or POST hook, and can run it."""
+    return bool(annotation(pod, hook)) and pod["status"].get("phase") == "Running"
+
+
 def run_backup_hooks(
     hook: str, pods: Sequence[Obj], config: ClusterSettings, layout: Layout, report: Callable[[str], None]
 ) -> list[str]:
@@ -47,7 +52,7 @@ def run_backup_hooks(
         return ""
 
     async def run() -> list[str]:
-        pods_with_hook = [pod for pod in pods if annotation(pod, hook) and pod["status"].get("phase") == "Running"]
+        pods_with_hook = [pod for pod in pods if applies(pod, hook)]
         return list(filter(None, await asyncio.gather(*map(run_one, pods_with_hook))))
 
     return asyncio.run(run())

@@ -5,9 +5,12 @@ import re
 import secrets
 import shutil
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +18,10 @@ import msgspec
 import orjson
 
 from component_base.durability import make_directories, write_private
-from skiff.backup import worker_passwords
+from component_base.logs import escape_control_chars
+from component_base.safe_paths import remove_tree
+from skiff.backup import restic_output, worker_passwords
+from skiff.backup.restic_output import Damage
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
@@ -36,6 +42,9 @@ MAX_SECONDS = 7 * 86_400.0
 LOCK_ATTEMPTS, LOCK_PAUSE_SECONDS = 60, 10.0
 #: restic's exit code for a snapshot that lacks unreadable files.
 INCOMPLETE = 3
+#: In a repository's directory: damaged files that restic itself cannot take out.
+QUARANTINE = "damaged"
+MAX_MISSING_BLOBS = 5000
 
 
 class ResticError(CommandError):
@@ -90,13 +99,23 @@ class Restic:
     """Runs the restic binary, confined by `volume_access`. All methods raise ResticError or OSError.
 
     Only one instance at a time may use a `cache` directory.
+    Without `may_rebuild_index`, a restore never writes to the repository.
     """
 
-    def __init__(self, access: RepositoryAccess, cache: Path | None, report: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        access: RepositoryAccess,
+        cache: Path | None,
+        report: Callable[[str], None],
+        may_rebuild_index: bool = True,
+    ) -> None:
         if shutil.which("restic") is None:
             raise ResticError("--repository needs restic; install it, for example with `apt install restic`")
         self.access = access
+        #: The short IDs of the snapshots that the last call of `snapshots` had to leave out.
+        self.unreadable_snapshots: list[str] = []
         self._report = report
+        self._may_rebuild_index = may_rebuild_index
         self._cache = cache.resolve() if cache else None
         self._directory = None if _BACKEND.match(access.location) else Path(os.path.realpath(access.location))
         overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
@@ -116,7 +135,10 @@ class Restic:
     def snapshots(self, create: bool = False) -> list[dict[str, Any]]:
         """Returns all snapshots as restic describes them. With `create`, initializes a missing repository."""
         try:
-            return orjson.loads(self._run("snapshots", "--json", "--no-lock", timeout=CONNECT_SECONDS).stdout) or []
+            result = self._run("snapshots", "--json", "--no-lock", timeout=CONNECT_SECONDS)
+            # restic skips them, and succeeds.
+            self.unreadable_snapshots = sorted(set(re.findall(r"load snapshot ([0-9a-f]{8})", _errors(result))))
+            return orjson.loads(result.stdout) or []
         except ResticError as error:
             if not create or "unable to open config file" not in str(error):
                 raise
@@ -127,49 +149,147 @@ class Restic:
         return []
 
     def backup(
-        self, directory: Path, names: Sequence[str], host: str, tags: Sequence[str], parent: str = ""
+        self,
+        directory: Path,
+        names: Sequence[str],
+        host: str,
+        tags: Sequence[str],
+        parent: str = "",
+        exclude: Sequence[str] = (),
+        timeout: float = MAX_SECONDS,
     ) -> tuple[str, str]:
         """Stores entries of a directory at the root of a new snapshot. Files unchanged since `parent` are not read.
 
+        `exclude` has paths relative to the directory; similar ones may be left out too.
         Returns the snapshot's ID, and an error message if some files could not be read.
         """
         flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
+        flags += [f"--exclude={restic_output.pattern_for(path)}" for path in exclude]
         data = Confinement(sources=[directory.resolve()], working_directory=directory.resolve())
-        result = self._run("backup", "--json", *flags, "--", *names, data=data)
+        result = self._run("backup", "--json", *flags, "--", *names, data=data, timeout=min(timeout, MAX_SECONDS))
         summary = next(orjson.loads(line) for line in result.stdout.splitlines() if b'"snapshot_id"' in line)
         total = summary["total_bytes_processed"] / 1e6
         added = summary["data_added"] / 1e6
         self._report(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
         return summary["snapshot_id"], _error_message(result) if result.returncode else ""
 
+    def ctimes(self, snapshot: str) -> dict[str, int]:
+        """Returns the ctime in microseconds of everything in a snapshot, by `restic_output.listed_name`."""
+        nodes = map(orjson.loads, self._run("ls", "--json", "--no-lock", snapshot).stdout.splitlines()[1:])
+        epoch, unit = datetime.fromtimestamp(0, UTC), timedelta(microseconds=1)
+        return {node["path"]: (datetime.fromisoformat(node["ctime"]) - epoch) // unit for node in nodes}
+
+    @cached_property
+    def restores_holes(self) -> bool:
+        """Whether sparse files are restored as such, which needs restic 0.15."""
+        return b"--sparse" in self._run("restore", "--help").stdout
+
     def restore(self, snapshot: str, names: Sequence[str], target: Path) -> None:
         """Extracts and verifies entries of a snapshot's root. Works on read-only repositories."""
+        for path, error in self.restore_readable(snapshot, names, target).items():
+            raise ResticError(escape_control_chars(f"{path} in snapshot {snapshot[:8]} is unreadable: {error}"))
+
+    def restore_readable(self, snapshot: str, names: Sequence[str], target: Path) -> dict[str, str]:
+        """Like `restore`, but returns the error of each path that is missing or incomplete."""
         target = target.resolve()
         make_directories(target, 0o700)
         flags = [f"--target={target}", *(f"--include=/{name}" for name in names)]
-        if b"--sparse" in self._run("restore", "--help").stdout:
-            flags.append("--sparse")
-        self._run("restore", snapshot, "--json", "--no-lock", "--verify", *flags, data=Confinement(targets=[target]))
+        flags += ["--json", "--no-lock", "--verify", *(["--sparse"] if self.restores_holes else [])]
+        run = partial(self._run, "restore", snapshot, *flags, data=Confinement(targets=[target]))
+        partly, lost = r"Fatal: There were \d+ errors", list[str]()
+        try:
+            result = run(tolerate=f"{partly}|Unknown blob")
+        except ResticError as error:
+            if not (self._may_rebuild_index and re.search(r"<index/\w+>\)?: invalid data", str(error))):
+                raise
+            self._report("the repository's index is damaged; rebuilding it")
+            self.rebuild_index()
+            result = run(tolerate=f"{partly}|Unknown blob")
+        if result.returncode and not re.search(partly, _errors(result)):
+            # After a repair, one file that lacks data keeps restic from restoring any other.
+            lost = [path for path in self._files_lacking_data(snapshot) if path.split("/")[1] in names]
+            result = run(*(f"--include=!{restic_output.pattern_for(path)}" for path in lost), tolerate=partly)
+        failed = dict.fromkeys(lost, "its data were lost in the repository")
+        if result.returncode:
+            failed |= restic_output.failed_paths(_errors(result)) or {"/": _error_message(result)}
         for name in names:
+            if failed and not os.path.lexists(target / name):
+                raise ResticError(f"{name} in snapshot {snapshot[:8]} is unreadable: {_error_message(result)}")
             if (target / name).is_symlink():  # skiff stores none, and a pod would get the host's files as its volume
                 raise ResticError(f"{name} in snapshot {snapshot[:8]} is a symbolic link; choose another --snapshot")
             if not (target / name).exists():
                 raise ResticError(f"snapshot {snapshot[:8]} of {self.access} lacks {name}; choose another --snapshot")
             if not ((target / name).is_dir() or (target / name).is_file()):  # a device would stand for a host's disk
                 raise ResticError(f"{name} in snapshot {snapshot[:8]} is a special file; choose another --snapshot")
+        return failed
 
-    def forget(self, snapshots: Sequence[str]) -> None:
-        """Removes snapshots, and the data that only they use."""
-        self._run("forget", "--prune", *snapshots)
+    def _files_lacking_data(self, snapshot: str) -> list[str]:
+        blobs = sorted(self.check(lock=False).missing_blobs)
+        paths = set[str]()
+        for start in range(0, len(blobs), MAX_MISSING_BLOBS):
+            batch = blobs[start : start + MAX_MISSING_BLOBS]
+            output = self._run("find", "--json", "--no-lock", f"--snapshot={snapshot}", "--blob", *batch).stdout
+            # Warnings about unreadable directories interrupt the JSON.
+            paths.update(map(orjson.loads, re.findall(rb'"path":("/(?:[^"\\]|\\.)*")', output)))
+        return sorted(paths)
+
+    def forget(self, snapshots: Sequence[str], prune: bool = True) -> None:
+        """Removes snapshots, and with `prune` the data that no other snapshot uses."""
+        self._run("forget", *(["--prune"] if prune else []), *snapshots)
+
+    def check(self, share: str = "", lock: bool = True) -> Damage:
+        """Checks the repository's structure, and reads a `share` of its data, such as "2/30"."""
+        flags = [*([f"--read-data-subset={share}"] if share else []), *([] if lock else ["--no-lock"])]
+        for leftover in self._cache.glob("restic-check-cache-*") if self._cache else ():
+            remove_tree(leftover)  # of a check that was killed
+        result = self._run("check", *flags, tolerate="repository contains errors|LoadIndex returned errors")
+        return restic_output.parse_check(_errors(result)) if result.returncode else Damage()
+
+    def is_complete(self, snapshots: Sequence[str]) -> bool:
+        """Returns whether the snapshots exist, and the index has all their data."""
+        result = self._run("stats", "--no-lock", "--mode=raw-data", *snapshots, tolerate=r"(blob|id) \S+ not found")
+        return not result.returncode and "Ignoring" not in _errors(result)
+
+    def repair(self, damage: Damage) -> None:
+        """Takes damaged and missing files out of the index, so that backups upload their data again. Keeps copies."""
+        files = [f"snapshots/{prefix}" for prefix in damage.snapshots]
+        version = re.search(rb"restic (\d+)\.(\d+)", self._run("version").stdout)
+        if damage.packs and self._cache and version and tuple(map(int, version.groups())) >= (0, 17):
+            # It salvages the intact data, and saves the files in its working directory.
+            copies = Path(tempfile.mkdtemp(prefix=f"{QUARANTINE}-", dir=self._cache))
+            self._run("repair", "packs", *damage.packs, data=Confinement(working_directory=copies))
+        elif damage.packs and not self._directory:
+            raise ResticError(f"{damage.error}. Install restic 0.17 or later, which can repair that")
+        else:
+            files += [f"data/{pack[:2]}/{pack}" for pack in damage.packs]
+        for file in files:
+            self._quarantine(file)
+        self.rebuild_index()
+
+    def rebuild_index(self) -> None:
+        """Makes the index describe the pack files that exist. Changes neither data nor snapshots."""
+        self._run("rebuild-index")
+
+    def _quarantine(self, prefix: str) -> None:
+        if self._directory is None:
+            raise ResticError(f"{prefix}… is unreadable; move that file out of the repository")
+        script = f'mkdir -p {QUARANTINE} && mv --backup=numbered -t {QUARANTINE} -- "$0"*'
+        confinement = Confinement(targets=[self._directory], working_directory=self._directory)
+        if (result := volume_access.run(["sh", "-c", script, prefix], confinement)).returncode:
+            raise ResticError(f"cannot move the damaged {prefix} aside: {_error_message(result)}")
+        self._report(f"moved {prefix} to {self._directory / QUARANTINE}")
 
     def _run(
-        self, *arguments: str, data: Confinement = _NO_DATA, timeout: float = MAX_SECONDS
+        self, *arguments: str, data: Confinement = _NO_DATA, timeout: float = MAX_SECONDS, tolerate: str = ""
     ) -> subprocess.CompletedProcess[bytes]:
+        """Runs a command, and waits for locks. A failure whose message matches the pattern `tolerate` is returned."""
         for attempt in range(LOCK_ATTEMPTS):
             result = self._run_once(arguments, data, timeout)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
                 return result
-            if b"already locked" not in result.stderr:
+            if tolerate and re.search(tolerate, _errors(result)):
+                return result
+            if b"already locked" not in result.stderr or "--no-lock" in arguments:
                 break
             self._report("waiting for another user of the repository")
             time.sleep(LOCK_PAUSE_SECONDS if attempt else 0)
@@ -220,14 +340,15 @@ class Restic:
                     output, errors = process.communicate(timeout=PROGRESS_SECONDS)
                     return subprocess.CompletedProcess(command, process.returncode, output, errors)
                 except subprocess.TimeoutExpired as expired:
-                    percentages = re.findall(rb'"percent_done":([-\d.e]+),', (expired.output or b"")[-4096:])
-                    self._report(
-                        f"restic {arguments[0]}: {f'{float(percentages[-1]):.0%}' if percentages else 'running'}"
-                    )
+                    progress = restic_output.progress((expired.output or b"")[-4096:])
+                    self._report(f"restic {arguments[0]}: {progress}")
             process.kill()
         raise ResticError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
 
 
 def _error_message(result: subprocess.CompletedProcess[bytes]) -> str:
-    lines = result.stderr.decode(errors="replace").strip().splitlines()
-    return " ".join(lines[-4:])[-1000:] or f"exit code {result.returncode}"
+    return restic_output.last_lines(_errors(result)) or f"exit code {result.returncode}"
+
+
+def _errors(result: subprocess.CompletedProcess[bytes]) -> str:
+    return result.stderr.decode(errors="replace")

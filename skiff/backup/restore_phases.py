@@ -19,7 +19,7 @@ from component_base.clock import SystemClock
 from component_base.processes import read_text_or_empty
 from component_base.rpc import RpcError
 from etcd_raft.entry import is_snapshot
-from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from skiff.backup import (
     catalog,
     etcd_snapshot,
@@ -34,7 +34,7 @@ from skiff.backup import (
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.backup.file_move_journal import FileMoveJournal, Move
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
-from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.errors import CommandError
 from skiff.manifests.lock import lock_manifests
 from skiff.node import workflow
@@ -66,6 +66,10 @@ class RestoreOptions:
     snapshot: str = ""
     namespace: str = ""
     volumes_only: bool = False
+    #: NAMESPACE/PVC.
+    skip_volumes: Sequence[str] = ()
+    #: None without --overwrite-volumes or --keep-volumes.
+    overwrite: bool | None = field(default=None, repr=False)
     node_ip: str = ""
     volumes_dir: Path | None = None
     restore_keys: bool = False
@@ -95,7 +99,9 @@ class RestoreContext:
     objects: Sequence[SavedObject] = ()
     volumes: Sequence[str] = ()
     #: The PVCs whose present data will be replaced.
-    overwritten: Sequence[str] = ()
+    overwritten: list[str] = field(default_factory=list)
+    #: The volumes that return from the trash, where they have newer data than the backup.
+    undeleted: Sequence[str] = ()
     moves: list[Move] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
 
@@ -126,9 +132,12 @@ def run(layout: Layout, options: RestoreOptions, confirm: RestoreConfirmations, 
         report("completing the interrupted restore")
         _complete(layout, interrupted)
         if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
-            return []
+            return interrupted.problems
         if not has_source:
-            return ["the volumes are in place; repeat the original command with --keep-volumes to restore the rest"]
+            return [
+                *interrupted.problems,
+                "the volumes are in place; repeat the original command with --keep-volumes to restore the rest",
+            ]
     if not has_source:
         raise CommandError("pass a backup file or --repository; `skiff backup --list` shows the scheduled files")
     phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
@@ -150,6 +159,9 @@ def _fetch(context: RestoreContext) -> None:
         restic = context.restic = Restic(options.repository, staging / "cache", context.report)
         context.backups = catalog.parse(restic.snapshots())
         worker_passwords.check_contents(options.repository.password, context.backups)
+        for snapshot in restic.unreadable_snapshots:
+            context.problems.append(f"snapshot {snapshot} is unreadable; it may belong to a newer backup")
+            context.report(f"warning: {context.problems[-1]}")
         source = context.source = _select_backup(context)
         context.report(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
         if defects := source.defects - {"no-volumes"}:
@@ -161,13 +173,32 @@ def _fetch(context: RestoreContext) -> None:
             context.other_worker = owner
             context.report(f"the images of worker {owner} are not restored on another node; build or load them again")
         else:
-            restic.restore(source.id, [IMAGES] if options.volumes_only else [IMAGES, CLUSTER_FILE], staging)
+            _fetch_node_files(context, restic)
     if options.file and is_snapshot(options.file):
         context.backup = etcd_snapshot.as_backup(options.file, context.layout, staging / "backup")
         context.report("the etcd snapshot is undamaged, and of this cluster")
     elif not options.volumes_only:
         context.backup = restore.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
-        context.report("the backup is complete and undamaged")
+        context.report("the backup's datastore and keys are undamaged")
+
+
+def _fetch_node_files(context: RestoreContext, restic: Restic) -> None:
+    source, staging = context.source, context.layout.restore_staging
+    try:
+        if not context.options.volumes_only:
+            restic.restore(source.id, [CLUSTER_FILE], staging)
+    except ResticError as error:
+        earlier = catalog.previous_backup(source, context.backups)
+        choice = f"--snapshot {earlier.id[:8]}" if earlier else "another backup"
+        raise CommandError(
+            f"{error}\nRestore {choice} instead. "
+            f"`--volumes-only --snapshot {source.id[:8]}` then restores the volumes of this one"
+        ) from error
+    try:
+        restic.restore(source.id, [IMAGES], staging)
+    except ResticError as error:
+        file_move_journal.remove(staging / IMAGES)
+        context.problems.append(f"the local images are not restored; build or load them again: {error}")
 
 
 def _select_backup(context: RestoreContext) -> NodeBackup:
@@ -184,7 +215,10 @@ def _select_backup(context: RestoreContext) -> NodeBackup:
         candidates = [backup for backup in candidates if not options.namespace or backup.volumes_in(options.namespace)]
     else:
         candidates = [backup for backup in context.backups if backup.has_datastore]
-    return catalog.newest(candidates, node)
+    newest = catalog.newest(candidates, node)
+    if not options.volumes_only:
+        catalog.check_not_outdated(newest, context.backups)
+    return newest
 
 
 def _prepare_datastore(context: RestoreContext) -> None:
@@ -243,6 +277,17 @@ def _choose_volumes(context: RestoreContext) -> None:
     is_same_cluster = context.plan is not None or source.cluster_id == node_state.load(context.layout).cluster_id
     if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
+    if unknown := set(options.skip_volumes).difference(source.volumes.values()):
+        raise CommandError(f"--skip-volume: the backup has no PVC {min(unknown)}; pass NAMESPACE/NAME")
+    # Earlier versions also backed up stale copies of other nodes' volumes.
+    elsewhere = {
+        saved.name for saved in _local_path_pvs(context) if inventory.volume_node_name(saved.body) != source.node
+    }
+    names = [name for name in names if name not in elsewhere and source.volumes[name] not in options.skip_volumes]
+    context.undeleted = [] if context.other_worker else _newer_in_trash(context, names)
+    names = [name for name in names if name not in context.undeleted]
+    for flaw in filter(None, (_describe_flaw(context, name) for name in names)):
+        context.report(f"warning: {flaw}")
     existing = [name for name in names if os.path.lexists(context.volumes_directory / name)]
     store = LocalPathVolumeStore(context.volumes_directory)
     claims = [str(store.claim(name)) if context.other_worker else source.volumes[name] for name in existing]
@@ -251,6 +296,9 @@ def _choose_volumes(context: RestoreContext) -> None:
         context.overwritten = claims
     else:
         context.volumes = [name for name in names if name not in existing]
+    for name in existing if context.overwritten and not options.snapshot else ():
+        if source.volume(name).flaw and catalog.previous_backup(source, context.backups, name):
+            raise CommandError(f"{_describe_flaw(context, name)}; choose one with --snapshot, or pass --skip-volume")
     for name in context.volumes if context.other_worker else ():
         claim = store.claim(name)  # a deleted or lost volume has one, too
         if (name in existing or claim.name) and not str(claim).startswith(f"{options.namespace}/"):
@@ -259,6 +307,36 @@ def _choose_volumes(context: RestoreContext) -> None:
                 f"the backup of worker {context.other_worker} would overwrite this node's PVC {claim}; pass "
                 f"{alternative}--namespace with that PVC's namespace if its volume came from that worker"
             )
+
+
+def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
+    return [saved for saved in context.objects if saved.resource == VOLUMES and is_local_path_volume(saved.body)]
+
+
+def _newer_in_trash(context: RestoreContext, names: Sequence[str]) -> list[str]:
+    """Returns the volumes that were deleted after the backup, unless the user wants the backup's data."""
+    store = LocalPathVolumeStore(context.volumes_directory)
+    deleted = {e.volume for e in store.trashed() if e.reason == DELETED and e.time >= int(context.source.time)}
+    newer = [name for name in names if name in deleted and not os.path.lexists(store.directory / name)]
+    claims = [str(store.claim(name)) for name in newer]
+    if newer and (context.options.overwrite or context.options.snapshot) and context.confirm.overwrite_volumes(claims):
+        context.report(f"the newer data of {', '.join(claims)} stay in the trash; see `skiff volumes list`")
+        return []
+    for claim in claims:
+        context.report(
+            f"PVC {claim} returns from the trash, which is newer; --overwrite-volumes takes the backup's data"
+        )
+    return newer
+
+
+def _describe_flaw(context: RestoreContext, name: str) -> str:
+    flaw = context.source.volume(name).flaw
+    return flaw and f"PVC {context.source.volumes[name]} is marked {flaw} in this backup{_alternative(context, name)}"
+
+
+def _alternative(context: RestoreContext, name: str) -> str:
+    earlier = catalog.previous_backup(context.source, context.backups, name)
+    return f"; backup {earlier.id[:8]} from {timestamps.format(earlier.time)} has it too" if earlier else ""
 
 
 def _check_unused(context: RestoreContext) -> None:
@@ -273,13 +351,31 @@ def _download(context: RestoreContext) -> None:
     if context.restic is None:
         return
     if context.volumes:
-        context.report(f"volumes: {', '.join(context.source.volumes[name] for name in context.volumes)}")
         staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
-        context.moves += volume_data.download(context.restic, context.source, context.volumes, staging)
+        for name in context.volumes:
+            _download_volume(context, context.restic, name, staging)
     if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
         file_move_journal.remove(layout.restored_images)
         (layout.restore_staging / IMAGES).chmod(0o700)
         context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
+
+
+def _download_volume(context: RestoreContext, restic: Restic, name: str, staging: Path) -> None:
+    claim = context.source.volumes[name]
+    context.report(f"restoring PVC {claim} ({context.source.volume(name)})")
+    try:
+        moves, lacking = volume_data.download(restic, context.source, name, staging)
+    except (CommandError, OSError) as error:
+        restic.snapshots()  # ends the restore, before any change, if the whole repository is unavailable
+        context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
+        if claim in context.overwritten:
+            context.overwritten.remove(claim)
+        return
+    context.moves += moves
+    if lacking:
+        context.problems.append(f"PVC {claim} is restored, but {lacking}{_alternative(context, name)}")
+    elif flaw := _describe_flaw(context, name):
+        context.problems.append(flaw)
 
 
 def _stop_node(context: RestoreContext) -> None:
@@ -296,9 +392,14 @@ def _apply(context: RestoreContext) -> None:
             context.report("this is a new incarnation of the cluster, with its own CAs; users' kubeconfigs stay valid")
         for message in plan.messages:
             context.report(message)
+    for name in context.undeleted:
+        if not LocalPathVolumeStore(context.volumes_directory).locate(name):
+            context.problems.append(f"PVC {context.source.volumes[name]} has just left the trash; run this again")
     if moves:
         summary = plan.backup.summary if plan else None
-        _complete(layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary))
+        _complete(
+            layout, file_move_journal.begin(layout, COMMAND, repr(context.options), moves, summary, context.problems)
+        )
     if context.overwritten:
         context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes list`")
 
@@ -332,12 +433,16 @@ def _import_images(context: RestoreContext) -> None:
 def _create_objects(context: RestoreContext) -> None:
     config = settings.require(context.layout)
     volumes = LocalPathVolumeStore(context.volumes_directory)
-    for saved in context.objects:
-        if saved.resource != VOLUMES or not is_local_path_volume(saved.body):
-            continue
+    other_nodes = set[str]()
+    if _local_path_pvs(context) and context.backup.summary.cluster_id == node_state.load(context.layout).cluster_id:
+        other_nodes = inventory.call_api(config, context.layout, inventory.node_names) - {config.node_name}
+    for saved in _local_path_pvs(context):
         title = f"PVC {ClaimRecord.from_pv(saved.body)}"
         node = inventory.volume_node_name(saved.body)
-        if path := volumes.locate(saved.name):  # the backup may be of another cluster or directory
+        # While the volume's own node exists, a copy here is stale. Otherwise its cluster or directory may differ.
+        if node not in other_nodes and (path := volumes.locate(saved.name)):
+            if node != config.node_name:
+                context.report(f"{title} was on node {node}, and now uses this node's copy")
             saved.body["spec"] |= {
                 "local": {"path": str(path)},
                 "nodeAffinity": inventory.node_affinity_for(config.node_name),

@@ -2,10 +2,17 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Protocol, TypeVar
 
+import msgspec
+
 from skiff.backup import archive
+from skiff.backup.catalog import NodeBackup
 from skiff.node.config import backup_schedule
+
+#: The defect of a backup that has lost data in the repository.
+DAMAGED = "damaged"
 
 
 class Backup(Protocol):
@@ -38,6 +45,47 @@ def expired(backups: Sequence[T], keep: int) -> list[T]:
         for index, backup in enumerate(backups)
         if sum(displaces(newer, backup) for newer in backups[index + 1 :]) >= keep
     ]
+
+
+class RetentionPolicy(msgspec.Struct, frozen=True, kw_only=True):
+    """How many backups a repository keeps: the last ones, and the last of each UTC day, ISO week and month."""
+
+    keep: int
+    keep_daily: int = 0
+    keep_weekly: int = 0
+    keep_monthly: int = 0
+
+
+def expired_in_repository(backups: Sequence[NodeBackup], policy: RetentionPolicy) -> list[NodeBackup]:
+    """Returns those of one node's backups, ordered oldest first, that the policy does not keep.
+
+    While a kept backup has a worse copy of a volume, the last `keep` better copies stay too.
+    """
+    candidates = {backup.id for backup in expired(backups, policy.keep)}
+    for count, period in ((policy.keep_daily, "%F"), (policy.keep_weekly, "%G-%V"), (policy.keep_monthly, "%Y-%m")):
+        by_period: dict[str, list[NodeBackup]] = {}
+        for backup in reversed(backups):
+            by_period.setdefault(datetime.fromtimestamp(backup.time, UTC).strftime(period), []).append(backup)
+        candidates -= {min(group, key=_count_flaws).id for group in list(by_period.values())[:count]}
+    kept: list[NodeBackup] = []
+    for backup in reversed(backups):
+        if backup.id not in candidates or any(_is_needed(backup, name, kept, policy.keep) for name in backup.volumes):
+            kept.append(backup)
+            candidates.discard(backup.id)
+    return [backup for backup in backups if backup.id in candidates]
+
+
+def _count_flaws(backup: NodeBackup) -> int:
+    return len(backup.defects) + sum(bool(backup.volume(name).flaw) for name in backup.volumes)
+
+
+def _is_needed(backup: NodeBackup, volume: str, newer: Sequence[NodeBackup], keep: int) -> bool:
+    is_as_good = [
+        other.volume(volume).quality >= backup.volume(volume).quality and DAMAGED not in other.defects
+        for other in newer
+        if volume in other.volumes
+    ]
+    return not all(is_as_good) and sum(is_as_good) < keep
 
 
 def rotate_files(backups: backup_schedule.BackupSchedule, now: float) -> None:

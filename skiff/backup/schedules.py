@@ -1,5 +1,6 @@
 """The schedule of repository backups, and the state of all schedules for `skiff status` and `skiff doctor`."""
 
+import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -9,8 +10,9 @@ from component_base.durability import write_private
 from component_base.file_locks import file_lock
 from contracts.incarnation import RESUME_COMMAND
 from kinds.parts import ages
-from skiff.backup import attempts, file_destination
+from skiff.backup import attempts, file_destination, repository_check
 from skiff.backup.restic import RepositoryAccess
+from skiff.backup.retention import RetentionPolicy
 from skiff.errors import CommandError
 from skiff.node.config import backup_schedule
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -32,8 +34,15 @@ class RepositorySchedule(backup_schedule.BackupTiming, frozen=True, kw_only=True
 
     access: RepositoryAccess
     keep: int
-    #: What went wrong in the last attempt.
+    keep_daily: int = 0
+    keep_weekly: int = 0
+    keep_monthly: int = 0
+    #: What went wrong in the last attempt, if an earlier version made it.
     problems: tuple[str, ...] = ()
+
+    @property
+    def retention(self) -> RetentionPolicy:
+        return msgspec.convert(self, RetentionPolicy, from_attributes=True)
 
 
 def load(layout: Layout) -> RepositorySchedule | None:
@@ -101,12 +110,46 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
             yield check_age("datastore backups", files.folder, last, files.every_seconds)
     elif config.role == "control-plane" and not config.etcd_servers:
         yield Finding("datastore backups", False, "turned off", "`skiff backup --every 12h` turns them on", fatal=False)
-    if repository_schedule := load(layout):
-        yield check_age(
-            "volume backups", repository_schedule.access, repository_schedule.last, repository_schedule.every_seconds
-        )
-        for problem in repository_schedule.problems:
-            yield Finding("volume backups", False, problem, "after fixing this, run `skiff backup --now`")
+    yield from _verification_findings(layout, now)
+    if planned := load(layout):
+        attempt = attempts.last(layout, "repository")
+        if attempt.was_suspended:
+            yield from attempt_findings("volume backups", attempt, planned.every_seconds)
+            return
+        for problem in (*planned.problems, *attempt.problems):
+            hint = "after fixing this, run `skiff backup --now`"
+            yield Finding("volume backups", False, f"in the last attempt, {problem}", hint)
+        for warning in attempt.warnings:
+            yield Finding("volume backups", False, warning, fatal=False)
+        if planned.access.location.startswith("/") and _is_missing(planned.access.location):
+            yield Finding("volume backups", False, f"{planned.access} has no repository", "mount its disk")
+        elif not attempt.problems:
+            yield check_age("volume backups", planned.access, planned.last, planned.every_seconds)
+        yield from _integrity_findings(repository_check.load(layout, planned.access), now)
     elif any(storage_checks.volumes_directory(layout).glob("pvc-*")):
         hint = "schedule them: `skiff backup --repository DIRECTORY --password-file FILE --every 24h`"
         yield Finding("volume backups", False, "not scheduled for this node's volumes", hint, fatal=False)
+
+
+def _is_missing(repository: str) -> bool:
+    return not os.path.exists(os.path.join(repository, "config"))
+
+
+def _verification_findings(layout: Layout, now: float) -> Iterator[Finding]:
+    attempt = attempts.last(layout, "verification")
+    hint = "after fixing this, back up and run `skiff backup --verify` again"
+    for problem in attempt.problems:
+        yield Finding("backup verification", False, problem, hint)
+    if attempt.time and not attempt.problems and not attempt.is_running:
+        age = ages.human_duration(max(0, now - attempt.time))
+        yield Finding("backup verification", True, f"a backup was restored to scratch space {age} ago")
+
+
+def _integrity_findings(state: repository_check.CheckState, now: float) -> Iterator[Finding]:
+    if state.has_missing_data or state.damaged_backups:
+        backups = " ".join(sorted(backup[:8] for backup in state.damaged_backups)) or "of other nodes"
+        hint = "no space is freed until they expire; see Damaged repositories in docs/backup.md"
+        yield Finding("backup repository", False, f"backups {backups} have lost data", hint, fatal=False)
+    elif state.cycle_completed:
+        age = ages.human_duration(max(0, now - state.cycle_completed))
+        yield Finding("backup repository", True, f"the last complete read of its data ended {age} ago")

@@ -1,26 +1,37 @@
 """Brings the data of `standard` volumes into place: from a repository, or from their previous directory."""
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+import shutil
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import islice
 from pathlib import Path
 
 from component_base import mount_table
 from component_base.clock import SystemClock
-from component_base.durability import make_directories, sync_filesystem
+from component_base.durability import make_directories, rename
+from component_base.logs import escape_control_chars
 from kubelet.volumes.local_path_store import REPLACED, ClaimRecord, LocalPathVolumeStore
 from skiff.backup import file_move_journal
-from skiff.backup.catalog import NodeBackup
+from skiff.backup.capture import changes
+from skiff.backup.capture.scan import CaptureError
+from skiff.backup.catalog import NodeBackup, VolumeBackup
 from skiff.backup.file_move_journal import Move
-from skiff.backup.restic import Restic
+from skiff.backup.restic import Restic, ResticError
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources, storage_checks
+from skiff.node.sandbox import volume_access
+from skiff.node.sandbox.volume_access import Confinement
 
 #: Inside the volumes directory, so that a complete volume appears by a rename.
 STAGING = ".incoming"
-_IGNORED = "lost+found", STAGING, storage_checks.VOLUMES_MARKER
+#: For captured changes and rehearsals. On the volumes' filesystem, so that files can be reflinked.
+SCRATCH = ".skiff-scratch"
+MAX_NAMED_FILES = 20
+MIN_SPARSE_BYTES = 1 << 20
+_IGNORED = "lost+found", STAGING, SCRATCH, storage_checks.VOLUMES_MARKER
 
 
 def make_private(directory: Path) -> None:
@@ -51,28 +62,82 @@ def staging_directory(directory: Path, layout: Layout) -> Iterator[Path]:
             file_move_journal.remove(staging)
 
 
-def download(restic: Restic, backup: NodeBackup, names: Sequence[str], staging: Path) -> list[Move]:
-    """Downloads the volumes `names` from a restic backup into `staging`.
+def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tuple[list[Move], str]:
+    """Downloads a volume into `staging`. Raises CommandError or OSError, and then leaves nothing there.
 
-    Returns the (source, target) file moves that put the volumes' current data in the trash directory and the downloaded
-    data in its place.
+    Returns the moves that put its current data in the trash and the download in their place, and what the download
+    lacks. An incomplete one never replaces existing data.
     """
     volumes = LocalPathVolumeStore(staging.parent)
-    moves = list[Move]()
-    if not names:
-        return moves
-    reject_mount_points([volumes.directory / name for name in names])
-    restic.restore(backup.volumes_snapshot, names, staging)
-    for name in names:
-        target = volumes.directory / name
-        if os.path.lexists(target):
-            moves.append((target, volumes.trash_path(name, REPLACED, SystemClock().now())))
-        else:
-            namespace, _, claim = backup.volumes[name].partition("/")
-            volumes.record_claim(name, ClaimRecord(namespace, claim))
-        moves.append((staging / name, target))
-    sync_filesystem(staging)
-    return moves
+    target = volumes.directory / name
+    reject_mount_points([target])
+    try:
+        unreadable = extract(restic, backup.volume(name), name, staging, shutil.disk_usage(staging).free)
+        if unreadable and os.path.lexists(target):
+            raise CommandError(f"its present data stay, since {describe_unreadable(unreadable)}")
+    except (CommandError, OSError):
+        file_move_journal.remove(staging / name)
+        raise
+    moves = [(staging / name, target)]
+    if os.path.lexists(target):
+        moves.insert(0, (target, volumes.trash_path(name, REPLACED, SystemClock().now())))
+    elif not volumes.claim(name).name:
+        namespace, _, claim = backup.volumes[name].partition("/")
+        volumes.record_claim(name, ClaimRecord(namespace, claim))
+    return moves, describe_unreadable(unreadable) if unreadable else ""
+
+
+def extract(restic: Restic, volume: VolumeBackup, name: str, staging: Path, room: int) -> dict[str, str]:
+    """Restores all that is readable of a volume to `staging`/`name`, if it fits into `room` bytes.
+
+    Returns the error of each missing or incomplete path. Raises CommandError or OSError.
+    """
+    if not volume.snapshot:
+        raise CommandError("this backup lacks its data")
+    if (size := volume.allocated_bytes if restic.restores_holes else volume.apparent_bytes) > room:
+        hint = "; restic 0.15 or later keeps its files sparse" if volume.allocated_bytes <= room else ""
+        raise CommandError(f"it needs {size / 1e6:.0f} MB in {staging.parent}, which can spare {room / 1e6:.0f}{hint}")
+    target, captured = staging / name, staging / "changes"
+    unreadable = _relative(restic.restore_readable(volume.snapshot, [name], staging))
+    try:
+        if volume.changes:
+            failed = _relative(restic.restore_readable(volume.changes, [changes.FILES, changes.PATHS], captured))
+            unreadable = changes.merge(target, captured, unreadable, failed)
+            file_move_journal.remove(target)
+            rename(captured / changes.FILES, target)
+        if not restic.restores_holes and volume.apparent_bytes > volume.allocated_bytes + MIN_SPARSE_BYTES:
+            _punch_holes(target)
+    except (ResticError, CaptureError) as error:
+        restic.snapshots()  # raises if the whole repository is unavailable
+        unreadable["the files that changed during the backup"] = str(error)
+    finally:
+        file_move_journal.remove(captured)
+    if any(error.endswith(("no space left on device", "disk quota exceeded")) for error in unreadable.values()):
+        raise CommandError(f"{staging.parent} has too little free space for it")
+    return unreadable
+
+
+def describe_unreadable(errors: Mapping[str, str]) -> str:
+    names = [path[:200] or "." for path in islice(errors, MAX_NAMED_FILES)]
+    more = f" and {len(errors) - len(names)} more" if len(errors) > len(names) else ""
+    reason = next(iter(errors.values()))[-200:]
+    return escape_control_chars(f"these are missing or damaged: {', '.join(names)}{more} ({reason})")
+
+
+def _relative(errors: Mapping[str, str]) -> dict[str, str]:
+    """Removes the top directory from the paths of a snapshot."""
+    return {path[1:].partition("/")[2]: error for path, error in errors.items()}
+
+
+def _punch_holes(volume: Path) -> None:
+    """Makes large files sparse again, where the filesystem can. Skips programs, which would lose capabilities."""
+    volume = volume.resolve()
+    script = (
+        'for file; do time=$(stat -c %.9Y "$file"); fallocate --dig-holes "$file"; touch -md "@$time" "$file"; done'
+    )
+    tests = "-type", "f", "-size", f"+{MIN_SPARSE_BYTES}c", "!", "-perm", "/111"
+    command = "find", str(volume), *tests, "-exec", "sh", "-c", script, "sh", "{}", "+"
+    volume_access.run(command, Confinement(targets=[volume]))
 
 
 def check_new_directory(old: Path, new: Path, layout: Layout) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -14,7 +15,6 @@ from component_base.clock import SystemClock
 from component_base.durability import make_directories
 from component_base.safe_paths import disk_usage
 from contracts.incarnation import RESUME_COMMAND
-from kubeclient.kubeconfig import KubeConfigError
 from skiff.backup import (
     archive,
     attempts,
@@ -22,14 +22,18 @@ from skiff.backup import (
     datastore,
     file_destination,
     file_move_journal,
+    rehearsal,
+    repository_check,
     retention,
     schedules,
     suspension,
     worker_passwords,
 )
-from skiff.backup.node_backup import BackupRun
+from skiff.backup.node_backup import BackupRun, cluster_id_of
 from skiff.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
+from skiff.backup.retention import RetentionPolicy
 from skiff.backup.schedules import RepositorySchedule, backup_lock
+from skiff.backup.volume_data import SCRATCH
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
@@ -56,6 +60,11 @@ PASSWORD_FILE = click.option(
 )
 
 
+def _keep_option(name: str, periods: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    text = f"Also keep a repository's last backup of each of this many {periods}."
+    return click.option(f"--keep-{name}", default=0, type=click.IntRange(0), help=text)
+
+
 @click.command(short_help="Back up the datastore, keys, volumes and images.")
 @click.argument("file", type=click.Path(path_type=Path), required=False)
 @STATE_DIR
@@ -69,6 +78,13 @@ PASSWORD_FILE = click.option(
     type=click.IntRange(1),
     help="Number of scheduled backups to keep.",
 )
+@_keep_option("daily", "days")
+@_keep_option("weekly", "weeks")
+@_keep_option("monthly", "months")
+@click.option(
+    "--verify", is_flag=True, help="Restore a backup to scratch space as a test; FILE names a directory for it."
+)
+@click.option("--snapshot", default="", metavar="ID", help="The backup to --verify. Default: this node's newest.")
 @click.option("--list", "lists", is_flag=True, help="List the scheduled backup files, or the backups in --repository.")
 @click.option("--now", is_flag=True, help="Run this node's scheduled backup to its repository immediately.")
 @click.option("--worker-password", "worker", metavar="NODE", help="Print this worker's repository password.")
@@ -79,11 +95,13 @@ def backup(
     repository: str,
     password_file: Path | None,
     every: str,
-    keep: int,
+    verify: bool,
+    snapshot: str,
     lists: bool,
     now: bool,
     worker: str | None,
     scheduled: bool,
+    **keep: int,
 ) -> None:
     """Back up the running cluster.
 
@@ -91,7 +109,8 @@ def backup(
     and locally built images, incrementally and encrypted; run the command on every node that has volumes.
     Never copy the main password to a worker: --worker-password prints one that opens only that worker's backups.
 
-    Exit code 3 means that a backup was written, but is incomplete; the output lists what is missing.
+    Pods that write to their volumes are paused for a moment, so that the backup is crash-consistent.
+    Exit code 3 means that a backup was written, but is incomplete or inconsistent; the output says why.
 
     \b
     skiff backup /backups/monday.tar
@@ -100,11 +119,19 @@ def backup(
     """
     layout = Layout.of(state_dir)
     report = ProgressPrinter(SystemClock()).report
-    modes = sum(map(bool, (every, lists, now, worker)))
-    if modes > 1 or (file and (repository or lists or now or worker)) or (now and repository):
+    modes = sum(map(bool, (every, lists, now, worker, verify)))
+    if modes > 1 or (file and not verify and (repository or lists or now or worker)) or (now and repository):
         fail("these options cannot be combined; see `skiff backup --help`", 2)
+    policy = RetentionPolicy(**keep)
+    if policy != RetentionPolicy(keep=policy.keep) and not (repository and every):
+        fail("--keep-daily, --keep-weekly and --keep-monthly need --repository and --every", 2)
+    if snapshot and not verify:
+        fail("--snapshot needs --verify", 2)
     try:
-        if worker is not None:
+        if verify:
+            access = RepositoryAccess.from_flags(repository, password_file) if repository else None
+            _verify(layout, access, snapshot, file, report)
+        elif worker is not None:
             click.echo(worker_passwords.derive(read_password(password_file), worker))
         elif now:
             exit_if_incomplete("backup", _run_repository_schedule(layout, report))
@@ -113,13 +140,13 @@ def backup(
                 layout.backup_repository.unlink(missing_ok=True)
             click.echo("Scheduled backups to the repository are off; existing backups stay.")
         elif repository and lists:
-            _list_repository(Restic(RepositoryAccess.from_flags(repository, password_file), None, report))
+            _list_repository(layout, Restic(RepositoryAccess.from_flags(repository, password_file), None, report))
         elif repository:
-            _use_repository(layout, RepositoryAccess.from_flags(repository, password_file), every, keep, report)
+            _use_repository(layout, RepositoryAccess.from_flags(repository, password_file), every, policy, report)
         elif lists:
             _list_files(layout)
         elif every:
-            _schedule_files(layout, file, every, keep, report)
+            _schedule_files(layout, file, every, policy.keep, report)
         elif scheduled:
             _run_file_schedule(*require_control_plane(state_dir), report)
         else:
@@ -208,7 +235,9 @@ def _reload_schedules(layout: Layout) -> None:
         asyncio.run(launch.replace_supervisor(layout, SystemClock()))
 
 
-def _use_repository(layout: Layout, access: RepositoryAccess, every: str, keep: int, report: Reporter) -> None:
+def _use_repository(
+    layout: Layout, access: RepositoryAccess, every: str, policy: RetentionPolicy, report: Reporter
+) -> None:
     config = settings.require(layout)
     restic = Restic(access, layout.backup_cache / "restic", report)
     worker_passwords.check_owner(access.password, config.role, config.node_name)
@@ -220,9 +249,14 @@ def _use_repository(layout: Layout, access: RepositoryAccess, every: str, keep: 
             run = BackupRun(config, layout, restic, report)
             report(f"backup {run.run()[:8]} is in {access}")
             return exit_if_incomplete("backup", run.problems)
+        if suspension.is_suspended(config, layout):
+            raise CommandError(f"this cluster is a restored copy; run {RESUME_COMMAND} before you schedule backups")
         worker_passwords.check_contents(access.password, catalog.parse(restic.snapshots(create=True)))
-        schedules.save(layout, RepositorySchedule(access=access, every_seconds=interval, keep=keep))
-    report(f"scheduled every {every}; the last {keep} are kept; the first one runs now")
+        schedules.save(
+            layout, RepositorySchedule(access=access, every_seconds=interval, **msgspec.structs.asdict(policy))
+        )
+        attempts.forget(layout, "repository")
+    report(f"scheduled every {every}; the last {policy.keep} are kept; the first one runs now")
     try:
         exit_if_incomplete("backup", _run_repository_schedule(layout, report))
     finally:
@@ -237,16 +271,49 @@ def _run_repository_schedule(layout: Layout, report: Reporter) -> list[str]:
         planned = schedules.load(layout)
         if planned is None:
             fail("--now: this node has no schedule; create one with --repository and --every")
-        try:
+        with attempts.record(layout, "repository") as attempt:
+            if suspension.is_suspended(config, layout):
+                attempt.was_suspended = True
+                raise CommandError(f"scheduled backups are suspended until {RESUME_COMMAND}")
             run = BackupRun(config, layout, Restic(planned.access, layout.backup_cache / "restic", report), report)
+            attempt.problems, attempt.warnings = run.problems, run.warnings
             report(f"backup {run.run(planned.every_seconds)[:8]} is in {planned.access}")
-            planned = msgspec.structs.replace(planned, last=SystemClock().now(), problems=tuple(run.problems))
-            schedules.save(layout, planned)
-            run.rotate(planned.keep)
-        except (CommandError, KubeConfigError, OSError) as error:
-            schedules.save(layout, msgspec.structs.replace(planned, problems=(str(error),)))
-            raise
+            schedules.save(layout, msgspec.structs.replace(planned, last=SystemClock().now(), problems=()))
+            run.rotate(planned.retention)
     return run.problems
+
+
+def _verify(
+    layout: Layout, access: RepositoryAccess | None, snapshot: str, parent: Path | None, report: Reporter
+) -> None:
+    config = settings.require(layout)
+    if parent is not None and not parent.is_dir():
+        fail(f"--verify: {parent} is not a directory; only backups in a repository can be verified", 2)
+    if access is None:
+        if (planned := schedules.load(layout)) is None:
+            fail("--verify: this node has no schedule; pass --repository", 2)
+        access = planned.access
+    if parent is None:
+        parent = next(filter(Path.is_dir, (storage_checks.volumes_directory(layout), layout.state)))
+    with backup_lock(layout, report):
+        # Without a cache, which would hide damage.
+        restic = Restic(access, None, report, may_rebuild_index=False)
+        backups = catalog.parse(restic.snapshots())
+        worker_passwords.check_contents(access.password, backups)
+        own = [b for b in backups if (b.node, b.cluster_id) == (config.node_name, cluster_id_of(layout))]
+        chosen = (
+            catalog.find_backup_by_id(backups, snapshot) if snapshot else catalog.newest(own[-1:], config.node_name)
+        )
+        report(f"backup {chosen.id[:8]} of node {chosen.node}, from {timestamps.format(chosen.time)}")
+        with attempts.record(layout, "verification") as attempt:
+            attempt.problems += [f"snapshot {unreadable} is unreadable" for unreadable in restic.unreadable_snapshots]
+            attempt.problems += rehearsal.rehearse(restic, chosen, parent.resolve() / SCRATCH, report)
+            if attempt.problems:
+                repository_check.request_full_check(layout, access, SystemClock().now())
+            flaws = {claim: chosen.volume(name).flaw for name, claim in chosen.volumes.items()}
+            attempt.problems += [f"PVC {claim} is marked {flaw}" for claim, flaw in flaws.items() if flaw]
+    exit_if_incomplete("backup", attempt.problems)
+    report("everything in the backup was restored and matches its checksums")
 
 
 def _list_files(layout: Layout) -> None:
@@ -264,7 +331,8 @@ def _list_files(layout: Layout) -> None:
     print_table([("FILE", "CLUSTER", "NOTES"), *rows])
 
 
-def _list_repository(restic: Restic) -> None:
+def _list_repository(layout: Layout, restic: Restic) -> None:
+    damaged = repository_check.load(layout, restic.access).damaged_backups
     rows = [
         (
             entry.id[:8],
@@ -272,9 +340,10 @@ def _list_repository(restic: Restic) -> None:
             entry.cluster_id[:8],
             entry.node,
             "yes" if entry.has_datastore else "no",
-            ",".join(sorted(entry.defects)) or "-",
-            ",".join(sorted(entry.volumes.values())) or "-",
+            ",".join([*sorted(entry.defects), *([retention.DAMAGED] if entry.id in damaged else [])]) or "-",
+            ",".join(sorted(f"{claim}({entry.volume(name)})" for name, claim in entry.volumes.items())) or "-",
         )
         for entry in catalog.parse(restic.snapshots())
     ]
     print_table([("SNAPSHOT", "TIME", "CLUSTER", "NODE", "DATASTORE", "NOTES", "VOLUMES"), *rows])
+    exit_if_incomplete("list", [f"snapshot {snapshot} is unreadable" for snapshot in restic.unreadable_snapshots])

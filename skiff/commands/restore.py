@@ -74,6 +74,13 @@ def confirm_or_exit(question: str, flags: str) -> bool:
     default=None,
     help="What to do with volumes that exist on this node and in the backup. Default: prompt.",
 )
+@click.option(
+    "--skip-volume",
+    "skip_volumes",
+    multiple=True,
+    metavar="NAMESPACE/PVC",
+    help="Leave out the data of this volume. Can be repeated.",
+)
 @click.option("--restore-keys", is_flag=True, help="Use the backup's CAs and keys even if this node still has its own.")
 @click.option("--node-ip", default="", help="IP address of this node. Default: the previous one, if still assigned.")
 @click.option(
@@ -124,13 +131,13 @@ def restore(
         fail("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
     try:
         access = RepositoryAccess.from_flags(repository, password_file) if repository else None
-        options = phases.RestoreOptions(repository=access, namespace=namespace or "", **flags)
+        options = phases.RestoreOptions(repository=access, namespace=namespace or "", overwrite=overwrite, **flags)
         with backup_lock(layout, report) if layout.run.exists() else nullcontext(), workflow.lock(layout, report):
             problems = phases.run(layout, options, RestorePrompts(yes, overwrite), report)
     except OSError as error:
         fail(f"cannot restore to {layout.state}: {error}")
-    exit_if_incomplete("restore", problems)
-    report("restored")
+    if not problems:
+        report("restored")
     if not launch.supervisor_pid(layout):
         state_flag = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
         click.echo(f"\nStart the node: {preflight.sudo_command(f'up{state_flag}')}")
@@ -138,3 +145,4 @@ def restore(
             click.echo(
                 "After a restore of the datastore, other control-plane nodes must join again; they keep their volumes."
             )
+    exit_if_incomplete("restore", problems)

@@ -62,7 +62,7 @@ def test_a_deleted_namespace_is_restored(cluster: Cluster, newest: Kubectl, name
     listed = next(line for line in cluster.skiff("volumes", "list").stdout.splitlines() if namespace in line)
     assert Path(listed.split()[-1], "file").read_text() == "later\n"
 
-    cluster.skiff("restore", *repository, f"--namespace={namespace}")
+    cluster.skiff("restore", *repository, f"--namespace={namespace}", "--overwrite-volumes")
     assert newest.json("get", "namespace", namespace)["metadata"]["labels"][ENFORCE] == "baseline"
     assert shell("sha256sum < /data/file; sha256sum < /data/dump") == 2 * checksum
     assert shell("echo $PASSWORD; stat -c %u:%g /data/file") == "hush\n70:71\n"

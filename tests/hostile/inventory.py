@@ -85,6 +85,7 @@ UNGUARDED = {
     "component_base/listening/listener.py": (1, "the guarded listener itself"),
     "kube_proxy/ingress/tls.py": (1, "a private unix socket for HAProxy"),
     "kube_proxy/network_policy/new_pod_notifications.py": (1, "a private unix socket for the kubelet"),
+    "kubelet/containers/pod_pause.py": (1, "a private unix socket for backups"),
     "skiff/node/sandbox/brokers.py": (1, "unix sockets with mode 0600 in a component's sandbox"),
     "skiff/node/supervisor/control_plane_discovery.py": (2, "UDP, with a bounded queue: supervisor-discovery"),
     "skiff/node/supervisor/liveness.py": (1, "a unix socket with mode 0600 that reads nothing"),

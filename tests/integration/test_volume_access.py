@@ -1,6 +1,5 @@
 """Programs that read or write volumes reach nothing else. Shell scripts stand in for a misled restic or cp."""
 
-import hashlib
 import os
 import shutil
 import signal
@@ -17,6 +16,7 @@ from component_base.processes import child_pids
 from skiff.backup import file_move_journal, restic
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from tests.e2e.cluster import eventually, need
+from tests.support.file_trees import describe
 
 pytestmark = pytest.mark.root
 SUMMARY = """echo '{"snapshot_id": "1", "total_bytes_processed": 0, "data_added": 0}'; exit 3"""
@@ -103,18 +103,6 @@ def test_credential_files_are_available(volumes: Path, stub: Stub, monkeypatch: 
     monkeypatch.setenv("SSL_CERT_FILE", "ca.crt")
     stub("restic", f"cat $SSL_CERT_FILE >&2; {SUMMARY}")
     assert repository(volumes.parent, "s3:https://localhost/b").backup(volumes, [], "a", [])[1] == "marker"
-
-
-def describe(tree: Path) -> dict[Path, object]:
-    described: dict[Path, object] = {}
-    for path in tree.rglob("*"):
-        found = path.lstat()
-        content: object = os.readlink(path) if path.is_symlink() else found.st_rdev
-        if stat.S_ISREG(found.st_mode):
-            attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
-            content = hashlib.sha256(path.read_bytes()).digest(), attributes, found.st_nlink, found.st_mtime_ns
-        described[path.relative_to(tree)] = found.st_mode, found.st_uid, found.st_gid, content
-    return described
 
 
 def test_real_programs_preserve_everything(volumes: Path, tmp_path: Path) -> None:

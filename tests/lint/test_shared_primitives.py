@@ -22,11 +22,13 @@ RENAMES = {
     "cri_shim/stdio/log_file.py": "keeps the new file open",
     "cri_shim/images/repair.py": "moves files of any type",
     "kubelet/volumes/atomic_writer.py": "switches the ..data link, as upstream does",
+    "skiff/backup/capture/changes.py": "assembles a volume in a staging directory, which is synced as a whole",
     "skiff/node/sandbox/mirror.py": "prepares files and sockets outside the component's reach",
 }
 KERNEL, TEMPORARY, REGENERATED = "/proc or /sys", "a temporary directory", "written again after each boot"
 WRITES_IN_PLACE = {
     "apiserver/dashboard/diagnostics/worker.py": KERNEL,
+    "component_base/cgroup_freezer.py": KERNEL,
     "component_base/privileges.py": KERNEL,
     "cri_shim/docker/oom_watch.py": KERNEL,
     "cri_shim/linux_syscalls.py": KERNEL,

@@ -183,3 +183,16 @@ async def test_after_the_clock_was_set_back_the_first_probe_comes_no_later() -> 
     await bench.pass_seconds(2)
     assert "a-0" in bench.prober.results(pod.uid).ready
     bench.prober.stop_pod(pod.uid)
+
+
+async def test_a_paused_pod_fails_no_probe() -> None:
+    bench = ProberHarness()
+    pod = make_pod("a", extra={"a": {"livenessProbe": TCP | {"failureThreshold": 1}}})
+    bench.answers["a"], bench.lasts = False, 2.0
+    bench.prober.sync(pod, seen(pod, running(pod, "a")))
+    await bench.pass_seconds(1)
+    with bench.prober.suspended([pod.uid]):
+        await bench.pass_seconds(9)
+    assert not bench.prober.results(pod.uid).liveness_failed
+    await bench.pass_seconds(5)
+    assert bench.prober.results(pod.uid).liveness_failed

@@ -9,9 +9,9 @@ from unittest.mock import Mock
 import pytest
 
 from skiff.backup import catalog, namespace_restore_plan
+from skiff.backup.capture.scan import scan
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.namespace_restore_plan import SavedObject
-from skiff.backup.node_backup import directory_fingerprint
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.errors import CommandError
 
@@ -35,18 +35,34 @@ def test_a_doubtful_backup_is_not_chosen_by_default(newer: NodeBackup) -> None:
 
 def test_an_overdue_backup_does_not_cover_a_volume() -> None:
     hourly = [backup(interval=3600)]
-    assert catalog.find_recent_volume_backup("pvc-1", hourly, now=4000)
-    assert not catalog.find_recent_volume_backup("pvc-1", hourly, now=7200)
-    assert not catalog.find_recent_volume_backup("pvc-2", hourly, now=0)
+    assert catalog.find_recent_volume_backup("pvc-1", "a", hourly, now=4000)
+    assert not catalog.find_recent_volume_backup("pvc-1", "a", hourly, now=7200)
+    assert not catalog.find_recent_volume_backup("pvc-2", "a", hourly, now=0)
+
+
+def test_a_stale_copy_on_another_node_does_not_cover_a_volume() -> None:
+    assert not catalog.find_recent_volume_backup("pvc-1", "b", [backup()], now=0)
+
+
+def test_a_datastore_is_not_chosen_if_another_node_has_a_much_newer_one() -> None:
+    old = backup(has_datastore=True, interval=3600)
+    catalog.check_not_outdated(old, [old, backup(node="b", has_datastore=True, time=4000)])
+    with pytest.raises(CommandError, match="older than backup 2 of node b"):
+        catalog.check_not_outdated(old, [old, backup(id="2", node="b", has_datastore=True, time=9000)])
+
+
+def test_a_forged_snapshot_id_is_no_argument_of_restic() -> None:
+    [parsed] = catalog.parse([{"id": "1", "tags": [*backup().tags(), "pvc-1.snapshot=--help"]}])
+    assert parsed.volume("pvc-1").flaw == "missing"
 
 
 def test_a_write_changes_the_fingerprint(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     (tmp_path / "a/file").write_text("1")
-    before = directory_fingerprint(tmp_path)
-    assert directory_fingerprint(tmp_path) == before
+    before = scan(tmp_path, frozenset()).digest
+    assert scan(tmp_path, frozenset()).digest == before
     (tmp_path / "a/file").write_text("12")
-    assert directory_fingerprint(tmp_path) != before
+    assert scan(tmp_path, frozenset()).digest != before
 
 
 def saved(resource: str, name: str, namespace: str = "ns", owner: str = "", **fields: Any) -> SavedObject:
@@ -90,7 +106,7 @@ def test_a_snapshot_with_an_invalid_tag_is_no_backup(tag: str) -> None:
 
 
 def test_a_link_is_not_restored_as_a_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"")))
+    monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"", returncode=0)))
     (tmp_path / "pvc-1").symlink_to(tmp_path)
     with pytest.raises(CommandError, match="symbolic link"):
         Restic(RepositoryAccess("repository", "password"), None, print).restore("0123abcd", ["pvc-1"], tmp_path)

@@ -79,7 +79,13 @@ def test_a_workers_repository_counts_only_for_its_own_volumes(tmp_path: Path, mo
     worker = Restic(main.access.for_worker("w"), None, print)
     worker.snapshots(create=True)
     (tmp_path / "file").write_text("data")
-    saved = NodeBackup(node="w", cluster_id="ours", time=SystemClock().now(), volumes={"pvc-1": "a/w", "pvc-2": "a/x"})
+    saved = NodeBackup(
+        node="w",
+        cluster_id="ours",
+        time=SystemClock().now(),
+        volumes={"pvc-1": "a/w", "pvc-2": "a/x"},
+        volumes_snapshot="d",
+    )
     worker.backup(tmp_path, ["file"], "w", saved.tags())
 
     monkeypatch.setattr(node_state, "load", Mock(return_value=Mock(cluster_id="ours")))

@@ -162,14 +162,19 @@ def test_a_node_that_has_lost_its_keys_is_told_to_revoke_again(node: Layout, sav
 def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volume: str) -> list[str]:
     """Returns the command that restores from a worker's repository, whose backup claims to be of node a."""
 
-    def extract(_: str, names: list[str], target: Path) -> None:
+    def extract(_: str, names: list[str], target: Path) -> dict[str, str]:
         for name in names:
             write_private(target / name / "blobs/sha256/marker", b"")
+        return {}
 
-    tags = NodeBackup(node="a", cluster_id="ours", time=1, volumes={volume: "shop/data"}).tags()
-    restic = Mock(snapshots=lambda: [{"id": "1", "hostname": "a", "tags": tags}], restore=extract)
+    tags = NodeBackup(node="a", cluster_id="ours", time=1, volumes={volume: "shop/data"}, volumes_snapshot="d").tags()
+    restic = Mock(
+        snapshots=lambda: [{"id": "1", "hostname": "a", "tags": tags}],
+        restore=extract,
+        restore_readable=extract,
+        unreadable_snapshots=[],
+    )
     monkeypatch.setattr("skiff.backup.restore_phases.Restic", lambda *_: restic)
-    monkeypatch.setattr(volume_data, "sync_filesystem", lambda _: None)
     monkeypatch.setattr(inventory, "call_api", lambda *_: [])
     write_private(node.state / "password", f"skiff-worker:{owner}:{'0' * 64}".encode())
     return ["restore", "--volumes-only", "--repository=/unused", f"--password-file={node.state}/password"]

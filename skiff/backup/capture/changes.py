@@ -1,0 +1,218 @@
+"""Stages the files that an earlier copy of a volume lacks, and merges them into that copy.
+
+Staged changes are a directory with two entries: FILES has the changed files with their parent directories, and
+PATHS lists everything that the volume contained, separated by NUL.
+"""
+
+import errno
+import fcntl
+import os
+import shutil
+import stat
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from component_base.durability import write_private
+from component_base.safe_paths import remove_tree
+from skiff.backup.capture.scan import MAX_MEMORY_BYTES, CaptureError, Entry, Scan, open_entry, walk
+
+FILES, PATHS = "files", "paths"
+_FICLONE = 0x40049409
+_CHUNK_BYTES = 4 << 20
+#: The kubelet's default thresholds of free space, below which it evicts pods and empties the trash.
+_EVICTION_FRACTIONS = 0.15, 0.10
+
+
+class SpaceBudget:
+    """Limits staged data to half of the space that is free above the next eviction threshold."""
+
+    def __init__(self, directory: Path) -> None:
+        usage = shutil.disk_usage(directory)
+        thresholds = [fraction * usage.total for fraction in (*_EVICTION_FRACTIONS, 0)]
+        self.remaining = int(usage.free - max(bytes_ for bytes_ in thresholds if bytes_ <= usage.free)) // 2
+
+    def take(self, size: int) -> None:
+        self.remaining -= size
+        if self.remaining < 0:
+            raise CaptureError("the disk has too little free space for a copy of the changed files")
+
+
+@dataclass(slots=True)
+class _StagedInode:
+    #: The version that was staged; None if its content may have changed since without a trace.
+    entry: Entry | None
+    info: os.stat_result
+    attributes: Mapping[str, bytes]
+    link_target: str = ""
+    used_bytes: int = 0
+
+
+class StagedChanges:
+    """A local copy of what has changed in a volume. All methods raise CaptureError or OSError.
+
+    `copied` has the entries that the earlier copy is known to contain. `directory` must not exist yet.
+    """
+
+    def __init__(self, volume: Path, copied: Mapping[str, Entry], directory: Path, budget: SpaceBudget) -> None:
+        self.volume = volume
+        self.directory = directory
+        self._copied = copied
+        self._budget = budget
+        # Contents are staged by inode. The tree is built afterwards, which keeps the pause short.
+        self._contents = directory / "contents"
+        self._contents.mkdir(parents=True)
+        self._inodes: dict[str, _StagedInode] = {}
+        self._attribute_bytes = 0
+
+    def update(self, current: Scan, check_time: Callable[[], None]) -> bool:
+        """Copies the changed entries that are not staged yet. Returns False if one has changed since the scan."""
+        current.check_capturable()
+        needed = {_inode_key(entry): (path, entry) for path, entry in self._changed(current).items()}
+        for key, staged in list(self._inodes.items()):
+            if key not in needed or staged.entry != needed[key][1] or current.window.covers(needed[key][1]):
+                self._budget.remaining += self._inodes.pop(key).used_bytes
+                (self._contents / key).unlink(missing_ok=True)
+        is_current = True
+        for key, (path, entry) in needed.items():
+            check_time()
+            if key not in self._inodes:
+                is_current &= self._stage(path, entry, current.window.covers(entry), check_time)
+        return is_current
+
+    def finish(self, current: Scan) -> None:
+        """Writes FILES and PATHS for the scan of the last `update`, which must have returned True."""
+        changed = self._changed(current)
+        for path, entry in changed.items():
+            target, content = self.directory / FILES / path, self._contents / _inode_key(entry)
+            staged = self._inodes[_inode_key(entry)]
+            if stat.S_ISDIR(entry.mode):
+                target.mkdir()
+            elif stat.S_ISLNK(entry.mode):
+                target.symlink_to(staged.link_target)
+            elif stat.S_ISREG(entry.mode):
+                os.link(content, target)
+            else:
+                os.mknod(target, entry.mode, staged.info.st_rdev)
+        remove_tree(self._contents)
+        for path, entry in reversed(changed.items()):
+            _set_metadata(self.directory / FILES / path, self._inodes[_inode_key(entry)])
+        write_private(self.directory / PATHS, b"\0".join(sorted(map(os.fsencode, current.entries))))
+
+    def _changed(self, current: Scan) -> dict[str, Entry]:
+        """Returns the changed entries with their other hard links and their parents, parents first."""
+        entries = current.entries
+        inodes = {e.inode for path, e in entries.items() if self._copied.get(path) != e or current.window.covers(e)}
+        paths = {""}
+        for path in (path for path, entry in entries.items() if entry.inode in inodes):
+            while path not in paths:
+                paths.add(path)
+                path = path.rpartition("/")[0]
+        return {path: entries[path] for path in sorted(paths)}
+
+    def _stage(self, path: str, entry: Entry, is_racy: bool, check_time: Callable[[], None]) -> bool:
+        # O_PATH, since a pod may have replaced the file by a FIFO or a device.
+        descriptor = open_entry(self.volume, path, os.O_PATH)
+        if descriptor is None:
+            return False
+        try:
+            info = os.fstat(descriptor)
+            if (info.st_ino, info.st_mode) != (entry.inode, entry.mode):
+                return False
+            source = f"/proc/self/fd/{descriptor}"
+            staged = _StagedInode(None if is_racy else entry, info, self._read_attributes(source))
+            available = self._budget.remaining
+            self._budget.take(4096)
+            if stat.S_ISLNK(entry.mode):
+                staged.link_target = os.readlink("", dir_fd=descriptor)
+            elif stat.S_ISREG(entry.mode):
+                self._copy(source, self._contents / _inode_key(entry), entry.size, check_time)
+            staged.used_bytes = available - self._budget.remaining
+            self._inodes[_inode_key(entry)] = staged
+            return Entry.from_stat(info) == entry
+        finally:
+            os.close(descriptor)
+
+    def _read_attributes(self, path: str) -> dict[str, bytes]:
+        try:
+            attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
+        except OSError as error:
+            if error.errno not in (errno.ENOTSUP, errno.ENODATA):  # removing one changes the ctime
+                raise
+            return {}
+        self._attribute_bytes += sum(len(name) + len(value) for name, value in attributes.items())
+        if self._attribute_bytes > MAX_MEMORY_BYTES:
+            raise CaptureError("its changed files have too many extended attributes")
+        return attributes
+
+    def _copy(self, source: str, target: Path, size: int, check_time: Callable[[], None]) -> None:
+        """Copies `size` bytes of a file, by reflink if possible, and keeps its holes."""
+        # O_NONBLOCK, since a paused pod cannot give up a lease; see fcntl(2).
+        with open(os.open(source, os.O_RDONLY | os.O_NONBLOCK), "rb", 0) as reader, target.open("xb", 0) as writer:
+            with suppress(OSError):
+                fcntl.ioctl(writer, _FICLONE, reader.fileno())
+                return
+            offset = 0
+            while offset < size:
+                try:
+                    offset = reader.seek(offset, os.SEEK_DATA)
+                    end = min(reader.seek(offset, os.SEEK_HOLE), size)
+                except OSError as error:
+                    if error.errno != errno.ENXIO:  # which means that no data follow
+                        raise
+                    break
+                self._budget.take(max(0, end - offset))
+                writer.seek(offset)
+                while offset < end:
+                    check_time()
+                    sent = os.sendfile(writer.fileno(), reader.fileno(), offset, min(end - offset, _CHUNK_BYTES))
+                    offset = offset + sent if sent else size  # truncated meanwhile
+            writer.truncate(size)
+
+
+def _inode_key(entry: Entry) -> str:
+    return f"{entry.device}-{entry.inode}"
+
+
+def _set_metadata(path: Path, staged: _StagedInode) -> None:
+    info = staged.info
+    os.lchown(path, info.st_uid, info.st_gid)  # first, since it clears set-user-ID bits and capabilities
+    for name, value in staged.attributes.items():
+        os.setxattr(path, name, value, follow_symlinks=False)
+    if not stat.S_ISLNK(info.st_mode):
+        path.chmod(stat.S_IMODE(info.st_mode))
+    os.utime(path, ns=(info.st_atime_ns, info.st_mtime_ns), follow_symlinks=False)
+
+
+def merge(
+    copy: Path, changes: Path, copy_errors: Mapping[str, str], changes_errors: Mapping[str, str]
+) -> dict[str, str]:
+    """Completes `changes`/FILES with the unchanged entries of the earlier `copy`, which it takes apart.
+
+    Both come from a repository and may be forged, but no other process may write to them.
+    The errors are those of their damaged paths, where "" also stands for PATHS.
+    Returns the errors of the result. Raises CaptureError, before any change, or OSError.
+    """
+    files, listing = changes / FILES, (changes / PATHS).lstat()
+    has_directories = stat.S_ISDIR(copy.lstat().st_mode) and stat.S_ISDIR(files.lstat().st_mode)
+    if not has_directories or not stat.S_ISREG(listing.st_mode) or listing.st_size > MAX_MEMORY_BYTES:
+        raise CaptureError("the captured changes are malformed")
+    if "" in changes_errors:
+        raise CaptureError(changes_errors[""])
+    expected = set(map(os.fsdecode, (changes / PATHS).read_bytes().split(b"\0")))
+    changed = dict(walk(files))
+    directories = {path: info for path, info in changed.items() if stat.S_ISDIR(info.st_mode)}
+    replaced = changed.keys() - directories.keys()
+    # Only paths from `walk` are used, so none leads through a link. Children come first.
+    for path, mode in reversed([(path, info.st_mode) for path, info in walk(copy) if path]):
+        if path not in expected:
+            replaced.add(path)
+            (remove_tree if stat.S_ISDIR(mode) else os.unlink)(copy / path)
+        elif path not in changed and path.rpartition("/")[0] in directories:
+            os.rename(copy / path, files / path)
+    for path, info in directories.items():
+        os.utime(files / path, ns=(info.st_atime_ns, info.st_mtime_ns))
+    missing = sorted(expected.difference(path for path, _ in walk(files)))
+    inherited = {path: error for path, error in copy_errors.items() if path not in replaced}
+    return {**dict.fromkeys(missing, "not in the backup"), **inherited, **changes_errors}

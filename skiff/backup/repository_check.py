@@ -1,0 +1,111 @@
+"""Reads back a share of the repository before each backup, and repairs what it finds.
+
+restic never uploads data that its index lists. So without this, every later backup would inherit any damage.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+
+import msgspec
+
+from component_base.durability import write_private
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.node.config.settings import Layout
+
+DAY_SECONDS = 86_400.0
+#: All data are read in this time. If runs were missed, the first one after a month reads everything.
+CYCLE_SECONDS, MONTH_SECONDS = 24 * DAY_SECONDS, 30 * DAY_SECONDS
+#: A small repository is read more often than that.
+MIN_BYTES_PER_DAY = 1e9
+#: restic's limit for --read-data-subset.
+MAX_PARTS = 256
+
+
+class CheckState(msgspec.Struct, kw_only=True):
+    """What a node knows about the integrity of one repository. Times are in seconds since the epoch."""
+
+    #: The current cycle has read `parts_read` of `parts` shares of the data.
+    parts: int = 0
+    parts_read: int = 0
+    cycle_started: float = 0.0
+    cycle_completed: float = 0.0
+    #: Whether snapshots lack data that a repair has removed, and which backups of this node do.
+    has_missing_data: bool = False
+    damaged_backups: frozenset[str] = frozenset()
+
+    def plan(self, size: int, interval: float, now: float) -> None:
+        """Begins a new cycle if one is due. `size` is in bytes, and `interval` is 0 for manual backups."""
+        if self.parts_read >= self.parts:
+            interval = interval or DAY_SECONDS
+            by_size = math.ceil(size / (MIN_BYTES_PER_DAY * interval / DAY_SECONDS))
+            self.begin_cycle(max(1, min(by_size, int(CYCLE_SECONDS / interval), MAX_PARTS)), now)
+        elif abs(now - self.cycle_started) > MONTH_SECONDS:
+            self.begin_cycle(1, now)
+
+    def begin_cycle(self, parts: int, now: float) -> None:
+        self.parts, self.parts_read, self.cycle_started = parts, 0, now
+
+
+def load(layout: Layout, access: RepositoryAccess) -> CheckState:
+    try:
+        return msgspec.json.decode(_path(layout, access).read_bytes(), type=CheckState)
+    except (OSError, msgspec.DecodeError):
+        return CheckState()
+
+
+def save(layout: Layout, access: RepositoryAccess, state: CheckState) -> None:
+    with suppress(OSError):  # the disk may be full
+        write_private(_path(layout, access), msgspec.json.encode(state))
+
+
+def request_full_check(layout: Layout, access: RepositoryAccess, now: float) -> None:
+    """Makes the next backup read all data first."""
+    state = load(layout, access)
+    state.begin_cycle(1, now)
+    state.cycle_completed = 0.0
+    save(layout, access, state)
+
+
+def _path(layout: Layout, access: RepositoryAccess) -> Path:
+    return layout.backup_records / f"check-{sha256(str(access).encode()).hexdigest()[:16]}.json"
+
+
+def check_and_repair(restic: Restic, state: CheckState, now: float, report: Callable[[str], None]) -> str:
+    """Reads the next share, and updates `state`. Returns the error that it has repaired, or "".
+
+    Raises ResticError or OSError if the repository cannot be checked or stays damaged.
+    """
+    share = f"{state.parts_read + 1}/{state.parts}"
+    report(f"checking the repository, and reading {'all' if state.parts == 1 else f'part {share}'} of its data")
+    # Without a lock, other nodes need not wait. But their writes can look like damage.
+    damage = restic.check(share, lock=False)
+    if damage.error or damage.has_missing_data:
+        damage = restic.check(share)
+    if found := damage.error:
+        report(f"the repository is damaged: {found}")
+        state.cycle_completed = 0.0
+        restic.repair(damage)
+        state.begin_cycle(1, now)  # where there is one error, there may be more
+        if (damage := restic.check("1/1")).error:
+            restic.repair(damage)
+            damage = restic.check("1/1")
+        if damage.error:
+            raise ResticError(f"it is still damaged after a repair: {damage.error}")
+    state.has_missing_data = damage.has_missing_data
+    state.parts_read += 1
+    if state.parts_read == state.parts:
+        state.cycle_completed = now
+    return found
+
+
+def damaged_backups(restic: Restic, backups: Sequence[NodeBackup]) -> frozenset[str]:
+    """Returns the IDs of the backups that lack data, by bisection. Raises ResticError, OSError."""
+    if not backups or restic.is_complete([snapshot for backup in backups for snapshot in backup.snapshots()]):
+        return frozenset()
+    if not (half := len(backups) // 2):
+        return frozenset({backups[0].id})
+    return damaged_backups(restic, backups[:half]) | damaged_backups(restic, backups[half:])

@@ -1,0 +1,243 @@
+"""Stores the volumes of one namespace in a restic repository, each as of one moment if that is possible."""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import islice
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from apimachinery import Obj
+from component_base.durability import write_private
+from contracts import pod_pause
+from skiff.backup import file_move_journal, pause_policy
+from skiff.backup.capture import pause
+from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
+from skiff.backup.capture.scan import CaptureError, Entry, RacyWindow, Scan, filesystem_time_ns, scan, walk
+from skiff.backup.catalog import MAX_BYTES, Consistency, VolumeBackup
+from skiff.backup.restic import Restic, ResticError
+from skiff.backup.restic_output import listed_name
+from skiff.backup.volume_data import SCRATCH
+from skiff.node.config.settings import Layout
+
+#: With more files whose timestamps cannot be trusted, the whole volume is read again.
+MAX_EXCLUDED_FILES = 200
+#: A volume that stalls restic must not keep the others from being saved.
+BASE_TIMEOUT_SECONDS, MIN_BYTES_PER_SECOND = 3600.0, 50_000
+
+
+class _Parent(msgspec.Struct):
+    """A volume's previous snapshot, and the files in it that may be out of date despite their timestamps."""
+
+    snapshot: str
+    racy: RacyWindow
+
+
+@dataclass
+class _LiveCopy:
+    """A snapshot that restic made while the volume's pods were running, with a scan from before and after."""
+
+    path: Path
+    before: Scan
+    after: Scan = field(init=False)
+    snapshot: str = ""
+    #: restic's message about entries that it could not read. Some versions count vanished ones.
+    error: str = ""
+
+    @property
+    def is_unchanged(self) -> bool:
+        return self.before.is_unchanged_until(self.after)
+
+
+@dataclass(kw_only=True)
+class VolumeUploader:
+    """Uploads a node's volumes. A failure with one of them is added to `problems`, and affects only its group."""
+
+    restic: Restic
+    layout: Layout
+    #: The volumes directory, and NAMESPACE/PVC by volume name.
+    directory: Path
+    claims: Mapping[str, str]
+    #: For restic's snapshots.
+    host: str
+    tags: Sequence[str]
+    #: The snapshots whose unchanged files need not be read again.
+    trusted_snapshots: list[str]
+    list_pods: Callable[[], Sequence[Obj]]
+    report: Callable[[str], None]
+    problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    def store(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
+        """Stores volumes, those of one pod together. Leaves out deleted ones.
+
+        Raises CommandError or OSError if the repository is unavailable.
+        """
+        stored: dict[str, VolumeBackup] = {}
+        for group in pause_policy.groups({name: self.claims[name] for name in names}, pods):
+            self.report(f"backing up {self._title(group)}")
+            file_move_journal.remove(self.directory / SCRATCH)
+            try:
+                stored |= self._store_group(group, pause_policy.writers([self.claims[name] for name in group], pods))
+            finally:
+                file_move_journal.remove(self.directory / SCRATCH)
+        return stored
+
+    def _store_group(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
+        copies, reason = self._copy_live(names)
+        if len(copies) < len(names) or reason or all(copy.is_unchanged for copy in copies):
+            return self._describe_live(names, copies, pods, reason)
+        try:
+            if max_pause := pause_policy.max_pause(pods):
+                return self._capture(copies, max_pause)
+        except (CaptureError, ResticError, OSError, ValueError) as error:
+            reason = str(error)
+        file_move_journal.remove(self.directory / SCRATCH)
+        # This pass is incremental, so it is short and more likely to see no change.
+        copies, unknown = self._copy_live(names)
+        is_unchanged = all(copy.is_unchanged for copy in copies)
+        return self._describe_live(names, copies, pods, unknown or ("" if is_unchanged else reason))
+
+    def _copy_live(self, names: Sequence[str]) -> tuple[list[_LiveCopy], str]:
+        """Returns the copies that succeeded, and a reason if writes may have gone unnoticed."""
+        mapped, reason = frozenset[int](), ""
+        try:
+            mapped = self._writers(names).mapped_inodes()
+        except (CaptureError, OSError) as error:
+            reason = str(error)
+        copies: dict[str, _LiveCopy] = {}
+
+        def scan_before(name: str) -> None:
+            copies[name] = _LiveCopy(self.directory / name, scan(self.directory / name, mapped))
+
+        def upload(name: str) -> None:
+            self._upload(copies[name], can_be_parent=not reason)
+
+        def scan_after(name: str) -> None:
+            copies[name].after = scan(self.directory / name, mapped)
+
+        for step in (scan_before, upload, scan_after):
+            for name in names:
+                try:
+                    step(name)
+                except (CaptureError, ResticError, OSError) as error:
+                    self.restic.snapshots()  # raises if the repository is at fault
+                    copies.pop(name, None)
+                    if (self.directory / name).exists():
+                        self.problems.append(f"{self._title([name])} is not backed up: {error}")
+            names = list(copies)
+        return list(copies.values()), reason
+
+    def _upload(self, copy: _LiveCopy, can_be_parent: bool) -> None:
+        timeout = BASE_TIMEOUT_SECONDS + copy.before.allocated_bytes / MIN_BYTES_PER_SECOND
+        record = self.layout.backup_cache / "parents" / copy.path.name
+
+        def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
+            names = [copy.path.name]
+            return self.restic.backup(self.directory, names, self.host, self.tags, parent, exclude, timeout)
+
+        parent, racy_files = self._find_parent(record, copy.path)
+        if racy_files:  # restic cannot be told to read single files again, so it gets a parent without them
+            parent = run(parent, racy_files)[0] if len(racy_files) <= MAX_EXCLUDED_FILES else ""
+        copy.snapshot, copy.error = run(parent)
+        if can_be_parent:
+            self.trusted_snapshots.append(copy.snapshot)
+            racy = replace(copy.before.window, until_ns=filesystem_time_ns(self.directory))
+            with suppress(OSError):  # the disk may be full
+                write_private(record, msgspec.json.encode(_Parent(copy.snapshot, racy)))
+
+    def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[str]]:
+        """Returns the volume's previous snapshot, if any, and the files that restic would wrongly take from it."""
+        try:
+            parent = msgspec.json.decode(record.read_bytes(), type=_Parent)
+        except (OSError, msgspec.DecodeError):
+            return "", []
+        if not any(snapshot.startswith(parent.snapshot) for snapshot in self.trusted_snapshots):
+            return "", []
+        racy = (f"{volume.name}/{path}" for path, info in walk(volume) if parent.racy.covers(Entry.from_stat(info)))
+        return parent.snapshot, list(islice(racy, MAX_EXCLUDED_FILES + 1))
+
+    def _capture(self, copies: Sequence[_LiveCopy], max_pause: float) -> dict[str, VolumeBackup]:
+        names = [copy.path.name for copy in copies]
+        budget = SpaceBudget(self.directory)
+        group = []
+        for copy in copies:
+            copy.after.check_capturable()
+            copied = {path: e for path, e in self._stored_entries(copy).items() if not copy.before.window.covers(e)}
+            group.append(StagedChanges(copy.path, copied, self.directory / SCRATCH / copy.path.name, budget))
+        seconds = pause.capture(group, lambda: self._writers(names), max_pause)
+        if seconds:
+            self.report(f"paused the pods of {self._title(names)} for {seconds:.3f}s")
+        stored = {}
+        for copy, changes in zip(copies, group, strict=True):
+            snapshot, error = self.restic.backup(changes.directory, [FILES, PATHS], self.host, self.tags)
+            if error:
+                raise CaptureError(error)
+            described = _describe(copy, Consistency.CONSISTENT)
+            stored[copy.path.name] = replace(described, changes=snapshot, pause_seconds=round(seconds, 3))
+        return stored
+
+    def _stored_entries(self, copy: _LiveCopy) -> dict[str, Entry]:
+        """Returns the entries from before the copy that it has. It may have missed some in a renamed directory."""
+        ctimes = self.restic.ctimes(copy.snapshot)
+        return {
+            path: entry
+            for path, entry in copy.before.entries.items()
+            if ctimes.get(listed_name(f"/{copy.path.name}/{path}".rstrip("/"))) == entry.ctime_ns // 1000
+        }
+
+    def _describe_live(
+        self, names: Sequence[str], copies: Sequence[_LiveCopy], pods: Sequence[Obj], reason: str
+    ) -> dict[str, VolumeBackup]:
+        """Describes copies without captured changes. `reason` is why they are not known to be consistent."""
+        consistency = Consistency.CONSISTENT
+        if reason or not all(copy.is_unchanged for copy in copies):
+            consistency = Consistency.HOOKS if pause_policy.has_pre_hook(pods) else Consistency.INCONSISTENT
+        if copies and consistency == Consistency.INCONSISTENT:
+            (self.problems if reason else self.warnings).append(
+                f"{self._title(names)} is not crash-consistent, so a database in it may be corrupt: "
+                f"{reason or 'it changed, and its pods were not paused'}. {pause_policy.ADVICE}"
+            )
+        stored = {name: VolumeBackup() for name in names if (self.directory / name).exists()}
+        for copy in copies:
+            title, defect = self._title([copy.path.name]), ""
+            if copy.before.has_long_paths or copy.after.has_long_paths:
+                defect = "long-paths"
+                self.problems.append(f"{title} has directories that are nested too deeply to be restored")
+            elif copy.error and self._has_unreadable_files(copy):
+                defect = "unreadable-files"
+                self.problems.append(f"{title}: some files could not be read: {copy.error}")
+            stored[copy.path.name] = replace(_describe(copy, consistency), defect=defect)
+        return stored
+
+    def _has_unreadable_files(self, copy: _LiveCopy) -> bool:
+        """Returns whether restic's error is about more than files that vanished while it ran."""
+        if copy.before.digest == copy.after.digest or copy.before.is_too_large or copy.after.is_too_large:
+            return True
+        stored = self.restic.ctimes(copy.snapshot)
+        after = copy.after.entries
+        for path, entry in copy.before.entries.items():
+            if path and path in after and listed_name(f"/{copy.path.name}/{path}") not in stored:
+                # A journal that is created again and again is missing too, but only in a directory that changes.
+                parent = path.rpartition("/")[0]
+                if after[path] == entry or after[parent] == copy.before.entries[parent]:
+                    return True
+        return False
+
+    def _writers(self, names: Sequence[str]) -> pause.Writers:
+        pods = pause_policy.writers([self.claims[name] for name in names], self.list_pods())
+        return pause.Writers(self.layout.kubelet_root / pod_pause.SOCKET, [pod["metadata"]["uid"] for pod in pods])
+
+    def _title(self, names: Sequence[str]) -> str:
+        return f"PVC {', '.join(self.claims[name] for name in names)}"
+
+
+def _describe(copy: _LiveCopy, consistency: Consistency) -> VolumeBackup:
+    return VolumeBackup(
+        snapshot=copy.snapshot,
+        consistency=consistency,
+        allocated_bytes=copy.after.allocated_bytes,
+        apparent_bytes=min(copy.after.apparent_bytes, MAX_BYTES),
+    )

@@ -1,0 +1,258 @@
+"""`skiff backup` and `skiff restore` with the real restic, on a worker whose API and kubelet are stubs.
+
+`make test SUITE=backup` repeats this with the newest restic.
+"""
+
+import mmap
+import os
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+
+from component_base.durability import write_private
+from component_base.safe_paths import open_beneath, remove_tree
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
+from skiff.__main__ import root
+from skiff.backup import catalog, file_move_journal, hooks, inventory, schedules, suspension
+from skiff.backup.capture import scan
+from skiff.backup.capture.pause import Writers
+from skiff.backup.node_backup import BackupRun
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.node.config import node_state, settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.sandbox import volume_access
+from tests.support.file_trees import describe
+from tests.support.restic_repository import create_repository, flip_bit
+from tests.unit.skiff.backup.test_capture import pod
+
+PASSWORD = f"skiff-worker:w:{'0' * 64}"
+
+
+class Worker:
+    """Has the PVCs a/data and b/data, and a schedule that keeps two backups."""
+
+    def __init__(self, directory: Path) -> None:
+        self.layout = Layout.of(directory / "state")
+        self.config = ClusterSettings(node_name="w", node_ip="127.0.0.1", role="worker", pods=False)
+        settings.save(self.layout.settings, self.config)
+        node_state.update(self.layout, cluster_id="ours")
+        self.store = LocalPathVolumeStore(self.layout.default_volumes)
+        self.a, self.b = self.store.directory / "pvc-a", self.store.directory / "pvc-b"
+        for volume in (self.a, self.b):
+            write_private(volume / "d/small", os.urandom(1000))
+            self.store.record_claim(volume.name, ClaimRecord(volume.name[-1], "data"))
+        self.repository = directory / "repository/worker-w"
+        create_repository(self.repository, PASSWORD)
+        self.restic = Restic(RepositoryAccess(str(self.repository), PASSWORD), None, print)
+        schedules.save(self.layout, schedules.RepositorySchedule(access=self.restic.access, every_seconds=300, keep=2))
+        self.pods: list[Any] = []
+        self.mapped = frozenset[int]()
+
+    def skiff(self, *words: str, code: int = 0) -> str:
+        flags = [f"--state-dir={self.layout.state}", f"--repository={self.repository.parent}"][
+            : 1 if "--now" in words else 2
+        ]
+        done = CliRunner().invoke(root, [*words, *flags], env={"RESTIC_PASSWORD": PASSWORD}, catch_exceptions=False)
+        assert done.exit_code == code, done.output
+        return done.output
+
+    def back_up(self, code: int = 0) -> str:
+        time.sleep(0.02)  # for the next tick of the filesystem's clock
+        return self.skiff("backup", "--now", code=code)
+
+    def lose_and_restore(self, *flags: str, code: int = 0) -> str:
+        for volume in (self.a, self.b):
+            remove_tree(volume)
+        return self.skiff("restore", *flags, code=code)
+
+    def backups(self) -> list[catalog.NodeBackup]:
+        return catalog.parse(self.restic.snapshots())
+
+    def status(self) -> str:
+        findings = schedules.check_backup_schedules(self.config, self.layout, time.time())
+        return "\n".join(finding.detail for finding in findings if not finding.ok)
+
+    def largest(self, pattern: str) -> Path:
+        return max(self.repository.glob(pattern), key=lambda path: path.stat().st_size)
+
+
+@pytest.fixture
+def worker(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Worker:
+    if not shutil.which("restic"):
+        pytest.skip("needs restic")
+    worker = Worker(tmp_path_factory.mktemp("w"))
+    if "SKIFF_TEST_BACKUP" not in os.environ:  # confining each command would triple the time
+        monkeypatch.setattr(volume_access, "_cannot_have_tenants", lambda: True)
+    monkeypatch.setattr(scan, "SETTLE_NS", 0)
+    monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
+    monkeypatch.setattr(inventory, "call_api", lambda *_: [])
+    monkeypatch.setattr(suspension, "is_suspended", lambda *_: bool(node_state.load(worker.layout).incarnation))
+    monkeypatch.setattr(BackupRun, "_list_pods", lambda _: worker.pods)
+    monkeypatch.setattr(Writers, "mapped_inodes", lambda _: worker.mapped)
+    monkeypatch.setattr(Writers, "paused", lambda *_: nullcontext(worker.mapped))
+    return worker
+
+
+def while_read(
+    monkeypatch: pytest.MonkeyPatch, before: Callable[[], object], after: Callable[[], object], error: str = ""
+) -> None:
+    """Calls two functions around restic's reading of volume a, which then reports `error`."""
+    backup = Restic.backup
+
+    def wrapper(restic: Restic, directory: Path, names: list[str], *rest: Any) -> tuple[str, str]:
+        if names != ["pvc-a"]:
+            return backup(restic, directory, names, *rest)
+        before()
+        snapshot, _ = backup(restic, directory, names, *rest)
+        after()
+        return snapshot, error
+
+    monkeypatch.setattr(Restic, "backup", wrapper)
+
+
+def test_a_volume_that_changes_is_restored_as_at_the_pause(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    worker.pods = [pod("data", namespace="a")]
+    (worker.a / "unchanged\udcff").write_text("stays")
+    with (worker.a / "sparse").open("w") as file:
+        file.truncate(8 << 20)
+    while_read(
+        monkeypatch, lambda: (worker.a / "d").rename(worker.a / "e"), lambda: (worker.a / "e").rename(worker.a / "d")
+    )
+    assert "paused the pods of PVC a/data" in worker.back_up()
+    assert set(worker.restic.ctimes(worker.backups()[0].volume("pvc-a").changes)) == {
+        "/paths",
+        "/files",
+        "/files/d",
+        "/files/d/small",
+    }
+    expected = describe(worker.a)
+    worker.lose_and_restore()
+    assert describe(worker.a) == expected
+    assert (worker.a / "sparse").stat().st_blocks < 100
+
+
+def test_writes_through_a_mapping_are_not_lost(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = (worker.a / "d/small").rename(worker.a / "d/[ä] *\udcff")
+    worker.mapped = frozenset({file.stat().st_ino})
+    with file.open("r+b") as opened, mmap.mmap(opened.fileno(), 0) as memory:
+        memory[0] = 1
+        while_read(monkeypatch, list, lambda: memory.closed or memory.write(b"\2"))
+        worker.back_up()
+        memory[0] = 3
+    worker.mapped = frozenset()
+    worker.back_up()
+    for backup, expected in zip(worker.backups(), (2, 3), strict=True):
+        worker.lose_and_restore(f"--snapshot={backup.id}", "--skip-volume=b/data")
+        assert file.read_bytes()[0] == expected
+    assert not worker.b.exists()
+
+
+def test_inconsistent_backups_are_marked_and_expire_no_consistent_one(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    remove_tree(worker.b)
+    schedules.save(worker.layout, schedules.RepositorySchedule(access=worker.restic.access, every_seconds=300, keep=1))
+    worker.back_up()
+    expected, journal = describe(worker.a), worker.a / "journal"
+    while_read(monkeypatch, lambda: journal.unlink(missing_ok=True), journal.touch, error="journal: vanished")
+    for limit, code in (("1ns", 3), ("0", 0)):
+        worker.pods = [pod("data", namespace="a", max_pause=limit)]
+        assert "could not be read" not in worker.back_up(code)
+        assert "a/data is not crash-consistent" in worker.status()
+    first, _ = worker.backups()
+    assert "a/data(inconsistent)" in worker.skiff("backup", "--list")
+    assert first.id[:8] in worker.skiff("restore", "--overwrite-volumes", code=1)
+    assert "marked inconsistent" in worker.lose_and_restore(code=3)
+    worker.lose_and_restore(f"--snapshot={first.id}")
+    assert describe(worker.a) == expected
+
+
+@pytest.mark.parametrize("is_live", [True, False], ids=["live", "deleted"])
+def test_a_flipped_bit_costs_one_file_until_the_next_backup(worker: Worker, is_live: bool) -> None:
+    (large := worker.a / "d/large [1]").write_bytes(content := os.urandom(100_000))
+    worker.back_up()
+    [first], expected = worker.backups(), (describe(worker.a), describe(worker.b))
+    flip_bit(worker.largest("data/*/*"))
+    assert "d/large [1]" in worker.skiff("backup", "--verify", code=3)
+    assert "d/large" in worker.status()
+    assert "present data stay" in worker.skiff("restore", "--overwrite-volumes", code=3)
+    assert large.read_bytes() == content
+    if not is_live:
+        large.unlink()
+
+    assert "has been repaired" in worker.back_up(code=3)
+    worker.skiff("backup", "--verify")
+    assert (first.id[:8] in worker.status()) != is_live
+    output = worker.lose_and_restore(f"--snapshot={first.id}", code=0 if is_live else 3)
+    if not is_live:
+        assert "missing or damaged: d/large [1] (" in output
+        del expected[0][Path("d/large [1]")]
+    assert (describe(worker.a), describe(worker.b)) == expected
+    for _ in range(2 - is_live):
+        worker.back_up()
+    assert not worker.status()
+
+
+@pytest.mark.parametrize(("pattern", "code"), [("index/*", 0), ("snapshots/*", 1)])
+def test_damaged_metadata_are_repaired(worker: Worker, pattern: str, code: int) -> None:
+    worker.back_up()
+    flip_bit(worker.largest(pattern))
+    worker.skiff("restore", "--overwrite-volumes", code=code)
+    if not code:  # the restore has rebuilt the index
+        flip_bit(worker.largest(pattern))
+    assert "has been repaired" in worker.back_up(code=3)
+    worker.skiff("backup", "--verify")
+
+
+def test_a_tenants_tree_and_hook_affect_no_other_tenant(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    calls = []
+
+    def run_hooks(hook: str, pods: list[Any], *_: object) -> list[str]:
+        calls.append(" ".join([hook, *(pod["metadata"]["namespace"] for pod in pods)]))
+        return ["the hook failed"] if calls[-1] == "pre-hook a" else []
+
+    monkeypatch.setattr(hooks, "run_backup_hooks", run_hooks)
+    worker.pods = [pod("data", namespace=namespace, pre_hook="true") for namespace in "ab"]
+    os.close(open_beneath(worker.a, ["x" * 200] * 20, mkdir_mode=0o755))
+    assert "a/data has directories that are nested too deeply" in worker.back_up(code=3)
+    assert calls == ["pre-hook a", "post-hook a", "pre-hook b", "post-hook b"]
+    expected = describe(worker.b)
+    assert "PVC a/data is restored, but" in worker.lose_and_restore(code=3)
+    assert describe(worker.b) == expected
+    worker.lose_and_restore("--namespace=b")
+
+
+def test_a_backup_of_an_earlier_version_restores_but_newer_data_in_the_trash_come_first(worker: Worker) -> None:
+    snapshot, _ = worker.restic.backup(worker.store.directory, ["pvc-a", "pvc-b"], "w", ["skiff-volumes"])
+    tags = ["skiff-node", "cluster=ours", "time=1", "interval=0", f"volumes={snapshot}", "pvc-a=a/data", "pvc-b=b/data"]
+    (worker.layout.state / "images").mkdir()
+    worker.restic.backup(worker.layout.state, ["images"], "w", tags)
+    expected = describe(worker.b)
+    (worker.a / "newer").touch()
+    for flags in ([], ["--keep-volumes"], ["--overwrite-volumes"]):
+        worker.store.delete("pvc-a", time.time())
+        assert "trash" in worker.lose_and_restore(*flags)
+        assert (worker.a / "newer").exists() == (flags != ["--overwrite-volumes"])
+        assert describe(worker.b) == expected
+
+
+def test_a_restored_copy_writes_nothing_and_a_vanished_disk_is_reported(worker: Worker) -> None:
+    worker.back_up()
+    expected = describe(worker.repository)
+    node_state.update(worker.layout, incarnation="copy")
+    for flags in ([], ["--now"], ["--every=1h"]):
+        assert "restore --resume" in worker.skiff("backup", *flags, code=1)
+    worker.skiff("backup", "--verify")
+    assert describe(worker.repository) == expected
+
+    node_state.update(worker.layout, incarnation="")
+    shutil.rmtree(worker.repository)
+    worker.back_up(code=1)
+    assert "in the last attempt" in worker.status()
+    assert not worker.repository.exists()

@@ -1,0 +1,168 @@
+"""An earlier copy of a volume, merged with the captured changes, equals the volume at the time of the pause."""
+
+import os
+import random
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from skiff.backup import pause_policy
+from skiff.backup.capture import changes, pause, scan
+from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
+from skiff.backup.capture.scan import CaptureError
+from tests.support.file_trees import describe
+from tests.support.waiting import eventually
+
+NONE = frozenset[int]()
+
+
+@pytest.fixture
+def volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setattr(scan, "SETTLE_NS", 0)
+    (tmp_path / "volume").mkdir()
+    return tmp_path / "volume"
+
+
+def begin(volume: Path, budget: int = 1 << 30) -> StagedChanges:
+    """Returns the changes relative to the volume as it is now."""
+    before = eventually(lambda: scan.scan(volume, NONE), accept=lambda result: not result.has_racy_files)
+    space = SpaceBudget(volume)
+    space.remaining = budget
+    return StagedChanges(volume, before.entries, volume.with_name("staged"), space)
+
+
+def writers(before: Callable[[], object] = list, after: Callable[[], object] = list) -> Any:
+    @contextmanager
+    def paused(_: float) -> Iterator[frozenset[int]]:
+        before()
+        yield NONE
+        after()
+
+    return Mock(pod_uids=["uid"], mapped_inodes=lambda: NONE, paused=Mock(side_effect=paused))
+
+
+def mutate(volume: Path, rng: random.Random) -> None:
+    paths = sorted(volume.rglob("*")) or [volume / "a"]
+    old = rng.choice(paths)
+    new = rng.choice([volume, *filter(Path.is_dir, paths)]) / rng.choice(["a", "b", "c", "\n*", "\udcff"])
+    file = rng.choice([*filter(Path.is_file, paths), volume / "file"])
+    operations: list[Callable[[], object]] = [
+        new.mkdir,
+        new.mkdir,
+        lambda: new.touch(exist_ok=False),
+        lambda: file.write_bytes(rng.randbytes(9)),
+        lambda: os.truncate(file, rng.randrange(20_000)),
+        lambda: os.link(file, new),
+        lambda: new.symlink_to("missing"),
+        lambda: os.mkfifo(new),
+        lambda: old.rename(new),
+        lambda: shutil.rmtree(old) if old.is_dir() else old.unlink(),
+        lambda: old.chmod(rng.choice([0o700, 0o4755, 0o2770])),
+        lambda: os.lchown(old, 70, 71),
+        lambda: os.setxattr(file, "user.note", rng.randbytes(4)),
+    ]
+    with suppress(OSError):
+        rng.choice(operations)()
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("CAPTURE_SEEDS", "20"))))
+def test_random_changes(volume: Path, seed: int) -> None:
+    rng, copy, expected = random.Random(seed), volume.with_name("copy"), []
+
+    def write(times: int = 5) -> None:
+        for _ in range(times):
+            mutate(volume, rng)
+
+    def resume() -> None:
+        expected.append(describe(volume))
+        write()
+
+    write(60)
+    staged = begin(volume)
+    subprocess.run(["cp", "-a", volume, copy], check=True)
+    write()
+    pause.capture([staged], lambda: writers(write, resume), 60)
+    assert not changes.merge(copy, staged.directory, {}, {})
+    assert [describe(staged.directory / FILES)] == expected
+
+
+def test_only_changed_data_are_staged(volume: Path) -> None:
+    (volume / "unchanged").write_bytes(bytes(1 << 20))
+    staged = begin(volume, budget=1 << 19)
+    with (volume / "sparse").open("wb") as file:
+        file.seek(1 << 30)
+        file.write(b"end")
+    pause.capture([staged], writers, 60)
+    assert {path.name: path.stat().st_size for path in (staged.directory / FILES).iterdir()} == {"sparse": 2**30 + 3}
+
+
+@pytest.mark.parametrize(("budget", "seconds", "reason"), [(5000, 60, "free space"), (1 << 30, 1e-9, "too long")])
+def test_pods_are_not_paused_in_vain(volume: Path, budget: int, seconds: float, reason: str) -> None:
+    staged, pods = begin(volume, budget), writers()
+    (volume / "file").write_bytes(os.urandom(10_000))
+    with pytest.raises(CaptureError, match=reason):
+        pause.capture([staged], lambda: pods, seconds)
+    pods.paused.assert_not_called()
+
+
+@pytest.mark.parametrize(("free", "budget"), [(550, 200), (140, 20), (60, 30)])
+def test_staging_crosses_no_eviction_threshold(monkeypatch: pytest.MonkeyPatch, free: int, budget: int) -> None:
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: Mock(total=1000, free=free))
+    assert SpaceBudget(Path()).remaining == budget
+
+
+def test_a_writer_that_is_not_paused_is_noticed(volume: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    staged = begin(volume)
+    update = staged.update
+
+    def update_and_write(*arguments: Any) -> bool:
+        is_current = update(*arguments)
+        (volume / os.urandom(4).hex()).touch()
+        return is_current
+
+    monkeypatch.setattr(staged, "update", update_and_write)
+    with pytest.raises(CaptureError, match="other than its running pods"):
+        pause.capture([staged], writers, 60)
+
+
+@pytest.mark.parametrize("linked", ["copy", f"changes/{FILES}"])
+def test_a_forged_backup_changes_nothing_through_a_link(tmp_path: Path, linked: str) -> None:
+    for top in ("copy", f"changes/{FILES}", "host"):
+        (tmp_path / top / "d").mkdir(parents=True)
+        (tmp_path / top / "d" / Path(top).name).touch()
+    shutil.rmtree(tmp_path / linked / "d")
+    (tmp_path / linked / "d").symlink_to(tmp_path / "host/d")
+    (tmp_path / "changes" / PATHS).write_text("\0d\0d/copy\0d/files\0d/host\0../host/d/host")
+    assert "d/host" in changes.merge(tmp_path / "copy", tmp_path / "changes", {}, {})
+    assert os.listdir(tmp_path / "host/d") == ["host"]
+
+
+def pod(*claims: str, namespace: str = "ns", read_only: bool = False, **annotations: str) -> dict[str, Any]:
+    prefixed = {f"backup.skiff.dev/{key.replace('_', '-')}": value for key, value in annotations.items()}
+    return {
+        "metadata": {"name": "app", "uid": "uid", "namespace": namespace, "annotations": prefixed},
+        "spec": {
+            "containers": [{"volumeMounts": [{"name": claim, "readOnly": read_only} for claim in claims]}],
+            "volumes": [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in claims],
+        },
+        "status": {"phase": "Running"},
+    }
+
+
+def test_the_volumes_that_a_pod_writes_are_captured_together() -> None:
+    pods = [pod("a", "b"), pod("c", "d"), pod("b", "c"), pod("a", "e", read_only=True), pod("a", "e", namespace="x")]
+    assert pause_policy.groups({name: f"ns/{name}" for name in "abcde"}, pods) == [list("abcd"), ["e"]]
+    assert pause_policy.writers(["ns/a"], pods) == pods[:1]
+
+
+def test_the_strictest_pod_limits_the_pause() -> None:
+    others = pod(), pod(max_pause="30s"), pod(max_pause="0"), pod(pre_hook="true")
+    assert [pause_policy.max_pause([pod(max_pause="1m"), other]) for other in others] == [5, 30, 0, 0]
+    with pytest.raises(ValueError, match="between 0s and 1m"):
+        pause_policy.max_pause([pod(max_pause="2m")])

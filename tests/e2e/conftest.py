@@ -23,6 +23,7 @@ ASKED_FOR = {
     "SKIFF_TEST_LAB": "test_lab.py",
     "SKIFF_TEST_AUTOSCALING": "test_autoscaling.py",
     "SKIFF_TEST_BACKUP": "test_disaster_recovery.py",
+    "SKIFF_TEST_BACKUP_COUNT": "test_backup_consistency.py",
     "SKIFF_TEST_CREDENTIALS": "test_credentials.py",
     "SKIFF_TEST_UNRELIABLE_STORAGE": "test_unreliable_storage.py",
     "SKIFF_TEST_HARDENED": "test_profile.py",

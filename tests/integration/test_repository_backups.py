@@ -1,6 +1,6 @@
 """`skiff backup` and `skiff restore` with the real restic, on a worker whose API and kubelet are stubs.
 
-`make test SUITE=backup` repeats this with the newest restic.
+`make test SUITE=backup-consistency` repeats this with the newest restic.
 """
 
 import mmap

@@ -57,6 +57,8 @@ class VolumeBackup(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     consistency: Consistency = Consistency.UNKNOWN
     #: How it is incomplete, such as "hook-failed".
     defect: Annotated[str, msgspec.Meta(pattern=r"\A[-a-z]*\Z")] = ""
+    #: The same for volumes that were captured together; "" for a single one.
+    group: str = ""
     pause_seconds: float = 0.0
     #: Without and with the holes of sparse files; 0 if unknown.
     allocated_bytes: _Bytes = 0
@@ -89,7 +91,7 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: str
     #: "" for a cluster that was never restored on another host.
     incarnation: str = ""
-    #: Seconds since the epoch.
+    #: When it began, in seconds since the epoch.
     time: float
     has_datastore: bool = False
     #: Seconds between scheduled backups; 0 for a manual one, which never expires.
@@ -109,7 +111,8 @@ class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
             f"cluster={self.cluster_id}",
             f"incarnation={self.incarnation}",
             f"time={self.time}",
-            f"interval={self.interval}",
+            "interval=0",  # after a downgrade, earlier versions must neither expire it nor let it displace others
+            f"every={self.interval}",
             f"volumes={self.volumes_snapshot}",
             *(["datastore"] if self.has_datastore else []),
             *(f"{volume}={claim}" for volume, claim in self.volumes.items()),
@@ -139,6 +142,8 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
     for snapshot in snapshots:
         pairs = [tag.partition("=")[::2] for tag in snapshot.get("tags") or ()]
         tags = dict(pairs)
+        if "every" in tags:
+            tags["interval"] = tags["every"]
         if all(name in tags and re.fullmatch(pattern, tags[name]) for name, pattern in _TAGS.items()):
             backup = NodeBackup(
                 id=snapshot["id"],

@@ -28,7 +28,7 @@ from skiff.backup import (
     worker_passwords,
 )
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, UNCHECKED, VOLUME_TAG, VOLUMES_TAG, NodeBackup, VolumeBackup
-from skiff.backup.restic import Restic
+from skiff.backup.restic import QUARANTINE, Restic
 from skiff.backup.volume_backup import VolumeUploader
 from skiff.errors import CommandError
 from skiff.node.config import node_state
@@ -76,6 +76,7 @@ class BackupRun:
     def _run(self, staging: Path, interval: float) -> str:
         config = self._config
         layout = self._layout
+        started = SystemClock().now()
         # A schedule never creates a repository: it would do so on the root disk while the backup disk is unmounted.
         snapshots = self._restic.snapshots(create=not interval)
         worker_passwords.check_contents(self._restic.access.password, catalog.parse(snapshots))
@@ -96,7 +97,7 @@ class BackupRun:
             node=config.node_name,
             cluster_id=self._cluster_id,
             incarnation=node_state.load(layout).incarnation,
-            time=SystemClock().now(),
+            time=started,
             has_datastore=has_datastore,
             interval=interval,
             volumes={name: claims[name] for name in stored},
@@ -107,7 +108,7 @@ class BackupRun:
         if error:
             self._restic.forget([identifier])
             raise CommandError(f"the backup failed: {error}")
-        self._find_damaged_backups(identifier, is_intact)
+        self._find_damaged_backups(identifier, is_intact and self._has_all_snapshots(snapshots))
         return identifier
 
     def rotate(self, policy: retention.RetentionPolicy) -> None:
@@ -129,6 +130,12 @@ class BackupRun:
         tags = [tag for snapshot in snapshots if snapshot["id"] not in expired for tag in snapshot.get("tags") or ()]
         used = {value[:8] for name, _, value in (tag.partition("=") for tag in tags) if name != "cluster"}
         unused = [identifier for identifier in self._volume_snapshots(snapshots) if identifier[:8] not in used]
+        if self._restic.has_quarantined_snapshots():  # one may describe a backup whose volumes are intact
+            released = {part[:8] for backup in backups if backup.id in expired for part in backup.snapshots()}
+            unused = [identifier for identifier in unused if identifier[:8] in released]
+            self.warnings.append(
+                f"volume snapshots without a backup stay until you remove {self._restic.access}/{QUARANTINE}/snapshots"
+            )
         if expired or unused:
             self._restic.forget([*expired, *unused], prune=not self._check.has_missing_data)  # which restic refuses
             self._check.damaged_backups -= expired
@@ -165,7 +172,7 @@ class BackupRun:
     def _find_damaged_backups(self, newest: str, is_intact: bool) -> None:
         """Runs after the backup, which also completes older ones if the files that they lost are unchanged."""
         known = self._check.damaged_backups
-        if is_intact and not known and not self._check.has_missing_data:
+        if UNCHECKED in self._defects or (is_intact and not known and not self._check.has_missing_data):
             return
         damaged = repository_check.damaged_backups(self._restic, self._own_backups(self._restic.snapshots()))
         self._check.damaged_backups = damaged
@@ -174,6 +181,10 @@ class BackupRun:
         for identifier in sorted(damaged - known):
             age = "this backup" if identifier.startswith(newest) else "the earlier backup"
             self.problems.append(f"{age}, {identifier[:8]}, has lost data; a restore brings back the rest")
+
+    def _has_all_snapshots(self, snapshots: Sequence[Obj]) -> bool:
+        present = {snapshot["id"][:8] for snapshot in snapshots}
+        return all(part[:8] in present for backup in self._own_backups(snapshots) for part in backup.snapshots())
 
     def _own_backups(self, snapshots: Sequence[Obj]) -> list[NodeBackup]:
         own = self._config.node_name, self._cluster_id

@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from skiff.backup import datastore, file_move_journal, restore, volume_data
 from skiff.backup.archive import STORE
 from skiff.backup.capture.changes import SpaceBudget
@@ -15,7 +17,7 @@ from skiff.errors import CommandError
 def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable[[str], None]) -> list[str]:
     """Restores each part of a backup in turn to `scratch`, and removes it. Returns what did not come back.
 
-    Raises OSError if `scratch` cannot be created or removed.
+    Raises CommandError if `scratch` is too small, and OSError if it cannot be created or removed.
     """
     problems = []
 
@@ -26,6 +28,8 @@ def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable
         scratch.mkdir(mode=0o700)
         try:
             yield
+        except volume_data.NoSpaceError as error:
+            raise CommandError(f"cannot verify {title}: {error}; pass another directory") from error
         except (CommandError, OSError) as error:
             problems.append(f"{title}: {error}")
         finally:
@@ -41,7 +45,11 @@ def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable
         restic.restore(backup.id, [IMAGES], scratch)
     for name, claim in backup.volumes.items():
         with part(f"PVC {claim}"):
+            volume = backup.volume(name)
+            if backup.volumes_snapshot:  # earlier versions recorded no sizes
+                size = restic.size(volume.snapshot, name)
+                volume = replace(volume, allocated_bytes=size, apparent_bytes=size)
             room = SpaceBudget(scratch).remaining
-            if unreadable := volume_data.extract(restic, backup.volume(name), name, scratch, room):
+            if unreadable := volume_data.extract(restic, volume, name, scratch, room):
                 raise CommandError(volume_data.describe_unreadable(unreadable))
     return problems

@@ -14,6 +14,7 @@ import msgspec
 from component_base.durability import write_private
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.backup.restic_output import Damage
 from skiff.node.config.settings import Layout
 
 DAY_SECONDS = 86_400.0
@@ -83,9 +84,13 @@ def check_and_repair(restic: Restic, state: CheckState, now: float, report: Call
     report(f"checking the repository, and reading {'all' if state.parts == 1 else f'part {share}'} of its data")
     # Without a lock, other nodes need not wait. But their writes can look like damage.
     damage = restic.check(share, lock=False)
-    if damage.error or damage.has_missing_data:
+    found = ""
+    if damage.error:
         damage = restic.check(share)
-    if found := damage.error:
+    elif damage.has_missing_data:
+        damage, found = _recover_unindexed_data(restic, damage, is_known=state.has_missing_data)
+    if damage.error:
+        found = damage.error
         report(f"the repository is damaged: {found}")
         state.cycle_completed = 0.0
         restic.repair(damage)
@@ -100,6 +105,20 @@ def check_and_repair(restic: Restic, state: CheckState, now: float, report: Call
     if state.parts_read == state.parts:
         state.cycle_completed = now
     return found
+
+
+def _recover_unindexed_data(restic: Restic, damage: Damage, is_known: bool) -> tuple[Damage, str]:
+    """Returns the remaining damage and the repaired error. An index file may be gone, or a pack file may be back."""
+    try:
+        if not is_known and not (damage := restic.check()).has_missing_data:
+            return damage, ""
+        if not damage.error:
+            restic.rebuild_index()
+            damage = restic.check()
+    except ResticError:
+        if not is_known:
+            raise
+    return damage, "" if is_known or damage.has_missing_data else "its index was incomplete"
 
 
 def damaged_backups(restic: Restic, backups: Sequence[NodeBackup]) -> frozenset[str]:

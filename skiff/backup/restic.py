@@ -1,13 +1,16 @@
 """Runs restic, version 0.14 or later, which encrypts, deduplicates and transfers the backups in a repository."""
 
+import hashlib
 import os
 import re
 import secrets
 import shutil
+import signal
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property, partial
@@ -44,7 +47,14 @@ LOCK_ATTEMPTS, LOCK_PAUSE_SECONDS = 60, 10.0
 INCOMPLETE = 3
 #: In a repository's directory: damaged files that restic itself cannot take out.
 QUARANTINE = "damaged"
-MAX_MISSING_BLOBS = 5000
+#: How many IDs fit on one command line.
+MAX_IDS = 5000
+CHECK_SECONDS = 86_400.0
+_SUMMARY = b'{"message_type":"summary"'
+#: Before 0.17, restic retries each read of a missing or truncated file for a minute.
+_MISSING_PACK = r"(?m)^pack \w+: (does not exist|unexpected file size)"
+_RETRIES_MISSING_PACK = r"(?m)^Load\(<data/.* retrying .*(no such file or directory|key does not exist)"
+_WRONG_INDEX = rf"{_RETRIES_MISSING_PACK}|index/\S+: invalid data|Unknown blob \w{{64}}|id \S+ not found in repo"
 
 
 class ResticError(CommandError):
@@ -160,14 +170,14 @@ class Restic:
     ) -> tuple[str, str]:
         """Stores entries of a directory at the root of a new snapshot. Files unchanged since `parent` are not read.
 
-        `exclude` has paths relative to the directory; similar ones may be left out too.
+        `exclude` has paths relative to the directory.
         Returns the snapshot's ID, and an error message if some files could not be read.
         """
         flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
         flags += [f"--exclude={restic_output.pattern_for(path)}" for path in exclude]
         data = Confinement(sources=[directory.resolve()], working_directory=directory.resolve())
         result = self._run("backup", "--json", *flags, "--", *names, data=data, timeout=min(timeout, MAX_SECONDS))
-        summary = next(orjson.loads(line) for line in result.stdout.splitlines() if b'"snapshot_id"' in line)
+        summary = next(orjson.loads(line) for line in result.stdout.splitlines() if line.startswith(_SUMMARY))
         total = summary["total_bytes_processed"] / 1e6
         added = summary["data_added"] / 1e6
         self._report(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
@@ -178,6 +188,11 @@ class Restic:
         nodes = map(orjson.loads, self._run("ls", "--json", "--no-lock", snapshot).stdout.splitlines()[1:])
         epoch, unit = datetime.fromtimestamp(0, UTC), timedelta(microseconds=1)
         return {node["path"]: (datetime.fromisoformat(node["ctime"]) - epoch) // unit for node in nodes}
+
+    def size(self, snapshot: str, name: str) -> int:
+        """Returns the bytes in the files below an entry of a snapshot's root."""
+        lines = self._run("ls", "--json", "--no-lock", "--recursive", snapshot, f"/{name}").stdout.splitlines()
+        return sum(orjson.loads(line).get("size", 0) for line in lines)
 
     @cached_property
     def restores_holes(self) -> bool:
@@ -196,22 +211,24 @@ class Restic:
         flags = [f"--target={target}", *(f"--include=/{name}" for name in names)]
         flags += ["--json", "--no-lock", "--verify", *(["--sparse"] if self.restores_holes else [])]
         run = partial(self._run, "restore", snapshot, *flags, data=Confinement(targets=[target]))
-        partly, lost = r"Fatal: There were \d+ errors", list[str]()
-        try:
-            result = run(tolerate=f"{partly}|Unknown blob")
-        except ResticError as error:
-            if not (self._may_rebuild_index and re.search(r"<index/\w+>\)?: invalid data", str(error))):
-                raise
-            self._report("the repository's index is damaged; rebuilding it")
-            self.rebuild_index()
+        partly, lost = restic_output.PARTLY_RESTORED, list[str]()
+        result = run(tolerate=f"{_WRONG_INDEX}|{partly}", abort_on=_RETRIES_MISSING_PACK)
+        if result.returncode and re.search(_WRONG_INDEX, _errors(result)):
+            if self._may_rebuild_index:
+                self._may_rebuild_index = False
+                self._report("the repository's index does not match its data; rebuilding it")
+                with suppress(ResticError):  # it may be read-only
+                    self.rebuild_index()
             result = run(tolerate=f"{partly}|Unknown blob")
         if result.returncode and not re.search(partly, _errors(result)):
             # After a repair, one file that lacks data keeps restic from restoring any other.
             lost = [path for path in self._files_lacking_data(snapshot) if path.split("/")[1] in names]
+            lost = restic_output.fit_command_line(lost)
             result = run(*(f"--include=!{restic_output.pattern_for(path)}" for path in lost), tolerate=partly)
         failed = dict.fromkeys(lost, "its data were lost in the repository")
         if result.returncode:
-            failed |= restic_output.failed_paths(_errors(result)) or {"/": _error_message(result)}
+            self.snapshots()  # raises if the whole repository has become unavailable
+            failed |= restic_output.failed_paths(_errors(result), str(target))
         for name in names:
             if failed and not os.path.lexists(target / name):
                 raise ResticError(f"{name} in snapshot {snapshot[:8]} is unreadable: {_error_message(result)}")
@@ -226,8 +243,8 @@ class Restic:
     def _files_lacking_data(self, snapshot: str) -> list[str]:
         blobs = sorted(self.check(lock=False).missing_blobs)
         paths = set[str]()
-        for start in range(0, len(blobs), MAX_MISSING_BLOBS):
-            batch = blobs[start : start + MAX_MISSING_BLOBS]
+        for start in range(0, len(blobs), MAX_IDS):
+            batch = blobs[start : start + MAX_IDS]
             output = self._run("find", "--json", "--no-lock", f"--snapshot={snapshot}", "--blob", *batch).stdout
             # Warnings about unreadable directories interrupt the JSON.
             paths.update(map(orjson.loads, re.findall(rb'"path":("/(?:[^"\\]|\\.)*")', output)))
@@ -242,7 +259,8 @@ class Restic:
         flags = [*([f"--read-data-subset={share}"] if share else []), *([] if lock else ["--no-lock"])]
         for leftover in self._cache.glob("restic-check-cache-*") if self._cache else ():
             remove_tree(leftover)  # of a check that was killed
-        result = self._run("check", *flags, tolerate="repository contains errors|LoadIndex returned errors")
+        has_errors = f"{_MISSING_PACK}|repository contains errors|LoadIndex returned errors"
+        result = self._run("check", *flags, timeout=CHECK_SECONDS, tolerate=has_errors, abort_on=_MISSING_PACK)
         return restic_output.parse_check(_errors(result)) if result.returncode else Damage()
 
     def is_complete(self, snapshots: Sequence[str]) -> bool:
@@ -251,40 +269,88 @@ class Restic:
         return not result.returncode and "Ignoring" not in _errors(result)
 
     def repair(self, damage: Damage) -> None:
-        """Takes damaged and missing files out of the index, so that backups upload their data again. Keeps copies."""
-        files = [f"snapshots/{prefix}" for prefix in damage.snapshots]
+        """Replaces damaged files from the cache, or takes them out of the index so that backups upload them again.
+
+        Keeps copies of them.
+        """
+        for pack in damage.missing_packs:
+            self._replace_from_cache("data", pack)
+        packs = [pack for pack in damage.packs if not self._replace_from_cache("data", pack)]
         version = re.search(rb"restic (\d+)\.(\d+)", self._run("version").stdout)
-        if damage.packs and self._cache and version and tuple(map(int, version.groups())) >= (0, 17):
+        if packs and self._cache and version and tuple(map(int, version.groups())) >= (0, 17):
             # It salvages the intact data, and saves the files in its working directory.
             copies = Path(tempfile.mkdtemp(prefix=f"{QUARANTINE}-", dir=self._cache))
-            self._run("repair", "packs", *damage.packs, data=Confinement(working_directory=copies))
-        elif damage.packs and not self._directory:
+            self._run("repair", "packs", *packs, data=Confinement(working_directory=copies))
+        elif packs and (not self._directory or self._may_hold_trees(packs)):
             raise ResticError(f"{damage.error}. Install restic 0.17 or later, which can repair that")
         else:
-            files += [f"data/{pack[:2]}/{pack}" for pack in damage.packs]
-        for file in files:
-            self._quarantine(file)
+            for pack in packs:
+                self._quarantine(f"data/{pack[:2]}", pack)
+        for snapshot in damage.snapshots:
+            if not self._replace_from_cache("snapshots", snapshot):
+                self._quarantine("snapshots", snapshot)
         self.rebuild_index()
+
+    def has_quarantined_snapshots(self) -> bool:
+        return self._directory is not None and any((self._directory / QUARANTINE / "snapshots").glob("*"))
+
+    def _cached(self, kind: str, prefix: str) -> list[Path]:
+        """restic caches snapshot files, and the pack files that hold directories (trees)."""
+        return list(self._cache.glob(f"*/{kind}/{prefix[:2]}/{prefix}*")) if self._cache else []
+
+    def _may_hold_trees(self, packs: Sequence[str]) -> bool:
+        """Without such a pack, whole snapshots would be unreadable."""
+        result = self._run(
+            "stats", "--no-lock", "--mode=raw-data", timeout=CHECK_SECONDS, tolerate=".", abort_on="retrying"
+        )
+        has_read_all = not result.returncode or re.search(r"blob \S+ not found", _errors(result))
+        return not has_read_all or any(self._cached("data", pack) for pack in packs)
+
+    def _replace_from_cache(self, kind: str, prefix: str) -> bool:
+        """Returns whether the cache had an intact copy. A file's name is its SHA-256."""
+        for copy in self._cached(kind, prefix) if self._directory else ():
+            if hashlib.sha256(copy.read_bytes()).hexdigest() == copy.name:
+                directory = f"data/{prefix[:2]}" if kind == "data" else kind
+                script = 'mkdir -p "$2" && cp --remove-destination "$1" "$2" && sync -f "$2"'
+                self._change_files(script, str(copy), directory)
+                self._report(f"replaced {directory}/{copy.name} from the cache")
+                return True
+        return False
 
     def rebuild_index(self) -> None:
         """Makes the index describe the pack files that exist. Changes neither data nor snapshots."""
         self._run("rebuild-index")
 
-    def _quarantine(self, prefix: str) -> None:
+    def _quarantine(self, directory: str, prefix: str) -> None:
         if self._directory is None:
-            raise ResticError(f"{prefix}… is unreadable; move that file out of the repository")
-        script = f'mkdir -p {QUARANTINE} && mv --backup=numbered -t {QUARANTINE} -- "$0"*'
-        confinement = Confinement(targets=[self._directory], working_directory=self._directory)
-        if (result := volume_access.run(["sh", "-c", script, prefix], confinement)).returncode:
-            raise ResticError(f"cannot move the damaged {prefix} aside: {_error_message(result)}")
-        self._report(f"moved {prefix} to {self._directory / QUARANTINE}")
+            raise ResticError(
+                f"{directory}/{prefix}… is unreadable; remove that file to give up the backup that it belongs to"
+            )
+        script = 'mkdir -p "$2" && mv --backup=numbered -t "$2" "$1"*'
+        self._change_files(script, f"{directory}/{prefix}", f"{QUARANTINE}/{directory}")
+        self._report(f"moved {directory}/{prefix} to {self._directory / QUARANTINE}")
+
+    def _change_files(self, script: str, *arguments: str) -> None:
+        """Runs a shell script in the repository's directory, confined like restic."""
+        assert self._directory is not None
+        confinement = self._confinement(Confinement(working_directory=self._directory), read_only=False)
+        if (result := volume_access.run(["sh", "-c", script, "sh", *arguments], confinement)).returncode:
+            raise ResticError(f"cannot repair {self._directory}: {_error_message(result)}")
 
     def _run(
-        self, *arguments: str, data: Confinement = _NO_DATA, timeout: float = MAX_SECONDS, tolerate: str = ""
+        self,
+        *arguments: str,
+        data: Confinement = _NO_DATA,
+        timeout: float = MAX_SECONDS,
+        tolerate: str = "",
+        abort_on: str = "",
     ) -> subprocess.CompletedProcess[bytes]:
-        """Runs a command, and waits for locks. A failure whose message matches the pattern `tolerate` is returned."""
+        """Runs a command, and waits for locks.
+
+        A failure whose message matches the pattern `tolerate` is returned. One that matches `abort_on` ends restic.
+        """
         for attempt in range(LOCK_ATTEMPTS):
-            result = self._run_once(arguments, data, timeout)
+            result = self._run_once(arguments, data, timeout, abort_on)
             if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
                 return result
             if tolerate and re.search(tolerate, _errors(result)):
@@ -329,7 +395,7 @@ class Restic:
         return file.read_text()
 
     def _run_once(
-        self, arguments: Sequence[str], data: Confinement, timeout: float
+        self, arguments: Sequence[str], data: Confinement, timeout: float, abort_on: str = ""
     ) -> subprocess.CompletedProcess[bytes]:
         command = ["restic", f"--cache-dir={self._cache}" if self._cache else "--no-cache", *arguments]
         pipe = subprocess.PIPE
@@ -340,6 +406,8 @@ class Restic:
                     output, errors = process.communicate(timeout=PROGRESS_SECONDS)
                     return subprocess.CompletedProcess(command, process.returncode, output, errors)
                 except subprocess.TimeoutExpired as expired:
+                    if abort_on and re.search(abort_on.encode(), expired.stderr or b""):
+                        process.send_signal(signal.SIGINT)
                     progress = restic_output.progress((expired.output or b"")[-4096:])
                     self._report(f"restic {arguments[0]}: {progress}")
             process.kill()

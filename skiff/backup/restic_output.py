@@ -9,6 +9,9 @@ import orjson
 from component_base.logs import escape_control_chars
 
 _ID = "[0-9a-f]{64}"
+PARTLY_RESTORED = r"Fatal: There were (\d+) errors"
+#: Linux allows 2 MiB by default.
+MAX_ARGUMENT_BYTES = 1 << 20
 
 
 @dataclass(frozen=True)
@@ -18,6 +21,7 @@ class Damage:
     #: The IDs of pack files and snapshot files with wrong contents.
     packs: frozenset[str] = frozenset()
     snapshots: frozenset[str] = frozenset()
+    missing_packs: frozenset[str] = frozenset()
     #: An error that needs a repair, since new backups would refer to the damaged data too.
     error: str = ""
     #: Whether snapshots refer to data that the index does not have. A new backup uploads such data again.
@@ -33,10 +37,13 @@ def parse_check(errors: str) -> Damage:
     has_missing_data = any(map(missing.search, lines))
     others = [line.strip() for line in lines if not (missing.search(line) or harmless.search(line))]
     packs = re.findall(
-        rf"(?m)^pack ({_ID}) contains|^Pack ID does not match, want ({_ID})|^restic repair packs (.*)", errors
+        rf"(?m)^pack ({_ID})(?: contains|: unexpected file size)"
+        rf"|^Pack ID does not match, want ({_ID})|^restic repair packs (.*)",
+        errors,
     )
     return Damage(
         packs=frozenset(re.findall(_ID, " ".join(map("".join, packs)))),
+        missing_packs=frozenset(re.findall(rf"(?m)^pack ({_ID}): does not exist", errors)),
         snapshots=frozenset(re.findall(r"(?m)^error: .*<snapshot/([0-9a-f]{10})>\)?: invalid data", errors)),
         error=escape_control_chars(others[0][:300]) if others else "" if has_missing_data else last_lines(errors),
         has_missing_data=has_missing_data,
@@ -44,12 +51,18 @@ def parse_check(errors: str) -> Damage:
     )
 
 
-def failed_paths(errors: str) -> dict[str, str]:
-    """Returns the first error of each path that `restic restore` has skipped."""
-    failed: dict[str, str] = {}
-    for line in map(_as_text, errors.splitlines()):
-        if found := re.fullmatch(r"(?:ignoring error for )?(/.*?): (.*)", line, re.DOTALL):
-            failed.setdefault(found[1], found[2])
+def failed_paths(errors: str, target: str) -> dict[str, str]:
+    """Returns the first error of each path in the snapshot that `restic restore` has skipped or found different.
+
+    restic's text is ambiguous: a path that contains ": " is cut there. Errors without a known path are those of "/".
+    """
+    lines = (
+        re.fullmatch(r"(?:ignoring error for )?(/.*?): (.*)", _as_text(line), re.DOTALL) for line in errors.split("\n")
+    )
+    found = [(line[1].removeprefix(target), line[2]) for line in lines if line]
+    failed = dict(reversed(found))
+    if re.findall(PARTLY_RESTORED, errors)[-1:] != [str(len(found))]:
+        failed["/"] = last_lines(errors)
     return failed
 
 
@@ -80,5 +93,14 @@ def listed_name(path: str) -> str:
 
 
 def pattern_for(path: str) -> str:
-    """Returns a pattern that matches a path, and at most others that differ only in unusual characters."""
-    return re.sub(r"[^\w/.-]", "?", path)
+    """Returns the pattern that matches a path. A byte that is not UTF-8 matches any other such byte."""
+    escaped = re.sub(r"[][*?\\]", r"\\\g<0>", listed_name(path))
+    return escaped.replace("\ufffd", "[\ufffd]")
+
+
+def fit_command_line(paths: list[str]) -> list[str]:
+    """Replaces the deepest paths by their directories until their patterns fit on a command line."""
+    while sum(len(pattern_for(path).encode()) + 20 for path in paths) > MAX_ARGUMENT_BYTES:
+        depth = max(path.count("/") for path in paths)
+        paths = sorted({"/".join(path.split("/")[:depth]) for path in paths})
+    return paths

@@ -352,15 +352,26 @@ def _download(context: RestoreContext) -> None:
         return
     if context.volumes:
         staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
-        for name in context.volumes:
-            _download_volume(context, context.restic, name, staging)
+        downloads = {name: _download_volume(context, context.restic, name, staging) for name in context.volumes}
+        failed_groups = {context.source.volume(name).group for name, moves in downloads.items() if not moves} - {""}
+        for name, moves in downloads.items():
+            claim = context.source.volumes[name]
+            is_overwritten = os.path.lexists(context.volumes_directory / name)
+            if moves and is_overwritten and context.source.volume(name).group in failed_groups:
+                context.problems.append(
+                    f"PVC {claim} keeps its present data, since another volume of its pod is not restored"
+                )
+                moves.clear()
+            if not moves and is_overwritten and claim in context.overwritten:
+                context.overwritten.remove(claim)
+            context.moves += moves
     if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
         file_move_journal.remove(layout.restored_images)
         (layout.restore_staging / IMAGES).chmod(0o700)
         context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
 
 
-def _download_volume(context: RestoreContext, restic: Restic, name: str, staging: Path) -> None:
+def _download_volume(context: RestoreContext, restic: Restic, name: str, staging: Path) -> list[Move]:
     claim = context.source.volumes[name]
     context.report(f"restoring PVC {claim} ({context.source.volume(name)})")
     try:
@@ -368,14 +379,12 @@ def _download_volume(context: RestoreContext, restic: Restic, name: str, staging
     except (CommandError, OSError) as error:
         restic.snapshots()  # ends the restore, before any change, if the whole repository is unavailable
         context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")
-        if claim in context.overwritten:
-            context.overwritten.remove(claim)
-        return
-    context.moves += moves
+        return []
     if lacking:
         context.problems.append(f"PVC {claim} is restored, but {lacking}{_alternative(context, name)}")
     elif flaw := _describe_flaw(context, name):
         context.problems.append(flaw)
+    return moves
 
 
 def _stop_node(context: RestoreContext) -> None:

@@ -140,7 +140,9 @@ def _verification_findings(layout: Layout, now: float) -> Iterator[Finding]:
     hint = "after fixing this, back up and run `skiff backup --verify` again"
     for problem in attempt.problems:
         yield Finding("backup verification", False, problem, hint)
-    if attempt.time and not attempt.problems and not attempt.is_running:
+    for warning in attempt.warnings:
+        yield Finding("backup verification", False, warning, fatal=False)
+    if attempt.time and not attempt.problems:
         age = ages.human_duration(max(0, now - attempt.time))
         yield Finding("backup verification", True, f"a backup was restored to scratch space {age} ago")
 

@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from apimachinery import Obj
+from component_base.clock import SystemClock
 from component_base.durability import write_private
 from contracts import pod_pause
 from skiff.backup import file_move_journal, pause_policy
@@ -24,7 +25,7 @@ from skiff.node.config.settings import Layout
 
 #: With more files whose timestamps cannot be trusted, the whole volume is read again.
 MAX_EXCLUDED_FILES = 200
-#: A volume that stalls restic must not keep the others from being saved.
+#: A namespace that stalls restic must not keep the others from being saved.
 BASE_TIMEOUT_SECONDS, MIN_BYTES_PER_SECOND = 3600.0, 50_000
 
 
@@ -69,18 +70,22 @@ class VolumeUploader:
     report: Callable[[str], None]
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    _deadline: float = 0.0
 
     def store(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
-        """Stores volumes, those of one pod together. Leaves out deleted ones.
+        """Stores a namespace's volumes, those of one pod together. Leaves out deleted ones.
 
         Raises CommandError or OSError if the repository is unavailable.
         """
         stored: dict[str, VolumeBackup] = {}
+        self._deadline = SystemClock().monotonic() + BASE_TIMEOUT_SECONDS
         for group in pause_policy.groups({name: self.claims[name] for name in names}, pods):
             self.report(f"backing up {self._title(group)}")
             file_move_journal.remove(self.directory / SCRATCH)
             try:
-                stored |= self._store_group(group, pause_policy.writers([self.claims[name] for name in group], pods))
+                writers = pause_policy.writers([self.claims[name] for name in group], pods)
+                for name, volume in self._store_group(group, writers).items():
+                    stored[name] = replace(volume, group=group[0] if len(group) > 1 else "")
             finally:
                 file_move_journal.remove(self.directory / SCRATCH)
         return stored
@@ -90,8 +95,8 @@ class VolumeUploader:
         if len(copies) < len(names) or reason or all(copy.is_unchanged for copy in copies):
             return self._describe_live(names, copies, pods, reason)
         try:
-            if max_pause := pause_policy.max_pause(pods):
-                return self._capture(copies, max_pause)
+            if pause_policy.max_pause(pods):
+                return self._capture(copies)
         except (CaptureError, ResticError, OSError, ValueError) as error:
             reason = str(error)
         file_move_journal.remove(self.directory / SCRATCH)
@@ -104,7 +109,7 @@ class VolumeUploader:
         """Returns the copies that succeeded, and a reason if writes may have gone unnoticed."""
         mapped, reason = frozenset[int](), ""
         try:
-            mapped = self._writers(names).mapped_inodes()
+            mapped = self._writers(self._writing_pods(names)).mapped_inodes()
         except (CaptureError, OSError) as error:
             reason = str(error)
         copies: dict[str, _LiveCopy] = {}
@@ -131,17 +136,21 @@ class VolumeUploader:
         return list(copies.values()), reason
 
     def _upload(self, copy: _LiveCopy, can_be_parent: bool) -> None:
-        timeout = BASE_TIMEOUT_SECONDS + copy.before.allocated_bytes / MIN_BYTES_PER_SECOND
+        self._deadline += copy.before.allocated_bytes / MIN_BYTES_PER_SECOND
         record = self.layout.backup_cache / "parents" / copy.path.name
 
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
-            names = [copy.path.name]
+            names, timeout = [copy.path.name], self._deadline - SystemClock().monotonic()
+            if timeout <= 0:
+                raise CaptureError("its namespace's volumes take too long to read")
             return self.restic.backup(self.directory, names, self.host, self.tags, parent, exclude, timeout)
 
         parent, racy_files = self._find_parent(record, copy.path)
         if racy_files:  # restic cannot be told to read single files again, so it gets a parent without them
             parent = run(parent, racy_files)[0] if len(racy_files) <= MAX_EXCLUDED_FILES else ""
         copy.snapshot, copy.error = run(parent)
+        if parent and copy.error:  # restic also complains about data that the parent has lost, and stores them again
+            copy.snapshot, copy.error = run(copy.snapshot)
         if can_be_parent:
             self.trusted_snapshots.append(copy.snapshot)
             racy = replace(copy.before.window, until_ns=filesystem_time_ns(self.directory))
@@ -159,7 +168,7 @@ class VolumeUploader:
         racy = (f"{volume.name}/{path}" for path, info in walk(volume) if parent.racy.covers(Entry.from_stat(info)))
         return parent.snapshot, list(islice(racy, MAX_EXCLUDED_FILES + 1))
 
-    def _capture(self, copies: Sequence[_LiveCopy], max_pause: float) -> dict[str, VolumeBackup]:
+    def _capture(self, copies: Sequence[_LiveCopy]) -> dict[str, VolumeBackup]:
         names = [copy.path.name for copy in copies]
         budget = SpaceBudget(self.directory)
         group = []
@@ -167,7 +176,12 @@ class VolumeUploader:
             copy.after.check_capturable()
             copied = {path: e for path, e in self._stored_entries(copy).items() if not copy.before.window.covers(e)}
             group.append(StagedChanges(copy.path, copied, self.directory / SCRATCH / copy.path.name, budget))
-        seconds = pause.capture(group, lambda: self._writers(names), max_pause)
+
+        def find_writers() -> tuple[pause.Writers, float]:
+            pods = self._writing_pods(names)  # some may have started during the upload
+            return self._writers(pods), pause_policy.max_pause(pods)
+
+        seconds = pause.capture(group, find_writers)
         if seconds:
             self.report(f"paused the pods of {self._title(names)} for {seconds:.3f}s")
         stored = {}
@@ -226,8 +240,10 @@ class VolumeUploader:
                     return True
         return False
 
-    def _writers(self, names: Sequence[str]) -> pause.Writers:
-        pods = pause_policy.writers([self.claims[name] for name in names], self.list_pods())
+    def _writing_pods(self, names: Sequence[str]) -> list[Obj]:
+        return pause_policy.writers([self.claims[name] for name in names], self.list_pods())
+
+    def _writers(self, pods: Sequence[Obj]) -> pause.Writers:
         return pause.Writers(self.layout.kubelet_root / pod_pause.SOCKET, [pod["metadata"]["uid"] for pod in pods])
 
     def _title(self, names: Sequence[str]) -> str:

@@ -34,6 +34,10 @@ MIN_SPARSE_BYTES = 1 << 20
 _IGNORED = "lost+found", STAGING, SCRATCH, storage_checks.VOLUMES_MARKER
 
 
+class NoSpaceError(CommandError):
+    """A volume does not fit on the disk that it is restored to."""
+
+
 def make_private(directory: Path) -> None:
     """Creates a volumes directory that only root can enter: the volumes in it are writable for all users."""
     make_directories(directory)
@@ -94,9 +98,10 @@ def extract(restic: Restic, volume: VolumeBackup, name: str, staging: Path, room
     """
     if not volume.snapshot:
         raise CommandError("this backup lacks its data")
-    if (size := volume.allocated_bytes if restic.restores_holes else volume.apparent_bytes) > room:
+    size = volume.allocated_bytes if restic.restores_holes else volume.apparent_bytes
+    if size > room:
         hint = "; restic 0.15 or later keeps its files sparse" if volume.allocated_bytes <= room else ""
-        raise CommandError(f"it needs {size / 1e6:.0f} MB in {staging.parent}, which can spare {room / 1e6:.0f}{hint}")
+        raise NoSpaceError(f"it needs {size / 1e6:.0f} MB in {staging.parent}, which can spare {room / 1e6:.0f}{hint}")
     target, captured = staging / name, staging / "changes"
     unreadable = _relative(restic.restore_readable(volume.snapshot, [name], staging))
     try:
@@ -113,7 +118,7 @@ def extract(restic: Restic, volume: VolumeBackup, name: str, staging: Path, room
     finally:
         file_move_journal.remove(captured)
     if any(error.endswith(("no space left on device", "disk quota exceeded")) for error in unreadable.values()):
-        raise CommandError(f"{staging.parent} has too little free space for it")
+        raise NoSpaceError(f"{staging.parent} has too little free space for it")
     return unreadable
 
 

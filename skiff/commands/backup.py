@@ -42,6 +42,7 @@ from skiff.node import workflow
 from skiff.node.config import backup_schedule, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import storage_checks
+from skiff.node.host.file_permissions import untrusted_writer
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
 
@@ -289,6 +290,8 @@ def _verify(
     config = settings.require(layout)
     if parent is not None and not parent.is_dir():
         fail(f"--verify: {parent} is not a directory; only backups in a repository can be verified", 2)
+    if parent is not None and untrusted_writer(parent.absolute()):
+        fail("--verify needs a directory that only root can change, such as one from `mktemp -d`", 2)
     if access is None:
         if (planned := schedules.load(layout)) is None:
             fail("--verify: this node has no schedule; pass --repository", 2)
@@ -305,14 +308,15 @@ def _verify(
             catalog.find_backup_by_id(backups, snapshot) if snapshot else catalog.newest(own[-1:], config.node_name)
         )
         report(f"backup {chosen.id[:8]} of node {chosen.node}, from {timestamps.format(chosen.time)}")
+        problems = rehearsal.rehearse(restic, chosen, parent.resolve() / SCRATCH, report)
         with attempts.record(layout, "verification") as attempt:
             attempt.problems += [f"snapshot {unreadable} is unreadable" for unreadable in restic.unreadable_snapshots]
-            attempt.problems += rehearsal.rehearse(restic, chosen, parent.resolve() / SCRATCH, report)
+            attempt.problems += problems
             if attempt.problems:
                 repository_check.request_full_check(layout, access, SystemClock().now())
             flaws = {claim: chosen.volume(name).flaw for name, claim in chosen.volumes.items()}
-            attempt.problems += [f"PVC {claim} is marked {flaw}" for claim, flaw in flaws.items() if flaw]
-    exit_if_incomplete("backup", attempt.problems)
+            attempt.warnings += [f"PVC {claim} is marked {flaw}" for claim, flaw in flaws.items() if flaw]
+    exit_if_incomplete("backup", attempt.problems + attempt.warnings)
     report("everything in the backup was restored and matches its checksums")
 
 

@@ -16,6 +16,7 @@ from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import call_api, require_control_plane
 from skiff.node import workflow
+from skiff.node.config import settings
 from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.host import preflight
 from skiff.node.membership import cluster_identity
@@ -141,7 +142,7 @@ def restore(
     if not launch.supervisor_pid(layout):
         state_flag = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
         click.echo(f"\nStart the node: {preflight.sudo_command(f'up{state_flag}')}")
-        if not options.volumes_only:
+        if not options.volumes_only and settings.require(layout).role != "worker":
             click.echo(
                 "After a restore of the datastore, other control-plane nodes must join again; they keep their volumes."
             )

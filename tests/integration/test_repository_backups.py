@@ -11,6 +11,7 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -23,6 +24,7 @@ from skiff.backup import catalog, file_move_journal, hooks, inventory, schedules
 from skiff.backup.capture import scan
 from skiff.backup.capture.pause import Writers
 from skiff.backup.node_backup import BackupRun
+from skiff.backup.repository_check import CheckState, check_and_repair
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -31,6 +33,7 @@ from tests.support.file_trees import describe
 from tests.support.restic_repository import create_repository, flip_bit
 from tests.unit.skiff.backup.test_capture import pod
 
+thorough = pytest.mark.skipif("SKIFF_TEST_BACKUP" not in os.environ, reason="part of the suite backup-consistency")
 PASSWORD = f"skiff-worker:w:{'0' * 64}"
 
 
@@ -175,6 +178,7 @@ def test_inconsistent_backups_are_marked_and_expire_no_consistent_one(
 
 @pytest.mark.parametrize("is_live", [True, False], ids=["live", "deleted"])
 def test_a_flipped_bit_costs_one_file_until_the_next_backup(worker: Worker, is_live: bool) -> None:
+    (worker.a / "d/large_(1)").touch()
     (large := worker.a / "d/large [1]").write_bytes(content := os.urandom(100_000))
     worker.back_up()
     [first], expected = worker.backups(), (describe(worker.a), describe(worker.b))
@@ -207,7 +211,8 @@ def test_damaged_metadata_are_repaired(worker: Worker, pattern: str, code: int) 
     if not code:  # the restore has rebuilt the index
         flip_bit(worker.largest(pattern))
     assert "has been repaired" in worker.back_up(code=3)
-    worker.skiff("backup", "--verify")
+    first, _ = worker.backups()
+    worker.skiff("backup", "--verify", f"--snapshot={first.id}")
 
 
 def test_a_tenants_tree_and_hook_affect_no_other_tenant(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -219,7 +224,7 @@ def test_a_tenants_tree_and_hook_affect_no_other_tenant(worker: Worker, monkeypa
 
     monkeypatch.setattr(hooks, "run_backup_hooks", run_hooks)
     worker.pods = [pod("data", namespace=namespace, pre_hook="true") for namespace in "ab"]
-    os.close(open_beneath(worker.a, ["x" * 200] * 20, mkdir_mode=0o755))
+    os.close(open_beneath(worker.a, ["x" * 50] * 80, mkdir_mode=0o755))
     assert "a/data has directories that are nested too deeply" in worker.back_up(code=3)
     assert calls == ["pre-hook a", "post-hook a", "pre-hook b", "post-hook b"]
     expected = describe(worker.b)
@@ -256,3 +261,93 @@ def test_a_restored_copy_writes_nothing_and_a_vanished_disk_is_reported(worker: 
     worker.back_up(code=1)
     assert "in the last attempt" in worker.status()
     assert not worker.repository.exists()
+
+
+def test_a_file_name_is_not_taken_for_restics_summary(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    status = b'{"message_type":"status","current_files":["x\\"snapshot_id"]}\n'
+    summary = b'{"message_type":"summary","snapshot_id":"1","total_bytes_processed":0,"data_added":0}\n'
+    monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=status + summary, returncode=0)))
+    assert worker.restic.backup(worker.a, [], "w", []) == ("1", "")
+
+
+def test_a_pod_that_starts_during_the_upload_keeps_its_limit(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Writers, "paused", Mock(side_effect=AssertionError))
+    while_read(monkeypatch, lambda: worker.pods.append(pod("data", namespace="a", max_pause="0s")), worker.a.touch)
+    assert "pause of 0s" in worker.back_up(code=3)
+
+
+@pytest.mark.parametrize("name", ["notes: 2025", pytest.param("notes\n2025", marks=thorough)])
+def test_a_damaged_volume_and_its_pods_others_overwrite_nothing(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    worker.store.record_claim("pvc-b", ClaimRecord("a", "wal"))
+    worker.pods = [pod("data", "wal", namespace="a")]
+    (worker.a / name).write_bytes(os.urandom(9 << 20))
+    while_read(monkeypatch, list, (worker.a / "notes").touch)
+    worker.back_up()
+    (worker.b / "newer").touch()
+    expected = describe(worker.store.directory)
+    flip_bit(worker.largest("data/*/*"))
+    worker.skiff("restore", "--overwrite-volumes", code=3)
+    assert describe(worker.store.directory) == expected
+
+
+@thorough
+def test_a_backup_whose_description_is_lost_keeps_its_volumes(worker: Worker) -> None:
+    worker.skiff("backup")
+    [first] = worker.backups()
+    flip_bit(worker.repository / "snapshots" / first.id)
+    shutil.rmtree(worker.layout.backup_cache)
+    worker.back_up(code=3)
+    assert worker.restic.is_complete([first.volume("pvc-a").snapshot])
+    assert "damaged/snapshots" in worker.status()
+
+
+@thorough
+def test_a_backup_without_its_volume_snapshot_displaces_none(worker: Worker) -> None:
+    worker.back_up()
+    worker.back_up()
+    first, second = worker.backups()
+    worker.restic.forget([second.volume("pvc-a").snapshot])
+    assert second.id[:8] in worker.back_up(code=3)
+    assert first in worker.backups()
+
+
+@thorough
+def test_a_backup_is_complete_after_another_nodes_repair(worker: Worker, tmp_path: Path) -> None:
+    (worker.a / "large").write_bytes(os.urandom(100_000))
+    worker.back_up()
+    flip_bit(worker.largest("data/*/*"))
+    check_and_repair(Restic(worker.restic.access, tmp_path, print), CheckState(parts=1), time.time(), print)
+    worker.back_up()
+    assert not worker.status()
+
+
+@thorough
+@pytest.mark.parametrize("kind", ["index", "trees", "data"])
+@pytest.mark.parametrize(
+    "fault", [Path.unlink, flip_bit, lambda file: os.truncate(file, 60)], ids=["gone", "bit", "cut"]
+)
+def test_every_kind_of_damage_is_repaired(worker: Worker, kind: str, fault: Callable[[Path], None]) -> None:
+    remove_tree(worker.b)
+    (worker.a / "large").write_bytes(os.urandom(100_000))
+    worker.back_up()
+    [first], expected = worker.backups(), describe(worker.a)
+    packs = sorted(worker.repository.glob("data/*/*"), key=lambda path: path.stat().st_size)
+    fault({"index": worker.largest("index/*"), "trees": packs[-2], "data": packs[-1]}[kind])
+    if kind != "data":  # then nothing has to be uploaded again
+        (worker.a / "large").unlink()
+    assert "has been repaired" in worker.back_up(code=3)
+    worker.lose_and_restore(f"--snapshot={first.id}")
+    assert describe(worker.a) == expected
+
+
+@thorough
+@pytest.mark.parametrize(("pattern", "code"), [("index/*", 0), ("data/*/*", 3)])
+def test_a_restore_continues_without_a_file(worker: Worker, pattern: str, code: int) -> None:
+    worker.back_up()
+    (worker.a / "large").write_bytes(os.urandom(100_000))
+    worker.back_up()
+    worker.largest(pattern).unlink()
+    worker.lose_and_restore(code=code)
+    assert (worker.a / "d/small").stat().st_size == 1000

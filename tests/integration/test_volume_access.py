@@ -19,7 +19,7 @@ from tests.e2e.cluster import eventually, need
 from tests.support.file_trees import describe
 
 pytestmark = pytest.mark.root
-SUMMARY = """echo '{"snapshot_id": "1", "total_bytes_processed": 0, "data_added": 0}'; exit 3"""
+SUMMARY = """echo '{"message_type":"summary","snapshot_id":"1","total_bytes_processed":0,"data_added":0}'; exit 3"""
 Stub = Callable[[str, str], None]
 
 

@@ -16,7 +16,8 @@ from pathlib import Path
 
 from component_base.durability import write_private
 from component_base.safe_paths import remove_tree
-from skiff.backup.capture.scan import MAX_MEMORY_BYTES, CaptureError, Entry, Scan, open_entry, walk
+from skiff.backup.capture.scan import ENTRY_BYTES, MAX_MEMORY_BYTES, CaptureError, Entry, Scan, open_entry, walk
+from skiff.backup.restic_output import listed_name
 
 FILES, PATHS = "files", "paths"
 _FICLONE = 0x40049409
@@ -200,7 +201,10 @@ def merge(
         raise CaptureError("the captured changes are malformed")
     if "" in changes_errors:
         raise CaptureError(changes_errors[""])
-    expected = set(map(os.fsdecode, (changes / PATHS).read_bytes().split(b"\0")))
+    content = (changes / PATHS).read_bytes()
+    if content.count(b"\0") > MAX_MEMORY_BYTES // ENTRY_BYTES:
+        raise CaptureError("the captured changes list too many files")
+    expected = set(map(os.fsdecode, content.split(b"\0")))
     changed = dict(walk(files))
     directories = {path: info for path, info in changed.items() if stat.S_ISDIR(info.st_mode)}
     replaced = changed.keys() - directories.keys()
@@ -214,5 +218,7 @@ def merge(
     for path, info in directories.items():
         os.utime(files / path, ns=(info.st_atime_ns, info.st_mtime_ns))
     missing = sorted(expected.difference(path for path, _ in walk(files)))
+    # An error is only dropped if restic's message cannot mean another file, which is still from the earlier copy.
+    replaced -= {listed_name(path).partition(": ")[0] for path in expected - replaced}
     inherited = {path: error for path, error in copy_errors.items() if path not in replaced}
     return {**dict.fromkeys(missing, "not in the backup"), **inherited, **changes_errors}

@@ -81,15 +81,16 @@ def _mapped_inodes(cgroups: Sequence[Path]) -> frozenset[int]:
     return frozenset(inodes)
 
 
-def capture(group: Sequence[StagedChanges], find_writers: Callable[[], Writers], max_pause: float) -> float:
+def capture(group: Sequence[StagedChanges], find_writers: Callable[[], tuple[Writers, float]]) -> float:
     """Stages the changes of several volumes as of one moment. Returns for how many seconds pods were paused.
 
-    Raises CaptureError or OSError; without a pause if it would take longer than `max_pause` seconds.
+    `find_writers` returns the current pods, and for how many seconds they may be paused.
+    Raises CaptureError or OSError; without a pause if that would take longer.
     """
     clock = SystemClock()
     check_time = time_limit(MAX_STAGING_SECONDS, "its changes take too long to copy")
     for _ in range(MAX_ROUNDS):
-        writers = find_writers()
+        writers, max_pause = find_writers()
         mapped = writers.mapped_inodes()
         started = clock.monotonic()
         scans = [scan(changes.volume, mapped, check_time) for changes in group]

@@ -87,7 +87,7 @@ def test_random_changes(volume: Path, seed: int) -> None:
     staged = begin(volume)
     subprocess.run(["cp", "-a", volume, copy], check=True)
     write()
-    pause.capture([staged], lambda: writers(write, resume), 60)
+    pause.capture([staged], lambda: (writers(write, resume), 60))
     assert not changes.merge(copy, staged.directory, {}, {})
     assert [describe(staged.directory / FILES)] == expected
 
@@ -98,7 +98,7 @@ def test_only_changed_data_are_staged(volume: Path) -> None:
     with (volume / "sparse").open("wb") as file:
         file.seek(1 << 30)
         file.write(b"end")
-    pause.capture([staged], writers, 60)
+    pause.capture([staged], lambda: (writers(), 60))
     assert {path.name: path.stat().st_size for path in (staged.directory / FILES).iterdir()} == {"sparse": 2**30 + 3}
 
 
@@ -107,7 +107,7 @@ def test_pods_are_not_paused_in_vain(volume: Path, budget: int, seconds: float, 
     staged, pods = begin(volume, budget), writers()
     (volume / "file").write_bytes(os.urandom(10_000))
     with pytest.raises(CaptureError, match=reason):
-        pause.capture([staged], lambda: pods, seconds)
+        pause.capture([staged], lambda: (pods, seconds))
     pods.paused.assert_not_called()
 
 
@@ -128,7 +128,7 @@ def test_a_writer_that_is_not_paused_is_noticed(volume: Path, monkeypatch: pytes
 
     monkeypatch.setattr(staged, "update", update_and_write)
     with pytest.raises(CaptureError, match="other than its running pods"):
-        pause.capture([staged], writers, 60)
+        pause.capture([staged], lambda: (writers(), 60))
 
 
 @pytest.mark.parametrize("linked", ["copy", f"changes/{FILES}"])

@@ -67,7 +67,9 @@ def test_keeping_two(tmp_path: Path, case: str) -> None:
     backups, removed = CASES[case]
     layout = Layout.of(tmp_path)
     node_state.update(layout, cluster_id="ours")
-    restic = Mock(access=RepositoryAccess("/repository", "password"), unreadable_snapshots=[])
+    restic = Mock(
+        access=RepositoryAccess("/repository", "password"), unreadable_snapshots=[], has_quarantined_snapshots=bool
+    )
     restic.snapshots.return_value = [snapshot for backup in backups for snapshot in backup]
     BackupRun(ClusterSettings(node_name="a", node_ip="127.0.0.1"), layout, restic, print).rotate(
         RetentionPolicy(keep=2)
@@ -79,7 +81,11 @@ def test_keeping_two(tmp_path: Path, case: str) -> None:
 def test_damage_keeps_older_backups(tmp_path: Path, damaged: set[str], unreadable: list[str]) -> None:
     layout = Layout.of(tmp_path)
     node_state.update(layout, cluster_id="ours")
-    restic = Mock(access=RepositoryAccess("/repository", "password"), unreadable_snapshots=unreadable)
+    restic = Mock(
+        access=RepositoryAccess("/repository", "password"),
+        unreadable_snapshots=unreadable,
+        has_quarantined_snapshots=bool,
+    )
     restic.snapshots.return_value = [*snapshots(1), *snapshots(2), *snapshots(3)]
     repository_check.save(layout, restic.access, CheckState(damaged_backups=frozenset(damaged)))
     BackupRun(ClusterSettings(node_name="a", node_ip="127.0.0.1"), layout, restic, print).rotate(

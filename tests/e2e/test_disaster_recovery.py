@@ -313,7 +313,7 @@ def test_files_and_newer_volumes_survive_a_vanished_nas_and_two_restores(hosts: 
     layout.default_manifests.mkdir(parents=True)
     layout.config_file.write_text(f"node-ip: {old.address}\nnode-label: [room=attic]\n")
     (layout.default_manifests / "first.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: first}}")
-    skiff(old, "up", "--no-kubeconfig", own_cgroup(old))
+    skiff(old, "up", "--no-kubeconfig", old.cgroup_flag)
     nas.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4k", "nas", nas], check=True)
     try:

@@ -18,7 +18,7 @@ from kinds.parts import ages
 from skiff.errors import CommandError
 
 NODE_TAG, VOLUME_TAG = "skiff-node", "skiff-volume"
-#: Of the one snapshot in which earlier versions stored all volumes. They remove such snapshots that they do not know.
+#: Marks the one snapshot in which earlier versions stored all volumes. They remove those that they do not know.
 VOLUMES_TAG = "skiff-volumes"
 #: The defect of a backup that was written while the repository could not be checked or repaired.
 UNCHECKED = "repository-check-failed"

@@ -11,7 +11,7 @@ import shutil
 import sqlite3
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -23,6 +23,7 @@ from skiff.node.config.settings import ClusterSettings, Layout
 from tests.e2e.test_disaster_recovery import TOOLS, join, kubectl, shell, skiff, start_s3
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
+from tests.support.restic_repository import create_repository
 
 pytestmark = pytest.mark.timeout(7200)
 COUNT = int(os.environ.get("SKIFF_TEST_BACKUP_COUNT", "40"))
@@ -108,12 +109,27 @@ def postgres_damage(volume: Path) -> str:
     return "" if result.stdout == "500000|t\n" else f"exit code {result.returncode}: {result.stdout} {result.stderr}"
 
 
+@contextmanager
+def cpu_contention() -> Iterator[None]:
+    """Keeps all but one core busy, beside three nodes and their databases."""
+    cores = len(os.sched_getaffinity(0))
+    load = [subprocess.Popen(["timeout", "10m", "sha256sum", "/dev/zero"]) for _ in range(cores - 1)]
+    try:
+        yield
+    finally:
+        for process in load:
+            process.terminate()
+            process.wait()
+
+
 class Site:
     """The control-plane nodes a (SQLite) and b (PostgreSQL), the worker c (SQLite), an S3 server and a spare host."""
 
     def __init__(self, hosts: list[Host]) -> None:
         self.a, self.b, self.worker, server, self.spare = hosts
         self.directory, self.s3 = str(self.a.directory.parent / "repository"), start_s3(server)
+        create_repository(Path(self.directory), "main")
+        create_repository(Path(self.directory, "worker-c"), worker_passwords.derive("main", "c"))
         skiff(self.a, "up", "--no-kubeconfig", self.a.cgroup_flag)
         join(self.a, self.b, "--control-plane")
         join(self.a, self.worker)
@@ -130,7 +146,8 @@ class Site:
 
     def round_trip(self, node: Host, location: str, after_restore: str = "") -> tuple[str, str]:
         """Backs up a node and restores its volume on the spare host. Returns its mark, and how it is corrupt."""
-        backup = node.skiff("backup", f"--repository={location}", check=False)  # 3 until all nodes have a backup
+        with cpu_contention():
+            backup = node.skiff("backup", f"--repository={location}", check=False)  # 3 until all nodes have a backup
         written = re.search(r"backup (\w+) is in", backup.stdout + backup.stderr)
         assert written, backup
         layout = Layout.of(self.spare.directory)
@@ -155,12 +172,7 @@ def site() -> Iterator[Site]:
         patch.setenv("AWS_ACCESS_KEY_ID", "test-key")
         patch.setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
         patch.setenv("NO_PROXY", hosts[3].address)
-        site = Site(hosts)
-        load = [subprocess.Popen(["timeout", "2h", "sha256sum", "/dev/zero"]) for _ in os.sched_getaffinity(0)]
-        yield site
-        for process in load:
-            process.terminate()
-            process.wait()
+        yield Site(hosts)
 
 
 def test_no_backup_that_is_marked_consistent_is_corrupt(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -72,7 +72,7 @@ class Scan:
     #: Without and with the holes of sparse files.
     allocated_bytes: int = 0
     apparent_bytes: int = 0
-    #: Of all entries, in any order. Comparable only within this process.
+    #: A hash of all entries, in any order. Comparable only within this process.
     digest: int = 0
 
     def check_capturable(self) -> None:

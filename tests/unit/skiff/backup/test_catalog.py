@@ -98,7 +98,7 @@ def test_a_pvc_does_not_bring_back_the_volume_of_another_namespace() -> None:
     assert namespace_restore_plan.select([claim, foreign], "ns") == [claim]
 
 
-@pytest.mark.parametrize("tag", ["volumes=--help", "volumes=latest", "time=soon", "time=nan", "interval="])
+@pytest.mark.parametrize("tag", ["volumes=--help", "volumes=latest", "time=soon", "time=nan", "every="])
 def test_a_snapshot_with_an_invalid_tag_is_no_backup(tag: str) -> None:
     good = backup(volumes_snapshot="0123abcd", time=1798608000.25)
     snapshot = {"id": "1", "hostname": "a", "tags": good.tags()}

@@ -117,6 +117,7 @@ def test_restoring_keys_keeps_the_clusters_revocations(
     for layout, entries in ((node, [new]), (staged, [old, other])):
         layout.pki.mkdir(parents=True)
         (layout.pki / revocation.FILE).write_bytes(msgspec.json.encode(entries))
-    plan = restore.RestorePlan(Mock(directory=staged.state), Mock(), is_same_cluster, False, tmp_path / "aside")
+    config = settings.ClusterSettings(node_name="a", node_ip="127.0.0.1")
+    plan = restore.RestorePlan(Mock(directory=staged.state), config, is_same_cluster, False, tmp_path / "aside")
     assert (staged.pki / revocation.FILE, node.pki / revocation.FILE) in restore.plan_file_moves(plan, node)
     assert set(revocation.read_local(staged).entries) == {new if is_same_cluster else old, other}

@@ -130,15 +130,24 @@ large:
     Apiserver memory, 1000 nodes, MB: [299, 1491]
     Apiserver memory, 2000 nodes, MB: [686, 2582]
 idle:
-  title: Idle control plane (lower is better)
+  title: Idle control plane after its start (lower is better)
+  command: idle
+  commit: a8f9447a
+  peer: Kubernetes 1.34.3 and etcd 3.5.16
+  conditions: only its first one-minute sample, both sides at once, at normal priority on a busy host
+  rows:
+    CPU, % of a core: [0.2, 3.7]
+    Memory, MB: [145, 471]
+    Disk writes, MB per hour: [2.5, 61]
+    Disk flushes per hour: [480, 7379]
+idle-after-use:
+  title: Idle control plane after use (lower is better)
   command: idle
   commit: 29a472c5
   peer: Kubernetes 1.36.2 and etcd 3.6
   conditions: an older run, possibly with compiled modules
   rows:
-    CPU after start, % of a core: [0.17, 2.2]
     CPU after use, % of a core: [0.17, 3.83]
-    Memory after start, MB: [142, 387]
     Memory after use, MB: [239, 857]
 kubelet:
   title: Kubelet, seconds (lower is better)

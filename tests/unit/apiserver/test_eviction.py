@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.registry.deletion import DeleteOptions
 from apiserver.registry.writer import WriteContext
+from apiserver.verbs import eviction
 from apiserver.verbs.eviction import decrement_budget, evict_pod
 from apiserver.verbs.handler_context import HandlerContext
 from kinds.resources import require
 from tests.support.manual_clock import ManualClock
+from tests.unit.controller_manager.harness import merge
 
 MARKED = 9
 
@@ -111,3 +115,58 @@ def test_a_broken_budget_is_named_as_the_cause(status: dict[str, Any], cause: st
     assert refused.value.code == 403
     reported = f"The disruption budget b does not allow evicting pods currently: {cause}"
     assert (refused.value.details or {})["causes"] == [{"reason": "DisruptionBudget", "message": reported}]
+
+
+NOT_READY = {"status": {"conditions": None}}
+ONE_ALLOWED = {"status": {"disruptionsAllowed": 1}}
+DEGRADED = {"status": {"currentHealthy": 1}}
+
+
+@pytest.mark.parametrize(
+    ("pod_change", "budget_changes", "is_evicted"),
+    [
+        ({}, [{}], False),
+        ({}, [ONE_ALLOWED], True),
+        ({}, [ONE_ALLOWED, ONE_ALLOWED], False),
+        ({}, [ONE_ALLOWED | {"metadata": {"generation": 2}}], False),
+        ({}, [{"spec": {"selector": {"matchLabels": {"app": "other"}}}}], True),
+        ({"metadata": {"deletionTimestamp": "2027-01-01T00:00:00Z"}}, [{}], True),
+        (NOT_READY, [{}], True),
+        (NOT_READY, [DEGRADED], False),
+        (NOT_READY, [{"status": {"desiredHealthy": 0}}], False),
+        (NOT_READY, [DEGRADED | {"spec": {"unhealthyPodEvictionPolicy": "AlwaysAllow"}}], True),
+    ],
+)
+async def test_which_pods_a_budget_protects(pod_change: Obj, budget_changes: list[Obj], is_evicted: bool) -> None:
+    """The changes apply to a Ready pod, and to a budget that is met exactly."""
+    ready = merge(pod("1", "Running"), {"status": {"conditions": [{"type": "Ready", "status": "True"}]}})
+    met = {"metadata": {"name": "b"}, "spec": {"selector": {}}, "status": {"currentHealthy": 2, "desiredHealthy": 2}}
+    budgets = [merge(met, change) for change in budget_changes]
+
+    async def update(info: Any, namespace: str, name: str, change: Any, *rest: Any) -> Mock:
+        await change(ready if info.kind == "Pod" else budgets[0])
+        return Mock()
+
+    cache = Mock()
+    cache.get().shared.return_value = merge(ready, pod_change)
+    cache.iter_entries.return_value = [Mock(shared=budget.copy) for budget in budgets]
+    context = Mock(reflector=AsyncMock(cache=lambda _: cache), writer=AsyncMock(update=update), clock=ManualClock())
+    with suppress(StatusError):
+        await evict_pod(context, require("v1", "pods"), "n", "p", DeleteOptions(), WriteContext())
+    assert context.writer.delete.called is is_evicted
+
+
+@pytest.mark.parametrize(("query", "body"), [({}, {}), ({"dryRun": ["All"]}, {}), ({}, {"dryRun": ["All"]})])
+async def test_an_eviction_passes_admission_and_keeps_its_dry_run(
+    query: Obj, body: Obj, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write = WriteContext(options=query)
+    steps = AsyncMock()
+    exchange = Mock(target=SimpleNamespace(namespace="n", name="p"), respond_object=AsyncMock())
+    sent = {"metadata": {"name": "p"}, "deleteOptions": body}
+    monkeypatch.setattr(eviction, "decode", Mock(read_object=AsyncMock(return_value=sent)))
+    monkeypatch.setattr(eviction, "write_context", lambda _: write)
+    monkeypatch.setattr(eviction, "evict_pod", steps.evict)
+    await eviction.evict(Mock(writer=Mock(admission=steps)), exchange, require("v1", "pods"), Mock())
+    assert [call[0] for call in steps.mock_calls] == ["mutate", "validate", "evict"]
+    assert write.dry_run is bool(query or body)

@@ -607,3 +607,15 @@ def test_node_with_correct_ttl_is_unchanged() -> None:
     controller = ObjectTtlController(caches.informers)
     caches.put(NODES, {"metadata": {"name": "n1", "annotations": {TTL_ANNOTATION: "0"}}})
     assert controller.reconcile("n1", NOW).is_empty
+
+
+@pytest.mark.parametrize(("effect", "evicted"), [("NoSchedule", []), ("PreferNoSchedule", []), ("NoExecute", ["web"])])
+def test_only_a_new_no_execute_taint_evicts_running_pods(effect: str, evicted: list[str]) -> None:
+    caches, keys = Caches(), list[str]()
+    controller = TaintEvictionController(caches.informers)
+    controller.watch(keys.append)
+    caches.put(NODES, node())
+    caches.put(PODS, pod("web"))
+    keys.clear()
+    caches.put(NODES, node(taints=[{"key": "maintenance", "effect": effect}]))
+    assert [name for key in keys for name in deletes(controller.reconcile(key, NOW))] == evicted

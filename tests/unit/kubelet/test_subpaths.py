@@ -66,3 +66,8 @@ def test_mounts_are_found_through_a_link(tmp_path: Path, monkeypatch: pytest.Mon
     pod = tmp_path / "kubelet/pods/a"
     assert mounts.mount_points(pod) == [f"{pod}/sub/below", f"{pod}/sub"]
     assert mounts.mount_points(pod / "sub/below") == [f"{pod}/sub/below"]
+
+
+def test_a_subpath_cannot_name_the_parent_directory(tmp_path: Path) -> None:
+    with pytest.raises(VolumeError, match="must not contain"):
+        open_subpath(tmp_path, "..", None)

@@ -20,7 +20,7 @@ from tools.mutation.sandbox import sandbox_command
 
 RESULTS = Path("build/mutation").absolute()
 GENERATOR = Path("build/mutation-tools/bin/python").absolute()
-PYTEST = "-m pytest -qq --tb=short --assert=plain --timeout=0 -o faulthandler_timeout=0"
+PYTEST = "-m pytest -qq --tb=short --assert=plain -W ignore --timeout=0 -o faulthandler_timeout=0"
 PLUGINS = "-p tools.mutation.plugin -p no:cacheprovider -p no:xdist"
 
 

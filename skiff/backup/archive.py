@@ -61,10 +61,16 @@ def write_archive(
     """Writes an archive that only its owner can read. `files` maps archive member names to source paths.
 
     `user_files` maps names to contents. Without any, the file has format 1, which earlier versions can restore.
+    Raises OSError, also for files that `unpack` would reject.
     """
     # Read once, since a certificate may be renewed between hashing and archiving.
     small_files = {name: source.read_bytes() for name, source in files.items() if name != STORE}
     small_files.update(user_files or {})
+    for name, content in small_files.items():
+        if not _is_expected(_entry(name, len(content))):
+            raise OSError(
+                f"{name!r} could not be restored: its name is unexpected, or it exceeds {MAX_BYTES >> 20} MiB"
+            )
 
     def open_source(name: str) -> io.BytesIO | io.BufferedReader:
         return io.BytesIO(small_files[name]) if name in small_files else files[name].open("rb")
@@ -74,6 +80,8 @@ def write_archive(
         with open_source(name) as file:
             sums[name] = hashlib.file_digest(file, "sha256").hexdigest()
     contents = msgspec.json.encode(BackupTableOfContents(FORMAT if user_files else 1, sums, summary))
+    if len(contents) > MAX_BYTES:
+        raise OSError(f"the list of files could not be restored: it exceeds {MAX_BYTES >> 20} MiB")
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as output:
         with tarfile.open(fileobj=output, mode="w") as archive:
             _add(archive, CONTENTS, io.BytesIO(contents), len(contents))
@@ -90,10 +98,14 @@ def write_archive(
 
 
 def _add(archive: tarfile.TarFile, name: str, file: IO[bytes], size: int) -> None:
+    archive.addfile(_entry(name, size), file)
+
+
+def _entry(name: str, size: int) -> tarfile.TarInfo:
     entry = tarfile.TarInfo(name)
     entry.size = size
     entry.mode = 0o600
-    archive.addfile(entry, file)
+    return entry
 
 
 def read_contents(path: Path) -> BackupTableOfContents:

@@ -8,6 +8,7 @@ that the backup names, and only where the host has nothing.
 import hashlib
 import os
 import shutil
+import stat
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -43,14 +44,12 @@ def collect(
     defects = set()
     for part, path in _paths(config, layout).items():
         try:
-            contents = _read(path)
             if part == MANIFESTS and config.manifests_dir and not path.is_dir():
                 raise OSError("there is no such directory")
-            for name, content in contents.items():
-                is_applied = part == CONFIG_FILE and _digest(content) == config.config_digest
-                # After a restore the file would belong to root, and be trusted.
-                if not is_applied and (problem := untrusted_writer(path / name)):
-                    raise OSError(problem)
+            # After a restore the files would belong to root, and be trusted. So is a config.yaml that root has applied.
+            contents = _read(part, path, only_trusted=part != CONFIG_FILE or not config.config_digest)
+            if part == CONFIG_FILE and config.config_digest not in map(_digest, contents.values()):
+                contents = _read(part, path, only_trusted=True)
             files |= {str(part / name).encode().decode(): content for name, content in contents.items()}
         except (OSError, UnicodeError) as error:
             report(f"warning: {str(path)!r} is not in the backup: {str(error).encode(errors='replace').decode()}")
@@ -67,15 +66,37 @@ def _paths(config: ClusterSettings, layout: Layout) -> dict[str, Path]:
     }
 
 
-def _read(root: Path) -> dict[Path, bytes]:
-    """Returns the content of a file, or of a directory's files, by path relative to `root`. Raises OSError."""
-    paths = list(islice(_walk(root), MAX_FILES + 1)) if root.is_dir() else [root]
+def _read(part: str, root: Path, only_trusted: bool = False) -> dict[Path, bytes]:
+    """Returns the content of a part's files, by path relative to `root`. Raises OSError."""
+    is_file = part == CONFIG_FILE
+    if root.exists() and not (root.is_file() if is_file else root.is_dir()):
+        raise OSError(f"{root} is not a {'regular file' if is_file else 'directory'}")
+    paths = [root] if is_file else list(islice(_walk(root), MAX_FILES + 1))
     if len(paths) > MAX_FILES:
         raise OSError(f"it has more than {MAX_FILES} files")
-    sizes = {path: path.stat().st_size for path in paths if path.is_file()}
-    if sum(sizes.values()) > MAX_TOTAL_BYTES or max(sizes.values(), default=0) > MAX_BYTES:
-        raise OSError(f"the limits are {MAX_BYTES >> 20} MiB for a file and {MAX_TOTAL_BYTES >> 20} MiB in total")
-    return {path.relative_to(root): path.read_bytes() for path in sizes}
+    contents = {}
+    free_bytes = MAX_TOTAL_BYTES
+    for path in filter(Path.is_file, dict.fromkeys(paths)):
+        if only_trusted and (problem := untrusted_writer(path)):
+            raise OSError(problem)
+        content = contents[path.relative_to(root)] = _read_regular_file(path, min(MAX_BYTES, free_bytes))
+        free_bytes -= len(content)
+    return contents
+
+
+def _read_regular_file(path: Path, max_bytes: int) -> bytes:
+    """Reads a file that its owner may replace meanwhile, without opening a device or FIFO. Raises OSError."""
+    handle = os.open(path, os.O_PATH)
+    try:
+        info = os.fstat(handle)
+        if not stat.S_ISREG(info.st_mode):
+            raise OSError(f"{path} is not a regular file")
+        if info.st_size > max_bytes:
+            raise OSError(f"the limits are {MAX_BYTES >> 20} MiB for a file and {MAX_TOTAL_BYTES >> 20} MiB in total")
+        with open(os.open(f"/proc/self/fd/{handle}", os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
+            return file.read(info.st_size) or b""  # files in /proc have size 0, and may never end
+    finally:
+        os.close(handle)
 
 
 def _walk(root: Path) -> Iterator[Path]:
@@ -118,7 +139,7 @@ def stage(
         is_own_directory = part == MANIFESTS and saved.node_name == config.node_name and not config.manifests_dir
         try:
             if not _is_vacant(present):
-                if _read(source) == _read(present):
+                if _read(part, source) == _read(part, present):
                     continue
                 reason = f"this host has its own {present}, which applies"
             elif keeps_settings and not is_own_directory:

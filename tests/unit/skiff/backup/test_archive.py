@@ -134,3 +134,10 @@ def test_a_later_format_is_named(tmp_path: Path) -> None:
     created = crafted(tmp_path / "made", tarfile.TarInfo("pki/ca.key"), archive.FORMAT + 1)
     with pytest.raises(BackupArchiveError, match="it has format 3, and this skiff reads format 2"):
         archive.unpack(created, tmp_path / "new")
+
+
+@pytest.mark.parametrize(("name", "size"), [("config.yaml/a", 0), ("manifests", 0), ("pki/a", archive.MAX_BYTES + 1)])
+def test_what_cannot_be_restored_is_not_written(tmp_path: Path, name: str, size: int) -> None:
+    with pytest.raises(OSError, match="could not be restored"):
+        archive.write_archive(tmp_path / "saved", {}, BackupSummary(), {name: bytes(size)})
+    assert not (tmp_path / "saved").exists()

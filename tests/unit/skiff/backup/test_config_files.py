@@ -108,3 +108,25 @@ def test_an_untrusted_manifest_does_not_come_back_as_roots(old: Layout) -> None:
     table = archive.read_contents(back_up(old))
     assert table.summary.defects == {"no-manifests"}
     assert not any(name.startswith("manifests") for name in table.sums)
+
+
+def test_parts_of_the_wrong_type_leave_the_backup_restorable(old: Layout, tmp_path: Path) -> None:
+    old.config_file.unlink()
+    write_private(old.config_file / "inner", CONFIG)
+    shutil.rmtree(old.containerd_drop_ins)
+    write_private(old.containerd_drop_ins, b"")
+    assert archive.unpack(back_up(old), tmp_path / "out").summary.defects == {"no-config.yaml", "no-containerd.d"}
+
+
+@pytest.mark.parametrize("content", [CONFIG, b"history: 1h"])
+def test_an_untrusted_config_is_saved_only_as_applied(old: Layout, content: bytes) -> None:
+    old.config_file.write_bytes(content)
+    old.config_file.chmod(0o666)
+    assert ("config.yaml" in archive.read_contents(back_up(old)).sums) is (content == CONFIG)
+
+
+def test_no_more_than_a_files_size_is_read(old: Layout) -> None:
+    old.config_file.unlink()
+    old.config_file.symlink_to("/proc/version")
+    files, _ = config_files.collect(settings.require(old), old, print)
+    assert not files.get("config.yaml")

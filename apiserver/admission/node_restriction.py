@@ -15,6 +15,7 @@ from apiserver.authz import references
 from apiserver.authz.node import LEASE_NAMESPACE, NODE_PREFIX, node_identity
 from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Operation
 from component_base.pki import common_name
+from contracts import stored_volumes
 from contracts.node_labels import is_forbidden_for_kubelet
 from kinds.resources import require
 
@@ -280,6 +281,11 @@ def check_node(node: str, request: AdmissionRequest) -> None:
                 raise admission_denied(request, f"{subject} is not allowed to modify {field}")
     elif new["metadata"].get("ownerReferences"):  # its Node's UID, by which it is revoked, must outlast any owner
         raise admission_denied(request, f"{subject} is not allowed to set ownerReferences")
+    volumes, volumes_before = (
+        (obj["metadata"].get("annotations") or {}).get(stored_volumes.ANNOTATION) for obj in (new, old)
+    )
+    if volumes == stored_volumes.UNKNOWN and volumes != volumes_before:  # it delays the new PVCs of all nodes
+        raise admission_denied(request, f"{subject} is not allowed to set {stored_volumes.ANNOTATION} to {volumes}")
     labels, labels_before = (obj["metadata"].get("labels") or {} for obj in (new, old))
     changed = {key for key in {*labels, *labels_before} if labels.get(key) != labels_before.get(key)}
     forbidden_labels = [key for key in changed if is_forbidden_for_kubelet(key)]

@@ -175,3 +175,16 @@ async def test_a_pod_certificate_request_describes_a_pod_of_the_node() -> None:
     assert not await Cluster({"metadata": MIRROR}).allows(sent())
     for field in spec.keys() - {"podName"}:
         assert not await Cluster().allows(sent(**{field: "other"})), field
+
+
+@pytest.mark.parametrize("subresource", ["", "status"])
+@pytest.mark.parametrize(
+    ("before", "after", "is_allowed"), [("", "unknown", False), ("unknown", "unknown", True), ("unknown", "", True)]
+)
+async def test_only_a_restore_makes_volumes_unknown(
+    subresource: str, before: str, after: str, is_allowed: bool
+) -> None:
+    old, new = (
+        {"metadata": {"name": "n1", "annotations": {"skiff.dev/stored-volumes": value}}} for value in (before, after)
+    )
+    assert await Cluster().allows(update("nodes", old, new, subresource)) is is_allowed

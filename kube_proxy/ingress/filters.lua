@@ -26,6 +26,12 @@ local function new_path(txn, change, rule, path)
   return made:sub(1, 1) == "/" and made or "/" .. made
 end
 
+-- The check of `haproxy.txt`, for a rewritten path: a capture group can make a segment `..` of a part of one.
+local function has_parent_segment(path)
+  local decoded = path:gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end)
+  return (decoded .. "/"):find("[/\\]%.%.[/\\;]")
+end
+
 -- Ends a request with a response of our own. `cors`: headers, without which browsers would hide it from scripts.
 local function finish(txn, answer, cors)
   for name, value in pairs(cors or NONE) do answer.headers[name] = { value } end
@@ -297,7 +303,11 @@ local function apply(txn, rule, outside_port, host, path)
       if math.random(100000) <= mirror.share then mirrors[#mirrors + 1] = mirror.backend end
     end
   end
-  if new then txn.http:req_set_path(new) end
+  if new then
+    if new:byte(1) ~= SLASH then new = "/" .. new end
+    if has_parent_segment(new) then return finish(txn, { status = 400, headers = {} }, cors) end
+    txn.http:req_set_path(new)
+  end
   if #later + #mirrors > 0 then txn:set_priv({ answer = later, mirrors = mirrors }) end
   if #later > 0 then txn:set_var("txn.answer", 1) end
   if #mirrors > 0 then txn:set_var("txn.mirror", 1) end

@@ -6,7 +6,7 @@ GatewayClasses and Gateways are watched at first, if installed, and the other ki
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Any
 
 import msgspec
@@ -33,6 +33,7 @@ from controller_manager.addons.gateway.events import warning_events
 from controller_manager.addons.gateway.kinds import API_PATH, GROUP, Gateway, Route, UntypedResource
 from controller_manager.addons.gateway.references import ReferenceResolver
 from controller_manager.addons.gateway.route_attachment import ResolvedGateways, build_routes_document, resolve_gateways
+from controller_manager.addons.gateway.size_limit import namespaces_to_reject
 from controller_manager.addons.ingress.automatic_certificates import (
     SHARED_SCOPE,
     AcmeSettingsWatch,
@@ -206,7 +207,7 @@ class GatewayController(Controller):
         ]
         if CONFIG_MAPS not in self._watched:  # no Gateway yet, or caches not synced
             return Plan(independent=[*independent, *(() if self._managed_gateways() else self._sync_generated(()))])
-        resolved, references = self._resolve()
+        resolved, references = self._resolve_within_size_limit()
         existing = {service.metadata.name: service for service in self._services.in_namespace(NAMESPACE)}
         gateway_services = addresses.desired_services(resolved.gateways.values(), existing, self._is_shared)
         services_by_name = {service.name: service for services in gateway_services.values() for service in services}
@@ -256,8 +257,21 @@ class GatewayController(Controller):
     def _routes_by_kind(self) -> dict[str, list[Route]]:
         return {kind: self._list(plural) for plural, kind in ROUTE_KINDS.items()}
 
-    def _resolve(self) -> tuple[ResolvedGateways, ReferenceResolver]:
+    def _resolve_within_size_limit(self) -> tuple[ResolvedGateways, ReferenceResolver]:
         self._referenced = set()
+        oversized: dict[str, Set[str]] = {}
+        while True:  # each round but the last rejects more namespaces
+            resolved, references = self._resolve(oversized)
+            before = dict(oversized)
+            for key, state in resolved.gateways.items():
+                with self._errors.isolate(f"size of Gateway {key}"):
+                    if rejected := namespaces_to_reject(state):
+                        oversized[key] = state.oversized | rejected
+            if oversized == before:
+                self._key_pairs.evict_unused()
+                return resolved, references
+
+    def _resolve(self, oversized: Mapping[str, Set[str]]) -> tuple[ResolvedGateways, ReferenceResolver]:
         get_namespace = self._tracking_getter(self._namespaces)
         references = ReferenceResolver(
             self._tracking_getter(self._services),
@@ -281,6 +295,7 @@ class GatewayController(Controller):
             self._errors,
             is_shared=self._is_shared,
             published=PublishedRoutes(gateways, ingresses),
+            oversized=oversized,
         )
         if self._acme_settings.get() is not None:
             for key, state in resolved.gateways.items():
@@ -288,7 +303,6 @@ class GatewayController(Controller):
                 store = AutomaticCertificates(references.secret, references.chain_and_key, scope)
                 with self._errors.isolate(f"automatic certificates of Gateway {key}"):
                     add_automatic_certificates(state, store)
-        self._key_pairs.evict_unused()
         return resolved, references
 
     def _new_events(self, resolved: ResolvedGateways, expiry: CertificateExpiryCheck) -> list[Action]:

@@ -3,7 +3,8 @@
 An object that causes an error is skipped and reported through `ErrorIsolator`, so that it cannot affect the others.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -11,7 +12,7 @@ from msgspec.structs import replace
 
 from component_base.error_isolation import ErrorIsolator
 from contracts.hostname_ownership import HostClaim
-from contracts.routes import AcmeHost, ProxyListener, RoutesDocument, VirtualHost
+from contracts.routes import MAX_BYTES, AcmeHost, ProxyListener, RoutesDocument, VirtualHost, encoded_size
 from controller_manager.addons.gateway.hostname_ownership import GatewayHostnameOwners, Parent
 from controller_manager.addons.gateway.kinds import GROUP, FromNamespaces, Gateway, ObjectRef, ParentRef, Route
 from controller_manager.addons.gateway.listeners import (
@@ -30,10 +31,17 @@ from controller_manager.addons.gateway.references import (
     UnresolvedRefError,
 )
 from controller_manager.addons.gateway.route_translation import RouteTranslator
-from controller_manager.addons.ingress.host_owners import HOST_NOT_SHARED, PublishedRoutes
+from controller_manager.addons.ingress.host_owners import HOST_NOT_SHARED, PublishedRoutes, truncate_hostname_claims
 
 #: Route kinds that take a whole port; the oldest route wins.
 L4_ROUTE_KINDS = ("TCPRoute", "UDPRoute")
+TOO_LARGE = (
+    "TooLarge",
+    f"the Gateway's routes and certificates need more than {MAX_BYTES >> 20} MiB, and this namespace has the most; "
+    "remove some, or move them to another Gateway",
+)
+#: The space in which the namespaces that are rejected as too large keep their hosts.
+MAX_REJECTED_CLAIM_BYTES = MAX_BYTES // 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +75,10 @@ class GatewayState:
     notices: Sequence[str] = ()
     acme_hosts: tuple[AcmeHost, ...] = ()
     has_too_many_acme_hosts: bool = False
+    #: The approximate size of each namespace's attached rules, in bytes.
+    rule_bytes: Counter[str] = field(default_factory=Counter)
+    #: The namespaces whose routes and ListenerSets are rejected; see `size_limit.py`.
+    oversized: Set[str] = frozenset()
 
     @property
     def listeners(self) -> list[ListenerState]:
@@ -101,17 +113,19 @@ def resolve_gateways(
     *,
     is_shared: bool = False,
     published: PublishedRoutes | None = None,
+    oversized: Mapping[str, Set[str]] | None = None,
 ) -> ResolvedGateways:
     """Validates all listeners and attaches the routes.
 
     `gateways` are the Gateways of our classes, oldest first; `routes` are keyed by kind. With `is_shared`, all Gateways
-    have the same addresses.
+    have the same addresses. `oversized` has the namespaces to reject, by Gateway.
     """
     resolved = ResolvedGateways()
     parents: dict[tuple[str, str], Parent] = {}
     for gateway in gateways:
         with errors.isolate(f"Gateway {gateway.metadata.key}"):
-            resolved.gateways[gateway.metadata.key] = _validate_gateway(gateway, references)
+            state = resolved.gateways[gateway.metadata.key] = _validate_gateway(gateway, references)
+            state.oversized = (oversized or {}).get(gateway.metadata.key, frozenset())
             parents["Gateway", gateway.metadata.key] = gateway, gateway
     for listener_set in sorted(listener_sets, key=_oldest_first):
         ref = listener_set.spec.parentRef
@@ -138,6 +152,11 @@ def resolve_gateways(
     for (kind, key), (owner, gateway) in parents.items():
         with errors.isolate(f"listeners of {kind} {key}"):
             state = resolved.gateways[gateway.metadata.key]
+            if owner.metadata.namespace in state.oversized - {gateway.metadata.namespace}:
+                state.set_listeners[key] = [
+                    ListenerState(owner, spec, rejection=TOO_LARGE) for spec in owner.spec.listeners
+                ]
+                continue
             listeners = validate_listeners(
                 owner,
                 gateway,
@@ -162,8 +181,14 @@ def resolve_gateways(
             if not listener.spec.hostname and (is_shared or listener.owner is not state.gateway):
                 with errors.isolate(f"certificates of Gateway {key}"):
                     listener.certificates = tuple(hosts.certificates(listener, state.gateway))
-        state.claims, state.notices = hosts.claims(key), hosts.notices[key]
+        state.claims, state.notices = _limit_claims(hosts.claims(key), state.oversized), hosts.notices[key]
     return resolved
+
+
+def _limit_claims(claims: Sequence[HostClaim], oversized: Set[str]) -> tuple[HostClaim, ...]:
+    rejected = [claim for claim in claims if claim.namespace in oversized]
+    kept = set(truncate_hostname_claims(rejected, MAX_REJECTED_CLAIM_BYTES))
+    return tuple(claim for claim in claims if claim.namespace not in oversized or claim in kept)
 
 
 def _parent_key(ref: ParentRef, namespace: str) -> str:
@@ -219,6 +244,8 @@ def attach_route(
     Call it for the oldest route first.
     """
     rules, unresolved = state.translator.translate(route, kind)
+    if route.metadata.namespace in state.oversized:
+        return RouteParentState(ref, TOO_LARGE, unresolved)
     accepted = [candidate for candidate in listeners if candidate.rejection is None]
     referenced = [
         candidate
@@ -242,12 +269,14 @@ def attach_route(
         message = f"no listener of {ref.kind} {ref.name} matches any of these hosts: {', '.join(route.spec.hostnames)}"
         return RouteParentState(ref, ("NoMatchingListenerHostname", message), unresolved)
     catch_all = [(rank, replace(rule, namespace=route.metadata.namespace)) for rank, rule in rules]
+    size = sum(encoded_size(rule) for _, rule in catch_all)
     denials: dict[str, str] = {}
     for listener, hosts in common_hosts:
         denials |= {host: owners.denial_reason(route, (listener.owner, state.gateway), host) for host in hosts}
         allowed = [host for host in hosts if not denials[host]]
         listener.attached_routes += bool(allowed)
         for host in allowed:
+            state.rule_bytes[route.metadata.namespace] += len(host) + size
             if kind in L4_ROUTE_KINDS:
                 listener.rules_by_host.setdefault(host, list(rules))
             else:

@@ -15,9 +15,20 @@ PROTOCOLS = {"kubernetes.io/h2c": "h2c", "grpc": "h2c", "https": "https", "kuber
 #: Annotation of a Service: the other namespaces whose Ingresses may reach it through an ExternalName Service.
 ALLOW_INGRESS_FROM = "skiff.dev/allow-ingress-from"
 BACKEND_NOT_FOUND = "BackendNotFound"
-_SERVICE_NAME = re.compile(r"([^.]+)\.([^.]+)\.svc(\..*)?")
+DEFAULT_CLUSTER_DOMAIN = "cluster.local"
+_SERVICE_NAME = re.compile(r"([^.]+)\.([^.]+)\.svc(?:\.(.+))?")
 #: Returns the permitted addresses for (namespace, DNS name, port). Raises ValueError with the reason for having none.
 AddressLookup = Callable[[str, str, int], tuple[str, ...]]
+
+
+def parse_service_name(host: str, cluster_domain: str) -> tuple[str, str] | None:
+    """Returns the name and namespace in a Service's DNS name, or None for any other host.
+
+    The default domain counts in every cluster, since charts hard-code it.
+    """
+    match = _SERVICE_NAME.fullmatch(host.lower().removesuffix("."))
+    domains = None, DEFAULT_CLUSTER_DOMAIN, cluster_domain.lower().removesuffix(".")
+    return (match[1], match[2]) if match and match[3] in domains else None
 
 
 class BackendError(Exception):
@@ -31,7 +42,10 @@ class BackendError(Exception):
 class BackendResolver:
     """Resolves the backends of one Ingress, and collects the endpoints of its ExternalName Services."""
 
-    def __init__(self, get_service: Callable[[str], Service | None], get_addresses: AddressLookup) -> None:
+    def __init__(
+        self, get_service: Callable[[str], Service | None], get_addresses: AddressLookup, cluster_domain: str
+    ) -> None:
+        self._cluster_domain = cluster_domain
         self._get_service = get_service
         self._get_addresses = get_addresses
         self.external_endpoints: set[ExternalEndpoints] = set()
@@ -49,9 +63,10 @@ class BackendResolver:
                 raise BackendError(f"{message} enforce; {nginx.FAIL_CLOSED_HINT}", nginx.UNENFORCEABLE)
         port = _find_port(service, ref.port)
         is_external = service.spec.type == "ExternalName"
-        if is_external and (alias := _SERVICE_NAME.fullmatch(service.spec.externalName)):
+        if is_external and (alias := parse_service_name(service.spec.externalName, self._cluster_domain)):
+            name, target_namespace = alias
             target_port = IngressPort(number=_target_port(port)) if port is not None else ref.port
-            return self._resolve_alias(namespace, alias[2], ServiceBackend(alias[1], target_port))
+            return self._resolve_alias(namespace, target_namespace, ServiceBackend(name, target_port))
         if port is None and is_external and ref.port.number:  # such a Service need not list its ports
             port = ServicePort(port=ref.port.number)
         if port is None:

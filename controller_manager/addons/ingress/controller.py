@@ -139,6 +139,7 @@ class IngressController(Controller):
             published,
             automatic if self._acme_settings.get() is not None else None,
             self._external_names.addresses,
+            self._external_names.cluster_domain,
         )
         self._external_names.begin(now, ingresses.values())
         expiry = CertificateExpiryCheck(now)

@@ -75,6 +75,12 @@ class ExternalNames:
     def watch(self, on_change: Callable[[], None]) -> None:
         self._on_change = on_change
         self._policies.add_handler(lambda old, new: on_change() if self._used else None)
+        self._settings.add_handler(lambda old, new: on_change())
+
+    @property
+    def cluster_domain(self) -> str:
+        """The DNS domain of the names that are not external; "" if it is not published."""
+        return next((settings.data.get("clusterDomain", "") for settings in self._settings.values()), "")
 
     def begin(self, now: float, published: Iterable[RoutesDocument]) -> None:
         """Starts a sync. After a restart, the `published` addresses apply until their names are resolved again."""

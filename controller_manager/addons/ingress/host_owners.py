@@ -4,6 +4,7 @@
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import count
@@ -194,18 +195,24 @@ class HostnameOwners:
         return ""
 
 
-def truncate_hostname_claims(claims: Sequence[HostClaim]) -> tuple[HostClaim, ...]:
-    """Returns the leading hostname ownership claims that fit into half the size limit of a published routing
-    configuration.
+def truncate_hostname_claims(claims: Sequence[HostClaim], max_bytes: int = MAX_BYTES // 2) -> tuple[HostClaim, ...]:
+    """Returns each namespace's leading hostname claims, as far as all fit into `max_bytes` of JSON.
 
-    Used for an Ingress or Gateway whose routes are too large to be served.
+    The namespaces that need the most space lose claims first. Used for routes that are too large to be served.
     """
-    total = 0
+    used: Counter[str] = Counter()
+    queue = []
     for index, claim in enumerate(claims):
-        total += len(msgspec.json.encode(claim)) + len(",")
-        if total > MAX_BYTES // 2:
-            return tuple(claims[:index])
-    return tuple(claims)
+        size = len(msgspec.json.encode(claim)) + len(",")
+        used[claim.namespace] += size
+        queue.append((used[claim.namespace], index, size))
+    kept = []
+    for _, index, size in sorted(queue):
+        max_bytes -= size
+        if max_bytes < 0:
+            break
+        kept.append(index)
+    return tuple(claims[index] for index in sorted(kept))
 
 
 def _claims(documents: Mapping[str, RoutesDocument]) -> list[HostClaim]:

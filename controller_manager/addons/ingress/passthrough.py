@@ -1,12 +1,13 @@
 """TLS passthrough for Ingresses: connections are routed by SNI, and the application terminates TLS. Pure."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
 from contracts.routes import (
     HTTPS_PORT,
     MISSING_BACKEND,
+    Protection,
     ProxyListener,
     RouteRule,
     VirtualHost,
@@ -15,14 +16,17 @@ from contracts.routes import (
 from controller_manager.addons.ingress.host_owners import is_acme_solver
 
 
-def passthrough_listener(host: str, rules: Sequence[RouteRule]) -> ProxyListener:
-    """Returns the listener for a host, given the rules that all Ingresses have for it.
+def passthrough_listener(host: str, rules_by_host: Mapping[str, Sequence[RouteRule]]) -> ProxyListener:
+    """Returns the listener for a host, given the rules of all Ingresses.
 
     The proxy cannot see the requests. Raises ValueError with the reason if that would bypass a rule.
     """
     if host[:1] in ("", "*"):
         raise ValueError("passthrough needs an exact host name")
-    rules = [rule for rule in rules if not is_acme_solver([rule.path])]
+    rules = [rule for rule in rules_by_host[host] if not is_acme_solver([rule.path])]
+    for original in sorted({rule.nginx.host for rule in rules if rule.nginx} - {host}):
+        if any(rule.nginx and rule.protection == Protection.ACCESS_CONTROL for rule in rules_by_host.get(original, ())):
+            raise ValueError(f"passthrough would bypass the protected paths of {original}, whose alias it is")
     policies = (rule.filters.admission for rule in rules if rule.filters is not None)
     if any(policy is not None and policy.restricts_clients for policy in policies):
         raise ValueError("passthrough would bypass its authentication or allow-list")

@@ -28,7 +28,7 @@ from controller_manager.addons.ingress.automatic_certificates import (
     AutomaticCertificates,
     is_opted_out,
 )
-from controller_manager.addons.ingress.backends import AddressLookup, BackendError, BackendResolver
+from controller_manager.addons.ingress.backends import AddressLookup, BackendError, BackendResolver, parse_service_name
 from controller_manager.addons.ingress.certificates import dns_names, sni_names
 from controller_manager.addons.ingress.documents import RulesByHost, new_document, remaining_bytes
 from controller_manager.addons.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
@@ -65,6 +65,7 @@ class IngressReferenceLookups:
     #: None if automatic HTTPS is off.
     automatic: AutomaticCertificates | None = None
     external_addresses: AddressLookup = lambda namespace, name, port: ()
+    cluster_domain: str = ""
 
     def secret_data(self, key: str) -> Mapping[str, str]:
         secret = self.secret(key)
@@ -82,7 +83,7 @@ class IngressRouting:
         self.ingress = ingress
         self._lookups = lookups
         self._owners = owners
-        self._backends = BackendResolver(lookups.service, lookups.external_addresses)
+        self._backends = BackendResolver(lookups.service, lookups.external_addresses, lookups.cluster_domain)
         self.key = ingress.metadata.key
         self.namespace = ingress.metadata.namespace
         self.rules: RulesByHost = {}
@@ -314,9 +315,9 @@ class IngressRouting:
     ) -> routes.AuthRequest | None:
         """Returns the request with its backend, or None if the rule for `host` must be closed."""
         name, _, port = auth.host.partition(":")
-        labels = name.split(".")
-        if len(labels) > 2 and labels[2] == "svc":
-            return self._resolve_auth_service(auth, labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
+        if service := parse_service_name(name, self._lookups.cluster_domain):
+            name, namespace = service
+            return self._resolve_auth_service(auth, namespace, ServiceBackend(name, IngressPort(number=int(port))))
         is_variable = name.startswith("$")
         backend = find_backend(host if is_variable else name.lower(), port, auth.path.partition("?")[0])
         if isinstance(backend, str):
@@ -416,7 +417,7 @@ class IngressRouting:
         listeners = self.document.listeners
         for host in sorted(self.rules) if listeners and self._nginx.ssl_passthrough else ():
             try:
-                listeners += (passthrough_listener(host, all_rules[host]),)
+                listeners += (passthrough_listener(host, all_rules),)
             except ValueError as error:
                 message = f"annotation {nginx.PREFIX}ssl-passthrough: TLS for {host or 'any host'} ends at the proxy"
                 self.warnings.append((nginx.INVALID, f"{message}, since {error}"))

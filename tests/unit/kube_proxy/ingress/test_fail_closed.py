@@ -359,3 +359,14 @@ def test_allowing_one_address_family_does_not_allow_the_other(family: str) -> No
     assert filters
     assert filters.admission
     assert filters.admission.allowed == (family,)
+
+
+async def test_only_the_cluster_domain_names_services(tenants: Tenants, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("controller_manager.addons.ingress.external_names.look_up", lambda name: ())
+    tenants.ingress("a/default", "default.test", nginx(auth_url="http://a.a.svc.cluster.local/"))
+    tenants.ingress("a/auth", "auth.test", nginx(auth_url="http://a.a.svc.example.com/"))
+    tenants.apply(SERVICES, "a/away", spec={"type": "ExternalName", "externalName": "a.a.svc.example.com."})
+    tenants.ingress("a/any", "", rules=[], defaultBackend={"service": {"name": "away", "port": {"number": 80}}})
+    assert await tenants.who("default.test", "auth.test", "other.test") == ["a", "503", "503"]
+    tenants.settings(clusterDomain="example.com")
+    assert await tenants.who("default.test", "auth.test", "other.test") == ["a", "a", "a"]

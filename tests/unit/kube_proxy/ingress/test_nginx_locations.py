@@ -6,6 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from contracts.hostname_ownership import SHARE_HOSTS
+from contracts.routes import decode_routes_secret
 from controller_manager.addons.ingress.views import INGRESSES
 from diagnostics.trace.routes import best_route, ingress_routes
 from tests.unit.controller_manager.harness import merge
@@ -514,3 +515,12 @@ async def test_a_path_without_a_host_does_not_answer_for_an_external_server(site
     sites.add("/api")
     sites.add("h/admin", nginx(auth_url="https://sso.example.com/api/verify"))
     assert await sites.tenants.who("h/admin") == ["503"]
+
+
+@pytest.mark.parametrize("annotations", [LOGIN, PRIVATE, CLOSED, None])
+async def test_passthrough_on_an_alias_respects_the_original_host(sites: Sites, annotations: Annotations) -> None:
+    sites.add("h/", nginx(ssl_passthrough="true", server_alias="alias"))
+    sites.add("h/admin", annotations)
+    documents = [decode_routes_secret(secret["data"]) for secret in sites.tenants.published().values()]
+    passed = {port.host for document in documents for port in document.listeners if port.tls == "pass"}
+    assert passed == (set() if annotations else {"h", "alias"})

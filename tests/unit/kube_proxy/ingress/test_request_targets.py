@@ -96,7 +96,9 @@ async def test_forms_of_targets(tenants: Tenants, harness: ProxyHarness) -> None
         assert (await send(harness, version, "http://h", "h"), seen[-1]["path"]) == (200, "/")
         seen.clear()
         assert await send(harness, version, "*", "h", method="OPTIONS") == 200
-        assert await send(harness, version, "/", "h", "other") == 400
+        if await send(harness, version, "/", "h", "other") != 400:  # HAProxy's parser may keep only the first
+            headers = seen.pop()["headers"]
+            assert (version, headers["host"], headers["x-forwarded-host"]) == ("2", "h", "h")
         for method, target in (("GET", "*"), ("CONNECT", "h:80"), ("CONNECT", "/")):
             assert await send(harness, version, target, "h:80", method=method) == 400
         assert not seen

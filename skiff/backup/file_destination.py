@@ -4,6 +4,7 @@ A bare mount point looks like any directory, so the node records on which mounts
 """
 
 import os
+from collections.abc import Set
 from contextlib import suppress
 from pathlib import Path
 
@@ -54,6 +55,14 @@ def problem(layout: Layout, schedule: BackupSchedule) -> str:
     if may_be_bare and not backup_schedule.list_backups(schedule, float("inf")):
         return f"the earlier backups in {directory} are missing"
     return ""
+
+
+def require_mounts(directory: Path, recorded: Set[str]) -> frozenset[str]:
+    """Returns a directory's mounts. Raises CommandError if one of /etc/fstab or of `recorded` is missing."""
+    mounted = _mounts(directory)
+    if missing := (_fstab_mounts(directory) | recorded) - mounted:
+        raise CommandError(f"{min(missing)} is not mounted; mount it, or choose another directory")
+    return frozenset(mounted)
 
 
 def _mounts(directory: Path) -> set[str]:

@@ -27,6 +27,7 @@ from skiff.backup import (
     suspension,
     worker_passwords,
 )
+from skiff.backup.archive import CONFIG_FILE, DROP_INS, MANIFESTS
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, UNCHECKED, VOLUME_TAG, VOLUMES_TAG, NodeBackup, VolumeBackup
 from skiff.backup.restic import QUARANTINE, Restic
 from skiff.backup.volume_backup import VolumeUploader
@@ -78,7 +79,8 @@ class BackupRun:
         layout = self._layout
         started = SystemClock().now()
         # A schedule never creates a repository: it would do so on the root disk while the backup disk is unmounted.
-        snapshots = self._restic.snapshots(create=not interval)
+        snapshots = repository_check.open_repository(layout, self._restic, create=not interval)
+        self._check = repository_check.load(layout, self._restic.access)
         worker_passwords.check_contents(self._restic.access.password, catalog.parse(snapshots))
         self._check_not_rehearsal(catalog.parse(snapshots))
         is_intact = not snapshots or self._check_repository(catalog.parse(snapshots), interval)
@@ -87,6 +89,8 @@ class BackupRun:
             summary = datastore.save(config, layout, staging / CLUSTER_FILE, self._progress)
             self._cluster_id = summary.cluster_id
             self._defects |= summary.defects
+            omitted = [part for part in (CONFIG_FILE, DROP_INS, MANIFESTS) if f"no-{part}" in summary.defects]
+            self.warnings += [f"the backup lacks {part}; the output of `skiff backup` says why" for part in omitted]
         pods = self._list_pods()
         bound = inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods))
         claims = self._local_volumes(bound)

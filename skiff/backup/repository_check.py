@@ -11,7 +11,9 @@ from pathlib import Path
 
 import msgspec
 
+from apimachinery import Obj
 from component_base.durability import write_private
+from skiff.backup import file_destination
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.backup.restic_output import Damage
@@ -37,6 +39,8 @@ class CheckState(msgspec.Struct, kw_only=True):
     #: Whether snapshots lack data that a repair has removed, and which backups of this node do.
     has_missing_data: bool = False
     damaged_backups: frozenset[str] = frozenset()
+    #: The mount points that held the repository's directory at the last backup.
+    mounts: frozenset[str] = frozenset()
 
     def plan(self, size: int, interval: float, now: float) -> None:
         """Begins a new cycle if one is due. `size` is in bytes, and `interval` is 0 for manual backups."""
@@ -61,6 +65,19 @@ def load(layout: Layout, access: RepositoryAccess) -> CheckState:
 def save(layout: Layout, access: RepositoryAccess, state: CheckState) -> None:
     with suppress(OSError):  # the disk may be full
         write_private(_path(layout, access), msgspec.json.encode(state))
+
+
+def open_repository(layout: Layout, restic: Restic, create: bool) -> list[Obj]:
+    """Returns the snapshots. With `create`, initializes a missing repository, but not below an unmounted disk.
+
+    Raises CommandError, OSError.
+    """
+    if (directory := Path(restic.access.location)).is_absolute():
+        state = load(layout, restic.access)
+        exists = (directory / "config").exists()  # then it may have moved to another disk
+        state.mounts = file_destination.require_mounts(directory, frozenset() if exists else state.mounts)
+        save(layout, restic.access, state)
+    return restic.snapshots(create=create)
 
 
 def request_full_check(layout: Layout, access: RepositoryAccess, now: float) -> None:

@@ -252,7 +252,8 @@ def _use_repository(
             return exit_if_incomplete("backup", run.problems)
         if suspension.is_suspended(config, layout):
             raise CommandError(f"this cluster is a restored copy; run {RESUME_COMMAND} before you schedule backups")
-        worker_passwords.check_contents(access.password, catalog.parse(restic.snapshots(create=True)))
+        snapshots = repository_check.open_repository(layout, restic, create=True)
+        worker_passwords.check_contents(access.password, catalog.parse(snapshots))
         schedules.save(
             layout, RepositorySchedule(access=access, every_seconds=interval, **msgspec.structs.asdict(policy))
         )

@@ -16,6 +16,7 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
+from component_base import mount_table
 from component_base.durability import write_private
 from component_base.safe_paths import open_beneath, remove_tree
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
@@ -247,7 +248,11 @@ def test_a_backup_of_an_earlier_version_restores_but_newer_data_in_the_trash_com
         assert describe(worker.b) == expected
 
 
-def test_a_restored_copy_writes_nothing_and_a_vanished_disk_is_reported(worker: Worker) -> None:
+def test_a_restored_copy_writes_nothing_and_a_vanished_disk_is_reported(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mounts = [str(worker.repository.parent)]
+    monkeypatch.setattr(mount_table, "storage_mount_points", lambda _: mounts)
     worker.back_up()
     expected = describe(worker.repository)
     node_state.update(worker.layout, incarnation="copy")
@@ -260,6 +265,8 @@ def test_a_restored_copy_writes_nothing_and_a_vanished_disk_is_reported(worker: 
     shutil.rmtree(worker.repository)
     worker.back_up(code=1)
     assert "in the last attempt" in worker.status()
+    mounts.clear()
+    assert "is not mounted" in worker.skiff("backup", code=1)
     assert not worker.repository.exists()
 
 

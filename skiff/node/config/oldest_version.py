@@ -22,5 +22,5 @@ def check(layout: Layout) -> None:
         raise CommandError(
             f"the node in {layout.state} is too old for this version; nothing was changed. Upgrade through commit "
             f"{COMMIT}: run `git checkout {COMMIT} && make setup` in another clone, and then its `.venv/bin/skiff "
-            "upgrade` (`up` if the node is stopped). That clone's `skiff down` and `skiff delete` work, too"
+            "upgrade` (`up` if the node is stopped). That clone's `down` and `delete` work, too"
         )

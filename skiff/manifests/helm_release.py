@@ -155,6 +155,12 @@ async def _protect_data(client: RestClient, chart: Chart, revision: Revision) ->
                 await client.patch(f"{collection}/{quote(obj['metadata']['name'], safe='')}", patch, MERGE_PATCH)
 
 
+def _is_installed(revisions: Sequence[Revision]) -> bool:
+    """Returns whether an installation has succeeded since the last `helm uninstall --keep-history`."""
+    outcomes = [item.status for item in revisions if item.status in ("deployed", "superseded", "uninstalled")]
+    return bool(outcomes) and outcomes[-1] != "uninstalled"
+
+
 async def _unlock(client: RestClient, revision: Revision, now: float) -> None:
     """Marks an interrupted revision as failed. Until then, helm says that another operation is in progress."""
     if not revision.digest and now - revision.created < FOREIGN_PENDING_SECONDS:
@@ -198,8 +204,8 @@ class Helm:
         for revision in revisions:
             if revision.status == "deployed" or revision is revisions[-1]:
                 await _protect_data(client, chart, revision)
-        if any(revision.status in ("deployed", "superseded") for revision in revisions):
-            command = ["upgrade", "--install", "--reset-values", f"--history-max={MAX_HISTORY}"]
+        if is_upgrade := _is_installed(revisions):
+            command = ["upgrade", "--reset-values", f"--history-max={MAX_HISTORY}"]
         else:
             # An upgrade would skip the install hooks. --replace adopts the objects of the failed attempt.
             command = ["install", "--replace"]
@@ -211,7 +217,8 @@ class Helm:
         with tempfile.TemporaryDirectory(dir=self.scratch) as directory:
             _write_files(Path(directory), helm_input.files)
             if not (await self._run(directory, ["version", "--short"])).startswith("v3."):
-                command += ["--server-side=true", "--force-conflicts"]
+                # With server-side apply, an installation replaces existing CRDs with the copies in crds/.
+                command += ["--server-side=true", "--force-conflicts"] if is_upgrade else ["--server-side=false"]
             if helm_input.login:
                 await self._run(directory, *helm_input.login)
             # Helm's own timeout applies to each hook.

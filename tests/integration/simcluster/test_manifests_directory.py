@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from apimachinery.errors import StatusError
+from apimachinery.errors import StatusError, tolerate
 from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE_PATCH, RestClient
@@ -324,3 +324,43 @@ class TestCharts:
                 assert await node.apply() == []
             finally:
                 server.shutdown()
+
+    async def test_crds_are_only_created_unless_they_are_templates(self, node: Node) -> None:
+        def crd(name: str, field: str) -> str:
+            schema = f"type: object, properties: {{{field}: {{type: string}} }} "
+            return "---" + CRD.replace("boat", name).replace("Boat", name.title()).replace("type: object", schema)
+
+        def fields() -> dict[str, str]:
+            specs = [item["spec"] for item in node.cluster.list("customresourcedefinitions")]
+            return {
+                spec["names"]["singular"]: "".join(spec["versions"][0]["schema"]["openAPIV3Schema"]["properties"])
+                for spec in specs
+            }
+
+        node.cluster.apply(crd("boat", "new") + crd("raft", "new"))
+        dependencies = "[{name: used, version: 1.0.0}, {name: unused, version: 1.0.0, condition: unused.enabled}]"
+        node.write("chart/Chart.yaml", f"{{apiVersion: v2, name: app, version: 1.0.0, dependencies: {dependencies}}}")
+        node.write("chart/values.yaml", "unused: {enabled: false}")
+        node.write("chart/crds/a.yaml", crd("boat", "old") + crd("ship", "old"))
+        for name, crds in (("used", crd("raft", "old") + crd("yawl", "old")), ("unused", crd("punt", "old"))):
+            node.write(f"chart/charts/{name}/Chart.yaml", f"{{apiVersion: v2, name: {name}, version: 1.0.0}}")
+            node.write(f"chart/charts/{name}/crds/a.yaml", crds)
+        node.write("chart/templates/crd.yaml", crd("tug", "old"))
+        node.write("chart/templates/invalid.yaml", manifest(name="not_valid"))
+        assert "not_valid" in (await node.apply())[0]
+        expected = {"boat": "new", "raft": "new", "ship": "old", "yawl": "old", "tug": "old"}
+        assert fields() == expected
+
+        node.write("chart/templates/invalid.yaml", "")
+        node.write("chart/crds/a.yaml", crd("boat", "old") + crd("ship", "older") + crd("ark", "old"))
+        for version in ("installed", "upgraded"):
+            node.write("chart/templates/crd.yaml", crd("tug", version))
+            assert await node.apply() == []
+            assert fields() == expected | {"ark": "old", "tug": version}
+        node.helm("uninstall", "app", "--keep-history")
+        for name in ("arks", "tugs"):
+            with tolerate(404):
+                await node.client.delete(f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}.example.com")
+            node.cluster.wait(f"customresourcedefinition/{name}.example.com", "deleted")
+        assert await node.apply() == []
+        assert fields() == expected | {"ark": "old", "tug": "upgraded"}

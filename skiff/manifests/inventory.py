@@ -10,6 +10,7 @@ from collections.abc import Callable
 import msgspec
 
 from apimachinery.errors import tolerate
+from apimachinery.patch.fieldset import Node as Fields
 from kubeclient.rest import RestClient
 from skiff.manifests.files import ManifestError
 
@@ -28,6 +29,13 @@ class Copy(msgspec.Struct, frozen=True):
     config_file: str = ""
 
 
+class Applied(msgspec.Struct, frozen=True):
+    """The version of a manifest that the apiserver last accepted: its digest, and its fields without their values."""
+
+    digest: str
+    fields: Fields
+
+
 class Entry(msgspec.Struct):
     #: The API path of the object, or of the list of a Helm release's revisions.
     path: str
@@ -37,6 +45,7 @@ class Entry(msgspec.Struct):
     copies: dict[str, Copy] = {}
     #: For a chart: the digest of the manifest that helm last rendered.
     rendered: str = ""
+    applied: Applied | None = None
 
 
 #: By the name of the object, such as `deployment.apps default/web`.

@@ -1,20 +1,25 @@
-"""Applies single objects with server-side apply."""
+"""Applies single objects with server-side apply, and their edits with the three-way patch of `kubectl apply`."""
 
 import base64
-import re
+from contextlib import suppress
 
 from apimachinery import Obj
-from apimachinery.errors import StatusError
+from apimachinery.errors import StatusError, tolerate
+from apimachinery.patch import fieldset, last_applied, three_way_merge
 from kubeclient.discovery import Resource, discover_resources
 from kubeclient.rest import APPLY_PATCH, RestClient
+from skiff.manifests import client_side
 from skiff.manifests.documents import digest
 from skiff.manifests.files import ManifestError
+from skiff.manifests.inventory import Applied
 
 FIELD_MANAGER = "skiff-manifests"
 #: What the output of `kubectl get -o yaml` has, and an apply must not.
 _SERVER_FIELDS = ("resourceVersion", "uid", "managedFields", "creationTimestamp", "generation")
 #: The field managers of people, as opposed to controllers.
-_MANUAL_CONFLICT = re.compile(r'conflict with "(kubectl|skiffctl|dashboard|k9s|helm)')
+_MANUAL_MANAGERS = ("kubectl", "skiffctl", "dashboard", "k9s", "helm")
+_FILE_QUERY = {"fieldManager": FIELD_MANAGER, "fieldValidation": "Strict"}
+_HELM_QUERY = {"fieldManager": "helm", "fieldValidation": "Ignore"}
 
 
 class ObjectApplier:
@@ -26,6 +31,8 @@ class ObjectApplier:
         self._resources: dict[tuple[str, str], Resource] = {}
         #: The next `Report.versions`.
         self.versions: dict[str, str] = {}
+        #: The new versions of manifests that the apiserver has accepted, by API path.
+        self.applied: dict[str, Applied] = {}
 
     async def discover(self) -> None:
         resources = await discover_resources(self._client, all_versions=True)
@@ -42,33 +49,96 @@ class ObjectApplier:
         namespace = obj["metadata"].get("namespace") or default_namespace
         return self.resource(obj).path(namespace, obj["metadata"]["name"])
 
-    async def apply(self, obj: Obj, default_namespace: str = "default", manager: str = FIELD_MANAGER) -> bool:
-        """Applies an object unless neither it nor its manifest has changed. Returns whether the cluster changed.
-
-        For another `manager`, it leaves an object alone if a controller has changed one of the manifest's fields.
-        """
-        path = self.path(obj, default_namespace)
-        before = after = await self._client.find(path)
-        if before is not None and before["metadata"].get("deletionTimestamp"):
-            raise ManifestError(f"{obj['kind']} {obj['metadata']['name']} is being deleted, and will be created again")
-        if self._earlier_versions.get(path) != _version(obj, before) or before is None:
-            after = await self._patch(path, _apply_body(obj), manager) or before
+    async def apply(self, obj: Obj, earlier: Applied | None) -> bool:
+        """Applies a manifest, and removes the fields that it has lost. Returns whether the cluster changed."""
+        path = self.path(obj)
+        body = _apply_body(obj)
+        is_new_version = earlier is None or earlier.digest != digest(body)
+        before = after = await self._find(path)
+        if is_new_version or self._is_due(path, obj, before):
+            if before is not None and (patch := _edit_patch(body, before, earlier)):
+                after = await self._patch(path, body, patch, _FILE_QUERY)
+            after = await self._server_side_apply(path, body, _FILE_QUERY) or after
+        if is_new_version:
+            self.applied[path] = Applied(digest(body), client_side.fields_of(body))
         self.versions[path] = _version(obj, after)
         return _content(before) != _content(after)
 
-    async def _patch(self, path: str, body: Obj, manager: str) -> Obj | None:
-        query = {"fieldManager": manager, "fieldValidation": "Strict" if manager == FIELD_MANAGER else "Ignore"}
-        if manager != FIELD_MANAGER:
+    async def revert_drift(self, obj: Obj, default_namespace: str) -> bool:
+        """Applies a release's object, unless a controller has changed one of its fields. Returns whether it changed."""
+        path = self.path(obj, default_namespace)
+        before = after = await self._find(path)
+        if self._is_due(path, obj, before):
+            after = await self._server_side_apply(path, _apply_body(obj), _HELM_QUERY) or before
+        self.versions[path] = _version(obj, after)
+        return _content(before) != _content(after)
+
+    def _is_due(self, path: str, obj: Obj, live: Obj | None) -> bool:
+        return live is None or self._earlier_versions.get(path) != _version(obj, live)
+
+    async def _find(self, path: str) -> Obj | None:
+        live = await self._client.find(path)
+        if live is not None and live["metadata"].get("deletionTimestamp"):
+            raise ManifestError(
+                f"{live['kind']} {live['metadata']['name']} is being deleted, and will be created again"
+            )
+        return live
+
+    async def _patch(self, path: str, body: Obj, patch: Obj, query: dict[str, str]) -> Obj:
+        """Sends a three-way patch. Other members of a union, such as `rollingUpdate`, go only if they are invalid."""
+        content_type = client_side.patch_type(body)
+        if (minimal := client_side.without_retain_keys(patch)) != patch:
+            with tolerate(422):
+                return await self._client.patch(path, minimal, content_type, query)
+        return await self._client.patch(path, patch, content_type, query)
+
+    async def _server_side_apply(self, path: str, body: Obj, query: dict[str, str]) -> Obj | None:
+        """Returns None if it leaves a release's object to a controller."""
+        if query == _HELM_QUERY:
             try:
                 return await self._client.patch(path, body, APPLY_PATCH, query)
             except StatusError as error:
                 if error.code != 409:
                     raise
-                if not all(
-                    _MANUAL_CONFLICT.match(cause["message"]) for cause in (error.details or {}).get("causes", ())
-                ):
+                conflicts = (cause["message"] for cause in (error.details or {}).get("causes", ()))
+                if not all(text.removeprefix('conflict with "').startswith(_MANUAL_MANAGERS) for text in conflicts):
                     return None
         return await self._client.patch(path, body, APPLY_PATCH, query | {"force": "true"})
+
+
+def _edit_patch(body: Obj, live: Obj, earlier: Applied | None) -> Obj:
+    """Returns the three-way patch if skiff or `kubectl apply` has applied another version of a manifest, or `{}`."""
+    # This covers versions that the inventory lacks.
+    fields = client_side.owned_fields(live, FIELD_MANAGER)
+    is_edited = earlier.digest != digest(body) if earlier else client_side.removes_fields(fields, body, live)
+    if earlier:
+        fields = fieldset.union(fields, earlier.fields)
+    if (last := _last_applied(live)) and last != body:
+        is_edited = True
+        fields = fieldset.union(fields, client_side.fields_of(last))
+        # The old annotation would remove its fields again whenever somebody sets them.
+        text = last_applied.sync_annotation(live, body)["metadata"]["annotations"].get(last_applied.ANNOTATION)
+        annotations = (body["metadata"].get("annotations") or {}) | {last_applied.ANNOTATION: text}
+        body = body | {"metadata": body["metadata"] | {"annotations": annotations}}
+    # A manifest drops `replicas` to leave it to an autoscaler.
+    for entry in _controller_entries(live):
+        if entry.get("subresource") == "scale":
+            fields = fieldset.difference(fields, entry["fieldsV1"])
+    return client_side.patch(fields, body, live) if is_edited else {}
+
+
+def _controller_entries(live: Obj) -> list[Obj]:
+    entries = live["metadata"].get("managedFields") or ()
+    return [entry for entry in entries if not entry.get("manager", "").startswith(_MANUAL_MANAGERS)]
+
+
+def _last_applied(live: Obj) -> Obj | None:
+    """Returns kubectl's last configuration, unless it is damaged or a controller has copied it from another kind."""
+    with suppress(ValueError):
+        last = three_way_merge.last_applied(live)
+        if last and last.get("kind") == live["kind"] and isinstance(last.get("metadata"), dict):
+            return _apply_body(last | {"apiVersion": live["apiVersion"]})
+    return None
 
 
 def _version(manifest: Obj, live: Obj | None) -> str:
@@ -82,6 +152,10 @@ def _content(obj: Obj | None) -> Obj | None:
 
 def _apply_body(obj: Obj) -> Obj:
     body = {**obj, "metadata": {key: value for key, value in obj["metadata"].items() if key not in _SERVER_FIELDS}}
+    if isinstance(annotations := body["metadata"].get("annotations"), dict):
+        body["metadata"]["annotations"] = {
+            key: text for key, text in annotations.items() if key != last_applied.ANNOTATION
+        }
     strings = body.get("stringData") if obj["kind"] == "Secret" else None
     # Server-side apply does not track stringData, so a key that is removed from it would stay in the Secret.
     if isinstance(strings, dict) and all(isinstance(value, str) for value in strings.values()):

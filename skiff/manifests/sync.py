@@ -227,18 +227,26 @@ class _Pass:
                 elif isinstance(item.content, Chart):
                     await self._apply_chart(item, item.content, entry.rendered)
                 else:
-                    await self._apply_object(item, item.content)
+                    await self._apply_object(item, item.content, entry.applied)
+
+        def record_applied(entries: inventory.Inventory) -> None:
+            for item in items:
+                if item.name in entries and item.path in self.applier.applied:
+                    entries[item.name].applied = self.applier.applied[item.path]
+
+        if self.applier.applied:
+            await inventory.update(self._client, record_applied)
 
     def _add_applied(self, item: _Item, has_changed: bool, message: str = "") -> None:
         self.results.append(Result(item.file, item.name, "Applied", message))
         if has_changed:
             self.changed.add(self.results[-1])
 
-    async def _apply_object(self, item: _Item, obj: Obj) -> None:
+    async def _apply_object(self, item: _Item, obj: Obj, earlier: inventory.Applied | None) -> None:
         may_be_workload = self.applier.resource(obj).namespaced and _RANKS.get(obj["kind"], 0) >= 0
         if self._failed_restrictions and may_be_workload and await self._client.find(item.path) is None:
             self._require_restrictions(obj["metadata"].get("namespace") or "default")
-        has_changed = await self.applier.apply(obj)
+        has_changed = await self.applier.apply(obj, earlier)
         is_quota = (obj["apiVersion"], obj["kind"]) == ("v1", "ResourceQuota")
         if is_quota and not await restrictions.wait_for_quota(item.path, self._client, self._clock):
             raise ManifestError(restrictions.QUOTA_NOT_ENFORCED)
@@ -264,7 +272,7 @@ class _Pass:
         count = len(self.results)
         for obj in helm_release.release_objects(chart, manifest):
             with self._isolate(item.file, item.name):
-                has_changed |= await self.applier.apply(obj, chart.namespace, manager="helm")
+                has_changed |= await self.applier.revert_drift(obj, chart.namespace)
         if len(self.results) == count:
             self._add_applied(item, has_changed, f"revision {revisions[-1].number} is deployed")
 

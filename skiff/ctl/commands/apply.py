@@ -14,12 +14,12 @@ import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
-from apimachinery.patch import merge_patch
+from apimachinery.patch import merge_patch, three_way_merge
+from apimachinery.patch.three_way_merge import LAST_APPLIED
 from component_base import subprocesses
 from kubeclient.discovery import Resource
 from kubeclient.rest import APPLY_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
-from skiff.ctl import three_way_merge
 from skiff.ctl.applyset import ApplySet
 from skiff.ctl.commands.delete import delete_for_recreate
 from skiff.ctl.failures import AlreadyReportedError
@@ -38,7 +38,6 @@ from skiff.ctl.targets import (
     without_resource_version,
     write_params,
 )
-from skiff.ctl.three_way_merge import LAST_APPLIED
 from skiff.errors import CommandError
 
 CLIENT_SIDE_MANAGER = "skiffctl-client-side-apply"

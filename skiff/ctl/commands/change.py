@@ -8,6 +8,7 @@ import click
 
 from apimachinery import Obj
 from apimachinery.content_cache import json_equal
+from apimachinery.patch.three_way_merge import with_last_applied
 from kubeclient.rest import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH
 from skiff.ctl.commands.apply import compute_patch
 from skiff.ctl.commands.create import send_raw
@@ -28,7 +29,6 @@ from skiff.ctl.targets import (
     without_resource_version,
     write_params,
 )
-from skiff.ctl.three_way_merge import with_last_applied
 from skiff.errors import CommandError
 
 _PATCH_TYPES = {"strategic": STRATEGIC_MERGE_PATCH, "merge": MERGE_PATCH, "json": JSON_PATCH}

@@ -14,13 +14,13 @@ import click
 from cryptography.exceptions import UnsupportedAlgorithm
 
 from apimachinery import Obj
+from apimachinery.patch.three_way_merge import with_last_applied
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.editing import edit_object
 from skiff.ctl.options import CREATE_OPTIONS, command, group, split_commas
 from skiff.ctl.printing.formats import get_printer, print_result
 from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import load_manifests, target_for_manifest, without_resource_version, write_params
-from skiff.ctl.three_way_merge import with_last_applied
 from skiff.errors import CommandError
 
 _RBAC = "rbac.authorization.k8s.io"

@@ -11,6 +11,7 @@ import click
 
 from apimachinery import timestamps
 from apimachinery.patch import merge_patch
+from apimachinery.patch.three_way_merge import LAST_APPLIED
 from kubeclient.rest import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.commands.label import CHANGE_CAUSE
@@ -29,7 +30,6 @@ from skiff.ctl.targets import (
     target_for_resource,
     watch_object,
 )
-from skiff.ctl.three_way_merge import LAST_APPLIED
 from skiff.errors import CommandError
 
 _REVISION = "deployment.kubernetes.io/revision"

@@ -7,11 +7,10 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
-from apimachinery.patch import merge_patch, strategic
+from apimachinery.patch import merge_patch, strategic, three_way_merge
 from apimachinery.schema import type_of
 from apimachinery.schema.nodes import SchemaNode
 from kinds.resources import find_kind, require
-from skiff.ctl import three_way_merge
 
 DEPLOYMENT = find_kind("apps", "v1", "Deployment")
 

@@ -563,6 +563,20 @@ class TestImpersonation:
             'in the namespace "a"'
         )
 
+    @pytest.mark.parametrize("missing", ["jane", "42", "dev", "ops", "a", "b"])
+    async def test_one_missing_permission_denies_the_request(self, missing: str) -> None:
+        headers = {
+            "impersonate-user": "jane",
+            "impersonate-uid": "42",
+            "impersonate-group": "dev\nops",
+            "impersonate-extra-team": "a\nb",
+        }
+        names = {"users": ["jane"], "uids": ["42"], "groups": ["dev", "ops"], "userextras": ["a", "b"]}
+        needed = [(resource, name) for resource in names for name in names[resource]]
+        await impersonate(LISTING, headers, Granting(*needed))
+        with pytest.raises(StatusError, match="forbidden"):
+            await impersonate(LISTING, headers, Granting(*(grant for grant in needed if grant[1] != missing)))
+
     async def test_a_service_account_brings_its_groups(self) -> None:
         # If there are several headers, the first one counts.
         headers = {"impersonate-user": "system:serviceaccount:web:app\nadmin"}

@@ -170,3 +170,18 @@ async def test_an_eviction_passes_admission_and_keeps_its_dry_run(
     await eviction.evict(Mock(writer=Mock(admission=steps)), exchange, require("v1", "pods"), Mock())
     assert [call[0] for call in steps.mock_calls] == ["mutate", "validate", "evict"]
     assert write.dry_run is bool(query or body)
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+async def test_a_dry_run_applies_to_the_budget_and_the_pod(dry_run: bool) -> None:
+    cache = Mock()
+    cache.get().shared.return_value = pod("1", "Running")
+    cache.iter_entries.return_value = [Mock(shared=lambda: {"metadata": {"name": "b"}, "spec": {"selector": {}}})]
+    context = Mock(reflector=AsyncMock(cache=lambda _: cache), writer=AsyncMock(), clock=ManualClock())
+    await evict_pod(context, require("v1", "pods"), "n", "p", DeleteOptions(), WriteContext(dry_run=dry_run))
+    writes = [(verb, args[0].kind, args[4].dry_run) for verb, args, _ in context.writer.method_calls]
+    assert writes == [
+        ("update", "PodDisruptionBudget", dry_run),
+        ("update", "Pod", dry_run),
+        ("delete", "Pod", dry_run),
+    ]

@@ -227,6 +227,15 @@ def test_pods_that_are_down_anyway_are_updated_besides_those_that_may_be_down() 
     assert deletes(world.step(KEY)) == ["db-1", "db-0"]
 
 
+def test_available_pods_stay_while_max_unavailable_is_exceeded() -> None:
+    world = StatefulSetHarness(podManagementPolicy="Parallel", replicas=5)
+    world.settle(KEY)
+    world.finish("db-0", "Running", ready=False)
+    world.finish("db-1", "Running", ready=False)
+    world.image("v2")
+    assert deletes(world.step(KEY)) == ["db-1", "db-0"]
+
+
 def test_a_set_that_names_no_limit_takes_no_pod_down_while_another_is() -> None:
     """As one that an earlier version has stored."""
     world = StatefulSetHarness(podManagementPolicy="Parallel")

@@ -19,6 +19,7 @@ from kubelet.server.summary import volume_stats
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
+from kubelet.volumes.ownership import apply_fs_group
 from kubelet.volumes.persistent_volumes import check_host_path
 from kubelet.volumes.projected_credentials import DAY, RETRY, ProjectedCredentials, TokenManager
 from kubelet.volumes.projected_files import VolumeError
@@ -264,6 +265,17 @@ async def test_fs_group_on_root_mismatch(tmp_path: Path, key: Path) -> None:
     data.chmod(0o755)
     await volumes(tmp_path, data).set_up(pod(fsGroupChangePolicy="OnRootMismatch"), ())
     assert mode(key) == 0o660
+
+
+def test_a_changed_fs_group_is_a_root_mismatch(key: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    data = key.parents[1]
+    data.chmod(0o2770)
+    group = data.stat().st_gid + 1
+    assigned: dict[Path, int] = {}
+    # Only root can assign an arbitrary group.
+    monkeypatch.setattr(os, "chown", lambda path, uid, gid, **_: assigned.update({Path(path).resolve(): gid}))
+    apply_fs_group(data, group, only_if_root_differs=True)
+    assert assigned.get(key.resolve()) == group
 
 
 async def test_volumes_are_measured_except_the_hosts_own(tmp_path: Path, key: Path) -> None:

@@ -5,7 +5,7 @@ import random
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -16,6 +16,8 @@ from skiff.backup import pause_policy
 from skiff.backup.capture import changes, pause, scan
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError
+from skiff.backup.catalog import Consistency
+from skiff.backup.volume_backup import VolumeUploader
 from tests.support.file_trees import describe
 from tests.support.waiting import eventually
 
@@ -166,3 +168,42 @@ def test_the_strictest_pod_limits_the_pause() -> None:
     assert [pause_policy.max_pause([pod(max_pause="1m"), other]) for other in others] == [5, 30, 0, 0]
     with pytest.raises(ValueError, match="between 0s and 1m"):
         pause_policy.max_pause([pod(max_pause="2m")])
+
+
+def test_a_pause_fails_if_one_of_its_pods_resumes_early(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cgroups = [tmp_path / "a", tmp_path / "b"]
+    for cgroup in cgroups:
+        cgroup.mkdir()
+        (cgroup / "freezer.state").write_text("FROZEN")
+    monkeypatch.setattr(pause.Writers, "_request", lambda *_: nullcontext(cgroups))
+    pods = pause.Writers(tmp_path / "socket", ["a", "b"])
+    with pytest.raises(CaptureError, match="within the pause"), pods.paused(5):
+        (cgroups[1] / "freezer.state").write_text("THAWED")
+
+
+def test_a_pod_is_paused_if_only_one_of_its_volumes_changes(volume: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    volume.with_name("idle").mkdir()
+    pods = [pod("idle", "volume")]
+    capture = Mock(return_value=0.1)
+    monkeypatch.setattr(pause, "capture", capture)
+    monkeypatch.setattr(pause.Writers, "mapped_inodes", lambda _: NONE)
+
+    def write_during_upload(*_: object) -> tuple[str, str]:
+        with (volume / "journal").open("a") as journal:
+            journal.write("entry")
+        return "snapshot", ""
+
+    uploader = VolumeUploader(
+        restic=Mock(backup=write_during_upload),
+        layout=Mock(backup_cache=volume.with_name("cache"), kubelet_root=volume.with_name("kubelet")),
+        directory=volume.parent,
+        claims={"idle": "ns/idle", "volume": "ns/volume"},
+        host="node",
+        tags=(),
+        trusted_snapshots=[],
+        list_pods=lambda: pods,
+        report=Mock(),
+    )
+    stored = uploader.store(["idle", "volume"], pods)
+    assert [backup.consistency for backup in stored.values()] == [Consistency.CONSISTENT] * 2
+    assert [staged.volume.name for staged in capture.call_args.args[0]] == ["idle", "volume"]

@@ -18,7 +18,9 @@ local function new_path(txn, change, rule, path)
   local raw, value = txn.f:path(), encoded(change.value, "[%c ]")
   if change.kind == "full" then return value end
   if change.kind == "regex" then
-    return encoded(txn.c:regsub(path, routes.expressions[rule.path].text, change.value))
+    -- The mark tells a result from the unchanged path, which regsub returns at a limit of PCRE.
+    local marked = txn.c:regsub(path, routes.expressions[rule.path].text, "!" .. change.value) or ""
+    return marked:sub(1, 1) == "!" and encoded(marked:sub(2))
   end
   local rest = raw:sub(#rule.path + 1)
   if raw:sub(1, #rule.path) ~= rule.path then rest = encoded(path:sub(#rule.path + 1)) end
@@ -299,6 +301,7 @@ local function apply(txn, rule, outside_port, host, path)
     end
     if filters.host then txn.http:req_set_header("host", filters.host) end
     if filters.path then new = new_path(txn, filters.path, rule, path) end
+    if new == false then return finish(txn, { status = 400, headers = {} }, cors) end
     for _, mirror in ipairs(filters.mirrors or NONE) do
       if math.random(100000) <= mirror.share then mirrors[#mirrors + 1] = mirror.backend end
     end

@@ -14,12 +14,15 @@ from skiff.backup.restic import Restic
 from skiff.errors import CommandError
 
 
-def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable[[str], None]) -> list[str]:
-    """Restores each part of a backup in turn to `scratch`, and removes it. Returns what did not come back.
+def rehearse(
+    restic: Restic, backup: NodeBackup, scratch: Path, report: Callable[[str], None]
+) -> tuple[list[str], list[str]]:
+    """Restores each part of a backup in turn to `scratch`, and removes it.
 
-    Raises CommandError if `scratch` is too small, and OSError if it cannot be created or removed.
+    Returns what did not come back, and what did not fit there.
+    Raises OSError if `scratch` cannot be created or removed.
     """
-    problems = []
+    problems, skipped = list[str](), list[str]()
 
     @contextmanager
     def part(title: str) -> Iterator[None]:
@@ -29,7 +32,7 @@ def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable
         try:
             yield
         except volume_data.NoSpaceError as error:
-            raise CommandError(f"cannot verify {title}: {error}; pass another directory") from error
+            skipped.append(f"{title} was not verified: {error}; pass another directory")
         except (CommandError, OSError) as error:
             problems.append(f"{title}: {error}")
         finally:
@@ -52,4 +55,4 @@ def rehearse(restic: Restic, backup: NodeBackup, scratch: Path, report: Callable
             room = SpaceBudget(scratch).remaining
             if unreadable := volume_data.extract(restic, volume, name, scratch, room):
                 raise CommandError(volume_data.describe_unreadable(unreadable))
-    return problems
+    return problems, skipped

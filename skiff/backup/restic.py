@@ -49,6 +49,7 @@ INCOMPLETE = 3
 QUARANTINE = "damaged"
 #: How many IDs fit on one command line.
 MAX_IDS = 5000
+MAX_OUTPUT_BYTES = 512 << 20
 CHECK_SECONDS = 86_400.0
 _SUMMARY = b'{"message_type":"summary"'
 #: Before 0.17, restic retries each read of a missing or truncated file for a minute.
@@ -408,6 +409,9 @@ class Restic:
                 except subprocess.TimeoutExpired as expired:
                     if abort_on and re.search(abort_on.encode(), expired.stderr or b""):
                         process.send_signal(signal.SIGINT)
+                    if len(expired.output or b"") + len(expired.stderr or b"") > MAX_OUTPUT_BYTES:
+                        process.kill()
+                        raise ResticError(f"repository {self.access}: restic {arguments[0]} lists too much") from None
                     progress = restic_output.progress((expired.output or b"")[-4096:])
                     self._report(f"restic {arguments[0]}: {progress}")
             process.kill()

@@ -142,7 +142,7 @@ def _verification_findings(layout: Layout, now: float) -> Iterator[Finding]:
         yield Finding("backup verification", False, problem, hint)
     for warning in attempt.warnings:
         yield Finding("backup verification", False, warning, fatal=False)
-    if attempt.time and not attempt.problems:
+    if attempt.time and not (attempt.problems or attempt.warnings):
         age = ages.human_duration(max(0, now - attempt.time))
         yield Finding("backup verification", True, f"a backup was restored to scratch space {age} ago")
 

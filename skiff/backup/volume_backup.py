@@ -27,6 +27,7 @@ from skiff.node.config.settings import Layout
 MAX_EXCLUDED_FILES = 200
 #: A namespace that stalls restic must not keep the others from being saved.
 BASE_TIMEOUT_SECONDS, MIN_BYTES_PER_SECOND = 3600.0, 50_000
+MAX_UNALLOCATED_BYTES, MAX_SPARSE_SECONDS = 1 << 40, 12 * 3600.0
 
 
 class _Parent(msgspec.Struct):
@@ -70,7 +71,10 @@ class VolumeUploader:
     report: Callable[[str], None]
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    #: The limits of the current namespace.
+    _started: float = 0.0
     _deadline: float = 0.0
+    _unallocated_bytes: int = 0
 
     def store(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
         """Stores a namespace's volumes, those of one pod together. Leaves out deleted ones.
@@ -78,7 +82,8 @@ class VolumeUploader:
         Raises CommandError or OSError if the repository is unavailable.
         """
         stored: dict[str, VolumeBackup] = {}
-        self._deadline = SystemClock().monotonic() + BASE_TIMEOUT_SECONDS
+        self._started, self._unallocated_bytes = SystemClock().monotonic(), 0
+        self._deadline = self._started + BASE_TIMEOUT_SECONDS
         for group in pause_policy.groups({name: self.claims[name] for name in names}, pods):
             self.report(f"backing up {self._title(group)}")
             file_move_journal.remove(self.directory / SCRATCH)
@@ -113,15 +118,18 @@ class VolumeUploader:
         except (CaptureError, OSError) as error:
             reason = str(error)
         copies: dict[str, _LiveCopy] = {}
+        later_scans: list[Scan] = []
 
         def scan_before(name: str) -> None:
-            copies[name] = _LiveCopy(self.directory / name, scan(self.directory / name, mapped))
+            before = scan(self.directory / name, mapped, others=[copy.before for copy in copies.values()])
+            copies[name] = _LiveCopy(self.directory / name, before)
 
         def upload(name: str) -> None:
             self._upload(copies[name], can_be_parent=not reason)
 
         def scan_after(name: str) -> None:
-            copies[name].after = scan(self.directory / name, mapped)
+            copies[name].after = scan(self.directory / name, mapped, others=later_scans)
+            later_scans.append(copies[name].after)
 
         for step in (scan_before, upload, scan_after):
             for name in names:
@@ -136,7 +144,11 @@ class VolumeUploader:
         return list(copies.values()), reason
 
     def _upload(self, copy: _LiveCopy, can_be_parent: bool) -> None:
+        # Only real data earn the time of a slow upload: holes and hard links cost a tenant nothing.
+        self._unallocated_bytes += max(0, copy.before.read_bytes - copy.before.allocated_bytes)
         self._deadline += copy.before.allocated_bytes / MIN_BYTES_PER_SECOND
+        if self._unallocated_bytes > MAX_UNALLOCATED_BYTES:
+            self._deadline = min(self._deadline, self._started + MAX_SPARSE_SECONDS)
         record = self.layout.backup_cache / "parents" / copy.path.name
 
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:

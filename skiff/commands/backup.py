@@ -309,15 +309,16 @@ def _verify(
             catalog.find_backup_by_id(backups, snapshot) if snapshot else catalog.newest(own[-1:], config.node_name)
         )
         report(f"backup {chosen.id[:8]} of node {chosen.node}, from {timestamps.format(chosen.time)}")
-        problems = rehearsal.rehearse(restic, chosen, parent.resolve() / SCRATCH, report)
+        problems, skipped = rehearsal.rehearse(restic, chosen, parent.resolve() / SCRATCH, report)
         with attempts.record(layout, "verification") as attempt:
             attempt.problems += [f"snapshot {unreadable} is unreadable" for unreadable in restic.unreadable_snapshots]
             attempt.problems += problems
+            attempt.warnings += skipped
             if attempt.problems:
                 repository_check.request_full_check(layout, access, SystemClock().now())
             flaws = {claim: chosen.volume(name).flaw for name, claim in chosen.volumes.items()}
             attempt.warnings += [f"PVC {claim} is marked {flaw}" for claim, flaw in flaws.items() if flaw]
-    exit_if_incomplete("backup", attempt.problems + attempt.warnings)
+    exit_if_incomplete("backup or its verification", attempt.problems + attempt.warnings)
     report("everything in the backup was restored and matches its checksums")
 
 

@@ -1,5 +1,6 @@
 """Adapts imported PersistentVolumes, and finds the directories whose data the user has to copy."""
 
+import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
@@ -35,7 +36,7 @@ class DataDirectory(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         where = f" on {', '.join(self.nodes)}" if self.nodes else ""
-        action = self.path if self.path == self.source_path else f"cp -aT {self.source_path} {self.path}"
+        action = self.path if self.path == self.source_path else shlex.join(["cp", "-aT", self.source_path, self.path])
         return f"{self.user}{where}: {action}"
 
 

@@ -85,6 +85,11 @@ class StagedChanges:
     def finish(self, current: Scan) -> None:
         """Writes FILES and PATHS for the scan of the last `update`, which must have returned True."""
         changed = self._changed(current)
+        # The tree is written by path. A scan that raced with a writer could make that follow one of its links.
+        for path, entry in changed.items():
+            has_parent = stat.S_ISDIR(changed[path.rpartition("/")[0]].mode)
+            if not has_parent or self._inodes[_inode_key(entry)].info.st_mode != entry.mode:
+                raise CaptureError("something other than its running pods wrote to it")
         for path, entry in changed.items():
             target, content = self.directory / FILES / path, self._contents / _inode_key(entry)
             staged = self._inodes[_inode_key(entry)]

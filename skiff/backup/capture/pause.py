@@ -12,7 +12,7 @@ from component_base.clock import SystemClock
 from component_base.linux import connect_unix
 from contracts.pod_pause import PauseRequest, PauseResponse
 from skiff.backup.capture.changes import StagedChanges
-from skiff.backup.capture.scan import CaptureError, scan, time_limit
+from skiff.backup.capture.scan import CaptureError, Scan, scan, time_limit
 
 #: While the pods run, the changes are staged repeatedly. Each round has less to copy, and predicts the pause.
 MAX_ROUNDS = 4
@@ -81,6 +81,13 @@ def _mapped_inodes(cgroups: Sequence[Path]) -> frozenset[int]:
     return frozenset(inodes)
 
 
+def _scan_group(group: Sequence[StagedChanges], mapped: frozenset[int], check_time: Callable[[], None]) -> list[Scan]:
+    scans: list[Scan] = []
+    for changes in group:
+        scans.append(scan(changes.volume, mapped, check_time, scans))
+    return scans
+
+
 def capture(group: Sequence[StagedChanges], find_writers: Callable[[], tuple[Writers, float]]) -> float:
     """Stages the changes of several volumes as of one moment. Returns for how many seconds pods were paused.
 
@@ -93,7 +100,7 @@ def capture(group: Sequence[StagedChanges], find_writers: Callable[[], tuple[Wri
         writers, max_pause = find_writers()
         mapped = writers.mapped_inodes()
         started = clock.monotonic()
-        scans = [scan(changes.volume, mapped, check_time) for changes in group]
+        scans = _scan_group(group, mapped, check_time)
         scan_seconds = clock.monotonic() - started
         for changes, current in zip(group, scans, strict=True):
             changes.update(current, check_time)
@@ -106,7 +113,7 @@ def capture(group: Sequence[StagedChanges], find_writers: Callable[[], tuple[Wri
         check_time = time_limit(max_pause, f"its changes could not be copied within the pause of {max_pause:g}s")
     started = clock.monotonic()
     with writers.paused(max_pause) as mapped:
-        scans = [scan(changes.volume, mapped, check_time) for changes in group]
+        scans = _scan_group(group, mapped, check_time)
         pairs = list(zip(group, scans, strict=True))
         is_current = all(changes.update(current, check_time) for changes, current in pairs)
         if not is_current or any(scan(c.volume, mapped, check_time).digest != s.digest for c, s in pairs):

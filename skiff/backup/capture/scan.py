@@ -3,7 +3,8 @@
 import errno
 import os
 import stat
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,8 +20,8 @@ SETTLE_NS = 2 * 10**9
 MAX_SCAN_SECONDS = 3600
 #: restic works by path, and the directory that it restores to needs the rest of PATH_MAX.
 MAX_PATH_BYTES = 3500
-#: The memory for one scan's entries, which suffices for about half a million.
-MAX_MEMORY_BYTES, ENTRY_BYTES = 200 << 20, 350
+#: The memory for the entries of one scan of a pod's volumes, which suffices for about half a million.
+MAX_MEMORY_BYTES, ENTRY_BYTES = 200 << 20, 300
 BLOCK_BYTES = 512
 #: An entry was removed or replaced after its directory was listed.
 VANISHED = errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ESTALE
@@ -67,11 +68,14 @@ class Scan:
     #: Parents come before their children. Incomplete if `is_too_large`.
     entries: dict[str, Entry] = field(default_factory=dict)
     is_too_large: bool = False
+    memory_bytes: int = 0
     has_long_paths: bool = False
     has_racy_files: bool = False
     #: Without and with the holes of sparse files.
     allocated_bytes: int = 0
     apparent_bytes: int = 0
+    #: What restic reads: also the holes, and each hard link again.
+    read_bytes: int = 0
     #: A hash of all entries, in any order. Comparable only within this process.
     digest: int = 0
 
@@ -105,22 +109,32 @@ def time_limit(seconds: float, message: str) -> Callable[[], None]:
     return check
 
 
-def scan(volume: Path, mapped_inodes: frozenset[int], check_time: Callable[[], None] = lambda: None) -> Scan:
-    """Reads the metadata of everything in a volume. Raises CaptureError, OSError."""
+def scan(
+    volume: Path,
+    mapped_inodes: frozenset[int],
+    check_time: Callable[[], None] = lambda: None,
+    others: Iterable[Scan] = (),
+) -> Scan:
+    """Reads the metadata of everything in a volume, in the memory that the `others` leave.
+
+    Raises CaptureError, OSError.
+    """
     now = filesystem_time_ns(volume.parent)
     result = Scan(RacyWindow(now - SETTLE_NS, now + MAX_SCAN_SECONDS * 10**9, mapped_inodes))
-    memory = 0
+    memory = used = sum(other.memory_bytes for other in others)
     for path, info in walk(volume):
         check_time()
         entry = Entry.from_stat(info)
         result.digest += hash((path, entry))
         result.allocated_bytes += info.st_blocks * BLOCK_BYTES // max(1, info.st_nlink)
         result.apparent_bytes += info.st_size // max(1, info.st_nlink)
+        result.read_bytes += info.st_size
         result.has_racy_files |= result.window.covers(entry)
         result.has_long_paths |= _is_too_long(path)
-        memory += ENTRY_BYTES + len(path)
+        memory += ENTRY_BYTES + sys.getsizeof(path)
         if memory <= MAX_MEMORY_BYTES:
             result.entries[path] = entry
+            result.memory_bytes = memory - used
     result.is_too_large = memory > MAX_MEMORY_BYTES
     return result
 

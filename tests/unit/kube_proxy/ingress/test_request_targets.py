@@ -127,3 +127,17 @@ async def test_a_rewrite_stays_below_its_target(tenants: Tenants, harness: Proxy
     tenants.route("a/route", "a/gateway", "g/", filters=[rewrite])
     assert await tenants.who("h/files../x", "h/files%2e.", "h/files..x", "g/") == ["400", "400", "a", "a"]
     assert [request["path"] for request in harness.servers["a"].seen] == ["/public/..x", "/x"]
+
+
+async def test_a_long_path_is_normalized_and_rewritten_or_rejected(tenants: Tenants, harness: ProxyHarness) -> None:
+    sites = Sites(tenants)
+    sites.add("h/", None, "Prefix")
+    sites.add("h/x", PRIVATE, "Prefix")
+    sites.add("g/files/((a|b)+)", nginx(rewrite_target="/public/$1"))
+    assert await tenants.who("h/", "h/x") == ["a", "403"]
+    harness.servers["a"].seen.clear()
+    for count in range(1, 4000, 150):
+        for filler in ("/", "/."):
+            assert await send(harness, "1.1", filler * count + "/x", "h") in (400, 403)
+        await send(harness, "1.1", "/files/" + "a" * count, "g")
+    assert {request["path"].rstrip("a") for request in harness.servers["a"].seen} == {"/public/"}

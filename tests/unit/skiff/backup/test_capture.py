@@ -207,3 +207,28 @@ def test_a_pod_is_paused_if_only_one_of_its_volumes_changes(volume: Path, monkey
     stored = uploader.store(["idle", "volume"], pods)
     assert [backup.consistency for backup in stored.values()] == [Consistency.CONSISTENT] * 2
     assert [staged.volume.name for staged in capture.call_args.args[0]] == ["idle", "volume"]
+
+
+@pytest.mark.parametrize("below_link", [True, False])
+def test_a_contradictory_scan_writes_nothing_through_a_link(volume: Path, below_link: bool) -> None:
+    staged, host = begin(volume), volume.with_name("host")
+    host.mkdir(0o700)
+    (volume / "link").symlink_to(host)
+    (volume / "file").touch()
+    current = scan.scan(volume, NONE)
+    staged.update(current, lambda: None)
+    entries = current.entries
+    if below_link:
+        entries["link/marker"] = entries["file"]
+    else:
+        entries["link"] = entries["link"]._replace(inode=entries["file"].inode)
+    with pytest.raises(CaptureError):
+        staged.finish(current)
+    assert not os.listdir(host)
+
+
+def test_the_volumes_of_a_pod_share_one_limit_of_memory(volume: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scan, "MAX_MEMORY_BYTES", 2000)
+    (volume / ("\U00010000" + "x" * 200)).touch()  # four bytes for each character
+    first = scan.scan(volume, NONE)
+    assert (first.is_too_large, scan.scan(volume, NONE, others=[first]).is_too_large) == (False, True)

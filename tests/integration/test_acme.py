@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import ssl
 from collections.abc import Iterator
+from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
@@ -82,10 +83,15 @@ async def test_failures_say_what_to_do(harness: ProxyHarness, pebble: Pebble, mo
     assert await self_check.wait_until_served(AcmeHost("a.test", "a.b"), [f"127.0.0.1:{harness.http}"], SystemClock())
 
 
-async def test_retry_after_is_passed_on() -> None:
+@pytest.mark.parametrize("is_date", [False, True])
+async def test_retry_after_is_passed_on(is_date: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TZ", "EST5")
+    value = formatdate(SystemClock().now() + 90000, usegmt=True) if is_date else "90000"
+
     class RateLimited(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            self.wfile.write(b"HTTP/1.0 429 No\r\nRetry-After: 90000\r\nContent-Type: application/problem+json\r\n\r\n")
+            self.wfile.write(f"HTTP/1.0 429 No\r\nRetry-After: {value}\r\n".encode())
+            self.wfile.write(b"Content-Type: application/problem+json\r\n\r\n")
             self.wfile.write(b'{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many"}')
 
     server = Server("ca")
@@ -94,4 +100,4 @@ async def test_retry_after_is_passed_on() -> None:
     server.end()
     assert isinstance(result, Failed)
     assert result.message == "the CA responded with rateLimited: too many"
-    assert result.retry_after == pytest.approx(90000, abs=3700)  # the library computes in local time
+    assert result.retry_after == pytest.approx(90000, abs=600)

@@ -4,6 +4,7 @@ certbot's library blocks and is large. A process can be stopped when leadership 
 """
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -49,7 +50,9 @@ ChallengePresenter = Callable[[str], Awaitable[str]]
 async def run_order(request: OrderRequest, present: ChallengePresenter) -> Issued | Failed:
     """Orders a certificate. Errors of `present` are passed on."""
     pipe = asyncio.subprocess.PIPE
-    child = await start_subprocess(subprocesses.python_command(f"{__package__}.acme_client"), stdin=pipe, stdout=pipe)
+    command = subprocesses.python_command(f"{__package__}.acme_client")
+    # The library compares Retry-After dates, which are in UTC, with the local time.
+    child = await start_subprocess(command, stdin=pipe, stdout=pipe, env=os.environ | {"TZ": "UTC"})
     assert child.stdin is not None
     assert child.stdout is not None
     try:

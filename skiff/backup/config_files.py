@@ -104,7 +104,6 @@ def _walk(root: Path) -> Iterator[Path]:
     for path in manifest_files.walk(root, into_charts=True):
         yield path
         if path.name == "Chart.yaml":
-            yield path.with_name(".helmignore")
             yield from manifest_files.walk(path.parent, into_charts=True)
 
 

@@ -5,6 +5,8 @@ Server-side apply keeps a removed field while another manager also owns it, as t
 
 import json
 from collections import Counter
+from collections.abc import Callable
+from copy import deepcopy
 from typing import Any
 
 from apimachinery import Obj
@@ -35,10 +37,6 @@ def _custom_schema() -> SchemaNode:
     node = ObjectNode("custom resource")
     node.fields = {"metadata": Field("metadata", object_meta())}
     return node
-
-
-def patch_type(obj: Obj) -> str:
-    return STRATEGIC_MERGE_PATCH if _schema(obj) else MERGE_PATCH
 
 
 def fields_of(obj: Obj) -> Fields:
@@ -79,6 +77,27 @@ def without_retain_keys(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: without_retain_keys(item) for key, item in value.items() if key != "$retainKeys"}
     return [without_retain_keys(item) for item in value] if isinstance(value, list) else value
+
+
+def encode(changes: Obj, live: Obj) -> tuple[Obj, str]:
+    """Returns the body and content type with which to send a result of `patch`."""
+    if _schema(live) is None:
+        return changes, MERGE_PATCH
+    if (clearing := _map_replaced_lists(changes, lambda _: None)) == changes:
+        return changes, STRATEGIC_MERGE_PATCH
+    # A strategic merge moves items with the same key together, but `$(NAME)` in `env` depends on the order.
+    kind = GroupVersionKind(*split_api_version(live["apiVersion"]), live["kind"])
+    merged = strategic.apply(strategic.apply(live, clearing, kind), _map_replaced_lists(changes, deepcopy), kind)
+    return three_way_merge.strategic_patch(live, merged, live, SchemaNode()), MERGE_PATCH
+
+
+def _map_replaced_lists(value: Any, convert: Callable[[list[Any]], Any]) -> Any:
+    if isinstance(value, dict):
+        return {key: _map_replaced_lists(item, convert) for key, item in value.items()}
+    if isinstance(value, list):
+        is_replaced = value[:1] == [{"$patch": "replace"}]
+        return convert(value[1:]) if is_replaced else [_map_replaced_lists(item, convert) for item in value]
+    return value
 
 
 def _emptied(empty_values: Obj, manifest: Obj, live: Obj) -> Obj:

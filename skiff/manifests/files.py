@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
@@ -10,6 +11,9 @@ from skiff.node.config.settings import ClusterSettings, Layout
 
 SUFFIXES = (".yaml", ".yml", ".json")
 MAX_FILES = 2000
+#: In the syntax of .helmignore: helm's own default, version control, editors' files and a ConfigMap volume's internals.
+_NEVER_IN_CHARTS = ("templates/.?*", ".git", ".hg", ".svn", ".*.sw?", ".#*", "..*")
+_MAX_HELMIGNORE_BYTES = 1 << 16
 
 
 class ManifestError(Exception):
@@ -21,15 +25,41 @@ def directory_of(node: ClusterSettings, layout: Layout) -> Path:
 
 
 def walk(directory: Path, into_charts: bool) -> Iterator[Path]:
-    """Yields the files below a directory in the order of their names, except for hidden ones."""
+    """Yields the files below a directory in the order of their names, hidden ones only within charts."""
     seen = set()
+    chart = None
     for parent, directories, names in os.walk(directory, followlinks=True):
         if os.path.realpath(parent) in seen or ("Chart.yaml" in names and not into_charts):
             directories.clear()
             continue
         seen.add(os.path.realpath(parent))
-        directories[:] = sorted(name for name in directories if not name.startswith("."))
-        yield from (Path(parent, name) for name in sorted(names) if not name.startswith("."))
+        if chart is None or not Path(parent).is_relative_to(chart.root):
+            chart = _ChartDirectory(Path(parent)) if "Chart.yaml" in names else None
+        hidden = (name for name in (*directories, *names) if name.startswith("."))
+        skipped = {name for name in hidden if chart is None or chart.ignores(Path(parent, name))}
+        directories[:] = sorted(set(directories) - skipped)
+        yield from (Path(parent, name) for name in sorted(set(names) - skipped))
+
+
+class _ChartDirectory:
+    """Selects the hidden files of a chart, so that caches cause no upgrades. Helm itself applies all of .helmignore."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self._patterns = list(_NEVER_IN_CHARTS)
+        with suppress(OSError):  # reading the chart reports it
+            if (file := root / ".helmignore").is_file() and file.stat().st_size <= _MAX_HELMIGNORE_BYTES:
+                self._patterns += [line.strip() for line in file.read_text(errors="replace").splitlines()]
+
+    def ignores(self, path: Path) -> bool:
+        return path.name != ".helmignore" and any(self._matches(path, pattern) for pattern in self._patterns)
+
+    def _matches(self, path: Path, pattern: str) -> bool:
+        if pattern.endswith("/") and not path.is_dir():
+            return False
+        names = path.relative_to(self.root).parts if "/" in pattern.rstrip("/") else (path.name,)
+        parts = pattern.strip("/").split("/")
+        return len(names) == len(parts) and all(map(fnmatchcase, names, parts))
 
 
 def manifest_files(directory: Path) -> list[Path]:

@@ -6,10 +6,11 @@ import re
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 from urllib.parse import quote
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from apimachinery import Obj
 from apimachinery.names import dns1123_label, dns1123_subdomain
@@ -20,14 +21,18 @@ from skiff.manifests.files import ManifestError
 
 API_VERSION = "helm.cattle.io/v1"
 #: These configure the Job in which k3s runs helm. A failed release is never uninstalled, whatever its failurePolicy.
+#: Conflicts are always forced, since the file is the source of truth.
 _IGNORED_FIELDS = (
     "bootstrap", "jobImage", "backOffLimit", "helmVersion", "podSecurityContext", "securityContext", "failurePolicy",
+    "forceConflicts",
 )  # fmt: skip
 
 
+# New fields default to UNSET, which keeps a chart's digest: another digest would count as an edit on this node.
 class Reference(msgspec.Struct, frozen=True):
     name: str
     keys: tuple[str, ...] = ()
+    ignoreUpdates: bool | UnsetType = UNSET
 
 
 class ConfigSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +41,7 @@ class ConfigSpec(msgspec.Struct, frozen=True, kw_only=True):
     valuesContent: str = ""
     values: dict[str, Any] = {}
     valuesSecrets: tuple[Reference, ...] = ()
+    serverSide: Literal["true", "false", "auto"] | bool | UnsetType = UNSET
 
 
 class ChartSpec(ConfigSpec, frozen=True, kw_only=True):
@@ -57,6 +63,7 @@ class ChartSpec(ConfigSpec, frozen=True, kw_only=True):
     insecureSkipTLSVerify: bool = False
     plainHTTP: bool = False
     takeOwnership: bool = False
+    driver: Literal["secret", "configmap"] | UnsetType = UNSET
 
 
 Spec = TypeVar("Spec", bound=ConfigSpec)
@@ -76,6 +83,12 @@ class Chart(msgspec.Struct, frozen=True):
     @property
     def namespace(self) -> str:
         return self.spec.targetNamespace or self.own_namespace
+
+    @property
+    def server_side(self) -> str:
+        """Whether upgrades use server-side apply: "true", "false" or "auto"."""
+        values = (layer.serverSide for layer in (self.config, self.spec) if layer.serverSide is not UNSET)
+        return str(next(values, "auto")).lower()
 
     @property
     def owner_annotations(self) -> dict[str, str]:
@@ -99,6 +112,10 @@ class HelmInput:
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     #: The arguments and standard input of a helm command that must run first.
     login: tuple[list[str], bytes] | None = field(default=None, repr=False)
+    #: The files whose changes cause no upgrade.
+    unwatched: set[str] = field(default_factory=set)
+    #: What else causes an upgrade when it changes.
+    settings: list[str] = field(default_factory=list)
 
     def add_file(self, content: bytes) -> str:
         name = f"input-{len(self.files)}"
@@ -117,6 +134,10 @@ def parse(document: Obj, config: Obj | None, file: Path) -> Chart:
         parse_duration(spec.timeout)
     except ValueError as error:
         raise ManifestError(f"spec.timeout: {error}") from None
+    if spec.driver == "configmap":
+        raise ManifestError(
+            "spec.driver: skiff keeps releases only in Secrets; remove the field, and a new release adopts the objects"
+        )
     overrides = _convert_spec(config, ConfigSpec) if config else ConfigSpec()
     return Chart(name, namespace, spec, overrides, _read_local_chart(spec, file))
 
@@ -148,7 +169,7 @@ def _read_local_chart(spec: ChartSpec, file: Path) -> dict[str, bytes]:
         raise ManifestError(f"spec.chart: {path} does not exist; a chart from a repository needs spec.repo")
     if not path.is_dir():
         return {"chart.tgz": documents.read_trusted(path)}
-    paths = [*islice(files.walk(path, into_charts=True), files.MAX_FILES), *path.glob(".helmignore")]
+    paths = list(islice(files.walk(path, into_charts=True), files.MAX_FILES))
     if path / "Chart.yaml" not in paths or len(paths) >= files.MAX_FILES:
         raise ManifestError(f"spec.chart: {path} must have a Chart.yaml, and fewer than {files.MAX_FILES} files")
     return {f"chart/{member.relative_to(path)}": documents.read_trusted(member) for member in paths}
@@ -169,9 +190,11 @@ async def build_input(client: RestClient, chart: Chart) -> HelmInput:
     result.arguments += [flag for flag, is_set in switches.items() if is_set]
     for layer in (spec, chart.config):
         values = [layer.valuesContent.encode(), msgspec.json.encode(layer.values) if layer.values else b""]
-        for reference in layer.valuesSecrets:
-            values += await _secret_values(client, chart, reference.name, *reference.keys)
         result.arguments += [f"--values={result.add_file(content)}" for content in values if content]
+        for reference in layer.valuesSecrets:
+            await _add_values_secret(client, chart, reference, result)
+    if chart.server_side != "auto":
+        result.settings.append(f"serverSide={chart.server_side}")
     for key, value in sorted(spec.set.items()):
         if not isinstance(value, str) or value.lower() in ("true", "false", "null"):
             result.arguments.append(f"--set={key}={value}")
@@ -181,6 +204,23 @@ async def build_input(client: RestClient, chart: Chart) -> HelmInput:
             content = value.replace("\\,", ",").encode()
             result.arguments.append(f"--set-file={key}={result.add_file(content)}")
     return result
+
+
+async def _add_values_secret(client: RestClient, chart: Chart, reference: Reference, result: HelmInput) -> None:
+    if reference.ignoreUpdates is not True:
+        values = await _secret_values(client, chart, reference.name, *reference.keys)
+        result.arguments += [f"--values={result.add_file(content)}" for content in values if content]
+        return
+    data = (await client.find(_secret_path(chart, reference.name)) or {}).get("data") or {}
+    for key in reference.keys or sorted(data):
+        name = result.add_file(base64.b64decode(data.get(key) or ""))
+        result.arguments.append(f"--values={name}")
+        result.unwatched.add(name)
+        result.settings.append(f"{reference.name}/{key}")
+
+
+def _secret_path(chart: Chart, name: str) -> str:
+    return f"/api/v1/namespaces/{chart.own_namespace}/secrets/{quote(name, safe='')}"
 
 
 async def _add_source(client: RestClient, chart: Chart, result: HelmInput) -> None:
@@ -210,7 +250,7 @@ async def _add_source(client: RestClient, chart: Chart, result: HelmInput) -> No
 
 
 async def _secret_values(client: RestClient, chart: Chart, name: str, *keys: str) -> list[bytes]:
-    secret = await client.get(f"/api/v1/namespaces/{chart.own_namespace}/secrets/{quote(name, safe='')}")
+    secret = await client.get(_secret_path(chart, name))
     data = secret.get("data") or {}
     if missing := [key for key in keys if key not in data]:
         raise ManifestError(f"Secret {chart.own_namespace}/{name} has no key {missing[0]}")

@@ -5,6 +5,7 @@ import base64
 import gzip
 import io
 import os
+import re
 import shutil
 import signal
 import tempfile
@@ -18,7 +19,7 @@ from urllib.parse import quote
 import msgspec
 
 from apimachinery import Obj, timestamps
-from apimachinery.errors import tolerate
+from apimachinery.errors import StatusError, tolerate
 from component_base.async_subprocesses import start_subprocess
 from component_base.durations import parse_duration
 from kubeclient.discovery import discover_resources
@@ -26,6 +27,7 @@ from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.manifests import documents
 from skiff.manifests.files import ManifestError
 from skiff.manifests.helm_chart import Chart, HelmInput
+from skiff.manifests.objects import ObjectApplier
 from skiff.manifests.release_ownership import OwnershipFilter, check_identity
 
 #: On a release's Secret: `DIGEST-REVISION`. Helm copies labels to later revisions, so the number shows who made one.
@@ -41,6 +43,8 @@ _DATA_KINDS = {
     "Namespace": "/api/v1/namespaces",
     "CustomResourceDefinition": "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
 }
+#: Helm reports these after the hooks that precede its changes.
+_PATCH_FAILURE = re.compile(r'cannot patch "|failed to create patch')
 _METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 
 
@@ -57,7 +61,8 @@ class Revision:
 
 
 def input_digest(helm_input: HelmInput) -> str:
-    return documents.digest([helm_input.arguments, helm_input.files])
+    files = {name: content for name, content in helm_input.files.items() if name not in helm_input.unwatched}
+    return documents.digest([helm_input.arguments, files, *helm_input.settings])
 
 
 async def history(client: RestClient, chart: Chart) -> list[Revision]:
@@ -155,6 +160,30 @@ async def _protect_data(client: RestClient, chart: Chart, revision: Revision) ->
                 await client.patch(f"{collection}/{quote(obj['metadata']['name'], safe='')}", patch, MERGE_PATCH)
 
 
+async def _objects_since_last_deployment(client: RestClient, chart: Chart, revisions: Sequence[Revision]) -> list[Obj]:
+    """Returns the objects of the deployed revision and of the failed ones after it."""
+    objects = []
+    for revision in reversed(revisions):
+        if revision.status == "uninstalled":
+            break
+        objects += release_objects(chart, await _stored_manifest(client, revision))
+        if revision.status == "deployed":
+            break
+    return objects
+
+
+async def _repair(client: RestClient, chart: Chart, manifest: str, earlier: list[Obj], has_failed: bool) -> None:
+    """Makes the changes that helm's client-side patches miss, such as removing the fields of a failed revision."""
+    if earlier:
+        applier = ObjectApplier(client, {})
+        await applier.discover()
+        await applier.repair(release_objects(chart, manifest), earlier, chart.namespace, has_failed)
+
+
+def _next_number(revisions: Sequence[Revision]) -> int:
+    return revisions[-1].number + 1 if revisions else 1
+
+
 def _is_installed(revisions: Sequence[Revision]) -> bool:
     """Returns whether an installation has succeeded since the last `helm uninstall --keep-history`."""
     outcomes = [item.status for item in revisions if item.status in ("deployed", "superseded", "uninstalled")]
@@ -204,6 +233,39 @@ class Helm:
         for revision in revisions:
             if revision.status == "deployed" or revision is revisions[-1]:
                 await _protect_data(client, chart, revision)
+        earlier = await _objects_since_last_deployment(client, chart, revisions)
+        try:
+            manifest = await self._release(client, chart, helm_input, chart.server_side == "true")
+        except ManifestError as error:
+            latest = (await history(client, chart))[-1:]
+            if not _PATCH_FAILURE.search(str(error)) or [item.number for item in latest] != [_next_number(revisions)]:
+                raise
+            try:
+                manifest = await self._retry_patch(client, chart, helm_input, latest[0], earlier)
+            except (ManifestError, StatusError):
+                raise error from None
+        await _repair(client, chart, manifest, earlier, has_failed=False)
+        return documents.digest(manifest)
+
+    async def _retry_patch(
+        self, client: RestClient, chart: Chart, helm_input: HelmInput, failed: Revision, earlier: list[Obj]
+    ) -> str:
+        """Makes the changes that helm could not, and runs it again. Returns the manifest.
+
+        Helm's patches clash with a failed revision's fields, and confuse list items with one key, such as ports 53/TCP
+        and 53/UDP. An invalid change raises StatusError before helm repeats any hook.
+        """
+        await _repair(client, chart, await _stored_manifest(client, failed), earlier, has_failed=True)
+        try:
+            return await self._release(client, chart, helm_input, server_side=False)
+        except ManifestError as error:
+            if chart.server_side == "false" or not _PATCH_FAILURE.search(str(error)):
+                raise
+        return await self._release(client, chart, helm_input, server_side=True)
+
+    async def _release(self, client: RestClient, chart: Chart, helm_input: HelmInput, server_side: bool) -> str:
+        """Runs `helm install` or `helm upgrade`, and returns the manifest. `server_side` is for upgrades by Helm 4."""
+        revisions = await history(client, chart)
         if is_upgrade := _is_installed(revisions):
             command = ["upgrade", "--reset-values", f"--history-max={MAX_HISTORY}"]
         else:
@@ -212,20 +274,21 @@ class Helm:
             for revision in revisions[: 1 - MAX_HISTORY]:
                 await client.delete(revision.path)
         command += [chart.name, *helm_input.arguments, "--output=json"]
-        command.append(f"--labels={LABEL}={input_digest(helm_input)}-{revisions[-1].number + 1 if revisions else 1}")
+        command.append(f"--labels={LABEL}={input_digest(helm_input)}-{_next_number(revisions)}")
         self.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=self.scratch) as directory:
             _write_files(Path(directory), helm_input.files)
             if not (await self._run(directory, ["version", "--short"])).startswith("v3."):
                 # With server-side apply, an installation replaces existing CRDs with the copies in crds/.
-                command += ["--server-side=true", "--force-conflicts"] if is_upgrade else ["--server-side=false"]
+                server_side = server_side and is_upgrade
+                command += ["--server-side=true", "--force-conflicts"] if server_side else ["--server-side=false"]
             if helm_input.login:
                 await self._run(directory, *helm_input.login)
             # Helm's own timeout applies to each hook.
             timeout = DOWNLOAD_SECONDS + 3 * parse_duration(chart.spec.timeout)
             output = await self._run(directory, command, timeout=timeout)
         release = msgspec.json.decode(output.strip().rpartition("\n")[2])  # progress of the download may precede it
-        return documents.digest(release.get("manifest", ""))
+        return str(release.get("manifest", ""))
 
     async def _run(
         self, directory: str, arguments: Sequence[str], stdin: bytes = b"", timeout: float = DOWNLOAD_SECONDS

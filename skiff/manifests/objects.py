@@ -57,8 +57,8 @@ class ObjectApplier:
         before = after = await self._find(path)
         if is_new_version or self._is_due(path, obj, before):
             if before is not None and (patch := _edit_patch(body, before, earlier)):
-                after = await self._patch(path, body, patch, _FILE_QUERY)
-            after = await self._server_side_apply(path, body, _FILE_QUERY) or after
+                after = await self._patch(path, before, patch, _FILE_QUERY)
+            after = await self._write(path, body, after, _FILE_QUERY) or after
         if is_new_version:
             self.applied[path] = Applied(digest(body), client_side.fields_of(body))
         self.versions[path] = _version(obj, after)
@@ -69,9 +69,24 @@ class ObjectApplier:
         path = self.path(obj, default_namespace)
         before = after = await self._find(path)
         if self._is_due(path, obj, before):
-            after = await self._server_side_apply(path, _apply_body(obj), _HELM_QUERY) or before
+            after = await self._write(path, _apply_body(obj), before, _HELM_QUERY) or before
         self.versions[path] = _version(obj, after)
         return _content(before) != _content(after)
+
+    async def repair(self, objects: list[Obj], earlier: list[Obj], default_namespace: str, has_failed: bool) -> None:
+        """Patches a release's objects that still have fields of `earlier` versions, or all if helm `has_failed`."""
+        fields: dict[str, fieldset.Node] = {}
+        for obj in earlier:
+            with suppress(ManifestError):  # its API version is no longer served
+                path = self.path(obj, default_namespace)
+                fields[path] = fieldset.union(fields.get(path, {}), client_side.fields_of(obj))
+        for obj in objects:
+            path = self.path(obj, default_namespace)
+            if path not in fields or (live := await self._client.find(path)) is None:
+                continue
+            body = _apply_body(obj)
+            if has_failed or client_side.removes_fields(fields[path], body, live):
+                await self._client_side_apply(path, body, live, fields[path], _HELM_QUERY)
 
     def _is_due(self, path: str, obj: Obj, live: Obj | None) -> bool:
         return live is None or self._earlier_versions.get(path) != _version(obj, live)
@@ -84,13 +99,33 @@ class ObjectApplier:
             )
         return live
 
-    async def _patch(self, path: str, body: Obj, patch: Obj, query: dict[str, str]) -> Obj:
+    async def _write(self, path: str, body: Obj, live: Obj | None, query: dict[str, str]) -> Obj | None:
+        """Applies an object server-side if possible, otherwise client-side. May return None if it is unchanged."""
+        # Server-side apply rejects duplicate list keys and unknown fields (400), and keeps obsolete defaults (422).
+        with tolerate(400, 422):
+            return await self._server_side_apply(path, body, query)
+        if live is None:
+            return await self._client.create(path.rpartition("/")[0], body, query)
+        return await self._client_side_apply(path, body, live, {}, query)
+
+    async def _client_side_apply(
+        self, path: str, body: Obj, live: Obj, earlier: fieldset.Node, query: dict[str, str]
+    ) -> Obj | None:
+        """Returns None if nothing differs, or if it leaves a release's object to a controller."""
+        if not (patch := client_side.patch(earlier, body, live)):
+            return None
+        if query == _HELM_QUERY:
+            preview = await self._patch(path, live, patch, query | {"dryRun": "All"})
+            if fieldset.difference(_controller_fields(live), _controller_fields(preview)):
+                return None
+        return await self._patch(path, live, patch, query)
+
+    async def _patch(self, path: str, live: Obj, patch: Obj, query: dict[str, str]) -> Obj:
         """Sends a three-way patch. Other members of a union, such as `rollingUpdate`, go only if they are invalid."""
-        content_type = client_side.patch_type(body)
         if (minimal := client_side.without_retain_keys(patch)) != patch:
             with tolerate(422):
-                return await self._client.patch(path, minimal, content_type, query)
-        return await self._client.patch(path, patch, content_type, query)
+                return await self._client.patch(path, *client_side.encode(minimal, live), query)
+        return await self._client.patch(path, *client_side.encode(patch, live), query)
 
     async def _server_side_apply(self, path: str, body: Obj, query: dict[str, str]) -> Obj | None:
         """Returns None if it leaves a release's object to a controller."""
@@ -130,6 +165,12 @@ def _edit_patch(body: Obj, live: Obj, earlier: Applied | None) -> Obj:
 def _controller_entries(live: Obj) -> list[Obj]:
     entries = live["metadata"].get("managedFields") or ()
     return [entry for entry in entries if not entry.get("manager", "").startswith(_MANUAL_MANAGERS)]
+
+
+def _controller_fields(live: Obj) -> fieldset.Node:
+    """Returns the fields that controllers own, without the status, which may change at any time."""
+    entries = _controller_entries(live)
+    return fieldset.union_all(entry["fieldsV1"] for entry in entries if entry.get("subresource") != "status")
 
 
 def _last_applied(live: Obj) -> Obj | None:

@@ -1,6 +1,7 @@
 """Applies a manifests directory: namespaces and CRDs, restrictions, other objects, then charts. It deletes nothing."""
 
 import logging
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -28,6 +29,8 @@ log = logging.getLogger(__name__)
 PASS_SECONDS = 15.0
 CRD_SECONDS = 10.0
 MAX_MESSAGE_LENGTH = 600
+#: The apiserver quotes a patch that it cannot decode, or its result. That may be a Secret, and would hide the reason.
+_QUOTED_PATCH = re.compile(r'(?:"" is invalid: )?patch: Invalid value: "(?:[^"\\]|\\.)*"')
 _DEFINITIONS = ("Namespace", "CustomResourceDefinition")
 _RESTRICTIONS = ("LimitRange", "NetworkPolicy", "ResourceQuota")
 #: Lower ranks go first, and other kinds have 0. A webhook would deny the objects of its own server.
@@ -137,7 +140,8 @@ class _Pass:
         except Exception as error:
             if not isinstance(error, failures(ManifestError)):
                 log.exception("unexpected error in %s", file)
-            message = escape_control_chars(" ".join(str(error).split()))[:MAX_MESSAGE_LENGTH]
+            reason = _QUOTED_PATCH.sub("invalid object", str(error))
+            message = escape_control_chars(" ".join(reason.split()))[:MAX_MESSAGE_LENGTH]
             self.results.append(Result(file, name, "Failed", message or type(error).__name__))
             if isinstance(content, dict) and (namespace := _restricted_namespace(content)):
                 self._failed_restrictions[namespace] = f"{name} in {file}"

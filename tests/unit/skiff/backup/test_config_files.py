@@ -16,7 +16,7 @@ from skiff.node.config.settings import Layout
 from tests.unit.skiff.backup.test_restore import contents, make_node, no_slow_parts, skiff  # noqa: F401 - autouse
 
 CONFIG = b"# ours\nnode-ip:\n  127.0.0.1\nacme-email: a@example.com\nserver: https://192.0.2.1:6443\n"
-MANIFESTS = "app.yaml", "app.yaml.skip", "chart/Chart.yaml", "chart/.helmignore"
+MANIFESTS = "app.yaml", "app.yaml.skip", "chart/Chart.yaml", "chart/.helmignore", "chart/files/.env"
 
 
 def change(layout: Layout, **fields: Any) -> None:

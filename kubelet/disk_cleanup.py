@@ -1,17 +1,14 @@
 """Container log rotation and image garbage collection."""
 
 import asyncio
-import gzip
 import json
 import logging
-import os
-import shutil
 from pathlib import Path
 
-from component_base.safe_paths import open_no_symlinks
 from kubelet import metrics
 from kubelet.agent import KubeletAgent
-from kubelet.containers.config import LOG_PATH_DEPTH, VOLUME_IMAGES
+from kubelet.containers.config import VOLUME_IMAGES
+from kubelet.containers.log_rotation import prune_rotated_logs, rotate_if_too_large, undo_log_rotation
 from kubelet.cri.client import CriError
 from kubelet.events import WARNING
 from kubelet.images.pull import LOCAL_IMAGE_PREFIX
@@ -22,7 +19,6 @@ from skiff_pb.cri import runtime_pb2 as cri
 log = logging.getLogger(__name__)
 LOG_ROTATION_PERIOD = 10.0
 IMAGE_GC_PERIOD = 300.0
-GZIP_SUFFIX = ".gz"
 
 
 class DiskCleaner:
@@ -148,57 +144,3 @@ class DiskCleaner:
         used = {name for container in containers for name in (container.image_ref, container.image.image)}
         used.update(*(json.loads(container.annotations.get(VOLUME_IMAGES, "{}")).values() for container in containers))
         return {image.id for image in images if used & {image.id, *image.repo_tags, *image.repo_digests}}
-
-
-def rotate_if_too_large(path: Path, limit: int, timestamp_ms: int) -> Path | None:
-    """Renames a log that has reached `limit` bytes. Returns the new path, or None if no rotation is due.
-
-    The path is also returned if the log was deleted: in both cases the runtime must reopen it.
-    """
-    rotated = path.with_name(f"{path.name}.{timestamp_ms}")
-    try:
-        if 0 <= limit <= path.stat().st_size:  # a negative limit means unlimited
-            return path.rename(rotated)
-    except FileNotFoundError:
-        return rotated
-    return None
-
-
-def undo_log_rotation(path: Path, rotated: Path) -> None:
-    """Moves a rotated container log back to `path`.
-
-    This is needed if the container runtime did not reopen the log and still writes to the rotated file.
-    """
-    try:
-        # Unlike a rename, this never replaces a new file: the runtime may have reopened the log, its response lost.
-        path.hardlink_to(rotated)
-    except (FileExistsError, FileNotFoundError):
-        return
-    rotated.unlink()
-
-
-def prune_rotated_logs(path: Path, keep: int) -> None:
-    """Compresses the rotated files of the container log `path`, except the newest, and deletes the oldest ones.
-
-    At most `keep` files remain, including the current log.
-    """
-    # Sort by timestamp (fixed width). Files of upstream's kubelet, whose dates contain a dash, come first.
-    rotated = sorted(path.parent.glob(f"{path.name}.*"), key=lambda p: ("-" not in p.name[len(path.name) :], p.name))
-    for old in rotated[: max(0, len(rotated) - (keep - 1))]:
-        old.unlink()
-    for file in rotated[-(keep - 1) : -1] if keep > 1 else ():
-        if file.suffix == GZIP_SUFFIX or not file.exists():
-            continue
-        temp_path = file.with_name(f".{file.name}.part")
-        with (
-            os.fdopen(open_no_symlinks(file, LOG_PATH_DEPTH, os.O_RDONLY), "rb") as source,
-            os.fdopen(
-                open_no_symlinks(temp_path, LOG_PATH_DEPTH, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o640), "wb"
-            ) as target,
-        ):
-            with gzip.open(target, "wb") as compressed:
-                shutil.copyfileobj(source, compressed)
-            target.flush()
-            os.fsync(target.fileno())  # before the original is removed
-        os.replace(temp_path, file.with_name(file.name + GZIP_SUFFIX))
-        file.unlink()

@@ -12,8 +12,9 @@ import pytest
 from component_base.rpc import Code
 from cri_shim.stdio.log_file import LogFile
 from kubelet.containers.config import POD_UID
+from kubelet.containers.log_rotation import rotate_if_too_large
 from kubelet.cri.client import CriError
-from kubelet.disk_cleanup import LOG_ROTATION_PERIOD, DiskCleaner, rotate_if_too_large
+from kubelet.disk_cleanup import LOG_ROTATION_PERIOD, DiskCleaner
 from kubelet.runtime_state import RuntimeContainer
 from kubelet.server.logs import FOLLOW_POLL, LogOptions, has_log, read_log
 from kubelet.sync.container_gc import prune_stale_containers, remove_pod_containers

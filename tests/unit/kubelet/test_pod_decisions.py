@@ -16,7 +16,7 @@ from apimachinery import Obj
 from component_base.tasks import spawn
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.dns import ResolvConf, host_name_and_domain, hosts_file, parse_resolv_conf, pod_dns_config
-from kubelet.disk_cleanup import prune_rotated_logs, rotate_if_too_large
+from kubelet.containers.log_rotation import prune_rotated_logs, rotate_if_too_large
 from kubelet.pod import pod_from_dict
 from kubelet.sync.container_gc import stale_containers, stale_sandboxes
 from kubelet.sync.status_publisher import MIN_OVERWRITE_INTERVAL, StatusPublisher, status_patch

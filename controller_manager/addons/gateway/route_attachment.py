@@ -137,17 +137,7 @@ def resolve_gateways(
                     parents["ListenerSet", listener_set.metadata.key] = listener_set, parent.gateway
                 resolved.listener_sets[listener_set.metadata.key] = listener_set, parent
     hosts = GatewayHostnameOwners(parents, labels, is_shared)
-    # New hosts are claimed in order of the last write, since an old route may have been edited after a newer one was
-    # created.
-    with_hosts = [
-        (kind, route)
-        for kind, routes_of_kind in routes.items()
-        if kind not in L4_ROUTE_KINDS
-        for route in routes_of_kind
-    ]
-    for kind, route in sorted(with_hosts, key=lambda pair: int(pair[1].metadata.resourceVersion or 0)):
-        with errors.isolate(f"hosts of {kind} {route.metadata.key}"):
-            hosts.add_route(route)
+    _claim_hosts(hosts, routes, errors)
     hosts.resolve(published or PublishedRoutes())
     for (kind, key), (owner, gateway) in parents.items():
         with errors.isolate(f"listeners of {kind} {key}"):
@@ -183,6 +173,20 @@ def resolve_gateways(
                     listener.certificates = tuple(hosts.certificates(listener, state.gateway))
         state.claims, state.notices = _limit_claims(hosts.claims(key), state.oversized), hosts.notices[key]
     return resolved
+
+
+def _claim_hosts(hosts: GatewayHostnameOwners, routes: Mapping[str, Sequence[Route]], errors: ErrorIsolator) -> None:
+    # New hosts are claimed in order of the last write, since an old route may have been edited after a newer one was
+    # created.
+    with_hosts = [
+        (kind, route)
+        for kind, routes_of_kind in routes.items()
+        if kind not in L4_ROUTE_KINDS
+        for route in routes_of_kind
+    ]
+    for kind, route in sorted(with_hosts, key=lambda pair: int(pair[1].metadata.resourceVersion or 0)):
+        with errors.isolate(f"hosts of {kind} {route.metadata.key}"):
+            hosts.add_route(route)
 
 
 def _limit_claims(claims: Sequence[HostClaim], oversized: Set[str]) -> tuple[HostClaim, ...]:

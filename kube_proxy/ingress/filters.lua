@@ -181,9 +181,24 @@ local function forget(http, name)
   end
 end
 
+-- Whether a header says where a message ends. With a tenant's value, `inside` would take a body for the next request.
+local function is_framing(name)
+  name = name:lower():gsub("_", "-")
+  return name == "content-length" or name == "transfer-encoding"
+end
+
+-- HAProxy silently drops a header that does not fit its buffer. `apply` then rejects the request.
+local function add_request_header(txn, name, value)
+  local count = txn.f:req_fhdr_cnt(name)
+  txn.http:req_add_header(name, value)
+  if txn.f:req_fhdr_cnt(name) == count then txn:set_var("txn.lacks_header", 1) end
+end
+
 -- External authentication. Returns the response for a denied request.
 local function refused_by(txn, auth, host, later)
-  local headers = txn.http:req_get_headers()
+  local headers, count = txn.http:req_get_headers(), 0
+  for _, values in pairs(headers) do count = count + #values + 1 end -- they are numbered from 0
+  if count > MAX_AUTH_HEADERS then return { status = 431, headers = {} } end
   for _, name in ipairs({ "content-length", "transfer-encoding", "connection", "upgrade", "expect" }) do
     headers[name] = nil
   end
@@ -195,8 +210,10 @@ local function refused_by(txn, auth, host, later)
   local status, cookies = answer.status, answer.headers["set-cookie"]
   if status >= 200 and status < 300 then
     for _, name in ipairs(auth.headers or NONE) do
-      forget(txn.http, name)
-      for _, value in pairs(answer.headers[name] or NONE) do txn.http:req_add_header(name, value) end
+      if not is_framing(name) then
+        forget(txn.http, name)
+        for _, value in pairs(answer.headers[name] or NONE) do add_request_header(txn, name, value) end
+      end
     end
     later[#later + 1] = { cookies = cookies }
     return
@@ -242,14 +259,21 @@ local function preflight(txn, cors, headers, asked)
 end
 
 -- HAProxy sends a value as it is: a line break in it would begin another header, or another request.
-local function change(http, kind, changes)
-  local drop = kind == "req" and forget or http.res_del_header
-  for _, one in ipairs(changes.set or NONE) do
-    drop(http, one[1])
-    http[kind .. "_add_header"](http, one[1], encoded(one[2], "%c"))
+local function change(txn, kind, changes)
+  local function drop(name)
+    if is_framing(name) then return end
+    if kind == "req" then forget(txn.http, name) else txn.http:res_del_header(name) end
   end
-  for _, one in ipairs(changes.add or NONE) do http[kind .. "_add_header"](http, one[1], encoded(one[2], "%c")) end
-  for _, name in ipairs(changes.remove or NONE) do drop(http, name) end
+  local function add(name, value)
+    if is_framing(name) then return end
+    if kind == "req" then add_request_header(txn, name, value) else txn.http:res_add_header(name, value) end
+  end
+  for _, one in ipairs(changes.set or NONE) do
+    drop(one[1])
+    add(one[1], encoded(one[2], "%c"))
+  end
+  for _, one in ipairs(changes.add or NONE) do add(one[1], encoded(one[2], "%c")) end
+  for _, name in ipairs(changes.remove or NONE) do drop(name) end
 end
 
 -- Removes the client's headers that ingress-nginx drops or overwrites, as `haproxy.txt` does for rules in the map.
@@ -291,25 +315,27 @@ local function apply(txn, rule, outside_port, host, path)
     for _, guard in ipairs(guards) do refused = refused or denial(txn, guard.admission, host, later) end
     if refused then return finish(txn, refused, cors) end
     if rule.only_checks then return finish(txn, { status = 404, headers = {} }, cors) end
-    for _, guard in ipairs(guards) do change(txn.http, "req", guard.request or NONE) end
+    for _, guard in ipairs(guards) do change(txn, "req", guard.request or NONE) end
     if admission and admission.max_body > 0 and has_unknown_length(txn) then max_body = admission.max_body end
-    if filters.request then change(txn.http, "req", filters.request) end
+    if filters.request then change(txn, "req", filters.request) end
     if filters.response then later[#later + 1] = filters.response end
     if filters.errors then
       local accept = txn.f:req_fhdr("accept")
       later[#later + 1] = { errors = filters.errors, about = { ["x-format"] = { accept }, ["x-original-uri"] = { txn.f:pathq() } } }
     end
-    if filters.host then txn.http:req_set_header("host", filters.host) end
+    if filters.host then change(txn, "req", { set = { { "host", filters.host } } }) end
     if filters.path then new = new_path(txn, filters.path, rule, path) end
     if new == false then return finish(txn, { status = 400, headers = {} }, cors) end
     for _, mirror in ipairs(filters.mirrors or NONE) do
       if math.random(100000) <= mirror.share then mirrors[#mirrors + 1] = mirror.backend end
     end
   end
+  if txn:get_var("txn.lacks_header") then return finish(txn, { status = 431, headers = {} }, cors) end
   if new then
     if new:byte(1) ~= SLASH then new = "/" .. new end
-    if has_parent_segment(new) then return finish(txn, { status = 400, headers = {} }, cors) end
-    txn.http:req_set_path(new)
+    -- If the new path does not fit the buffer, the client's stays.
+    local is_rewritten = not has_parent_segment(new) and txn.http:req_set_path(new)
+    if not is_rewritten then return finish(txn, { status = 400, headers = {} }, cors) end
   end
   if #later + #mirrors > 0 then txn:set_priv({ answer = later, mirrors = mirrors }) end
   if #later > 0 then txn:set_var("txn.answer", 1) end
@@ -361,7 +387,7 @@ core.register_action("answer", { "http-res" }, function(txn)
     cors = changes.cors or cors
     local instead = changes.errors and page(txn, changes.errors, changes.about)
     if instead then return finish(txn, instead, cors) end
-    change(txn.http, "res", changes)
+    change(txn, "res", changes)
     for _, value in pairs(changes.cookies or NONE) do txn.http:res_add_header("set-cookie", value) end
     for name, value in pairs(changes.cors or NONE) do
       if name ~= "vary" then txn.http:res_del_header(name) end

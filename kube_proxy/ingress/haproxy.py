@@ -336,6 +336,7 @@ def _render_backend(name: str, slots: Slots, section: BackendSection, setup: Hap
         outer_name = name.removesuffix(PER_ATTEMPT_SUFFIX)
         lines += [f"\nbackend {outer_name} from all", "    retries 0", f"    timeout server {section.limit}"]
         lines += [
+            "    option http-server-close",  # `inside` trusts every request, so none may follow this one
             f"    http-request set-header x-forwarded-inside {name}",
             f"    server s0 {setup.internal_address('inside')}",
         ]

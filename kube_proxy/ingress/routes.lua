@@ -16,6 +16,8 @@ local ASK_MILLISECONDS = 10000
 local MAX_PASSWORD, MAX_PAGE = 256, 24576
 -- A request that does not tell its length is known to be whole if it has fewer bytes. HAProxy's buffer is somewhat larger.
 local MAX_WHOLE = 24576
+-- Far below `tune.http.maxhdr`, which a subrequest must not reach with the headers that are added to it.
+local MAX_AUTH_HEADERS = 256
 local SLASH = 47
 local NONE = {}
 local DEFAULT_PORTS = { http = 80, https = 443 }

@@ -152,10 +152,7 @@ class VolumeUploader:
         record = self.layout.backup_cache / "parents" / copy.path.name
 
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
-            names, timeout = [copy.path.name], self._deadline - SystemClock().monotonic()
-            if timeout <= 0:
-                raise CaptureError("its namespace's volumes take too long to read")
-            return self.restic.backup(self.directory, names, self.host, self.tags, parent, exclude, timeout)
+            return self._back_up(self.directory, [copy.path.name], parent, exclude)
 
         parent, racy_files = self._find_parent(record, copy.path)
         if racy_files:  # restic cannot be told to read single files again, so it gets a parent without them
@@ -168,6 +165,15 @@ class VolumeUploader:
             racy = replace(copy.before.window, until_ns=filesystem_time_ns(self.directory))
             with suppress(OSError):  # the disk may be full
                 write_private(record, msgspec.json.encode(_Parent(copy.snapshot, racy)))
+
+    def _back_up(
+        self, directory: Path, names: Sequence[str], parent: str = "", exclude: Sequence[str] = ()
+    ) -> tuple[str, str]:
+        """Calls `Restic.backup` with the time that the namespace has left. Raises CaptureError if there is none."""
+        timeout = self._deadline - SystemClock().monotonic()
+        if timeout <= 0:
+            raise CaptureError("its namespace's volumes take too long to read")
+        return self.restic.backup(directory, names, self.host, self.tags, parent, exclude, timeout)
 
     def _find_parent(self, record: Path, volume: Path) -> tuple[str, list[str]]:
         """Returns the volume's previous snapshot, if any, and the files that restic would wrongly take from it."""
@@ -198,7 +204,7 @@ class VolumeUploader:
             self.report(f"paused the pods of {self._title(names)} for {seconds:.3f}s")
         stored = {}
         for copy, changes in zip(copies, group, strict=True):
-            snapshot, error = self.restic.backup(changes.directory, [FILES, PATHS], self.host, self.tags)
+            snapshot, error = self._back_up(changes.directory, [FILES, PATHS])
             if error:
                 raise CaptureError(error)
             described = _describe(copy, Consistency.CONSISTENT)

@@ -17,7 +17,7 @@ from skiff.backup.capture import changes, pause, scan
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError
 from skiff.backup.catalog import Consistency
-from skiff.backup.volume_backup import VolumeUploader
+from skiff.backup.volume_backup import BASE_TIMEOUT_SECONDS, VolumeUploader
 from tests.support.file_trees import describe
 from tests.support.waiting import eventually
 
@@ -188,7 +188,9 @@ def test_a_pod_is_paused_if_only_one_of_its_volumes_changes(volume: Path, monkey
     monkeypatch.setattr(pause, "capture", capture)
     monkeypatch.setattr(pause.Writers, "mapped_inodes", lambda _: NONE)
 
-    def write_during_upload(*_: object) -> tuple[str, str]:
+    def write_during_upload(*arguments: Any) -> tuple[str, str]:
+        *_, timeout = arguments
+        assert timeout < 2 * BASE_TIMEOUT_SECONDS, "the namespace's deadline also holds for the captured changes"
         with (volume / "journal").open("a") as journal:
             journal.write("entry")
         return "snapshot", ""

@@ -1,0 +1,166 @@
+"""Which of several volumes a restore from a repository replaces, and what it does about damage."""
+
+import shutil
+import time
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from skiff.backup import inventory, namespace_restore, restore, restore_phases, volume_data
+from skiff.backup.archive import BackupSummary
+from skiff.backup.catalog import VolumeBackup
+from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
+from skiff.backup.restic import ResticError
+from skiff.errors import CommandError
+from skiff.node.config import node_state
+from skiff.node.phases import teardown
+from tests.unit.skiff.backup.fakes import FakeNode, persistent_volume, shop_pod
+
+
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
+    """Has one backup, in which a pod used both volumes of "shop". Since then, all volumes say "new"."""
+    node = FakeNode(tmp_path, monkeypatch)
+    node.pods = [shop_pod("data", "log")]
+    node.back_up()
+    node.pods = []
+    node.write("new")
+
+    def read(*_: object) -> list[SavedObject]:
+        return [SavedObject("namespaces", {}), *(SavedObject(VOLUMES, volume) for volume in node.volumes[:2])]
+
+    unpacked = restore.UnpackedBackup(tmp_path, node.config, BackupSummary(cluster_id="ours"))
+    monkeypatch.setattr(restore, "unpack", lambda *_: unpacked)
+    monkeypatch.setattr(namespace_restore, "read", read)
+    monkeypatch.setattr(namespace_restore, "check_conflicts", AsyncMock())
+    monkeypatch.setattr(namespace_restore, "create", AsyncMock(return_value=[]))
+    monkeypatch.setattr(teardown, "stop_node", lambda *_: None)
+    return node
+
+
+def run(node: FakeNode, overwrite: bool = True, **flags: Any) -> list[str]:
+    flags.setdefault("volumes_only", "namespace" not in flags)
+    options = restore_phases.RestoreOptions(repository=node.restic.access, overwrite=overwrite, **flags)
+    return restore_phases.run(node.layout, options, Mock(overwrite_volumes=lambda _: overwrite), print)
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ({}, ["saved", "saved", "saved"]),
+        ({"overwrite": False}, ["saved", "new", "new"]),
+        ({"namespace": "shop"}, ["saved", "saved", "new"]),
+        ({"skip_volumes": ["shop/data", "wiki/pages"]}, [None, "saved", "new"]),
+    ],
+)
+def test_only_the_chosen_volumes_are_replaced(node: FakeNode, flags: dict[str, Any], expected: list[str]) -> None:
+    shutil.rmtree(node.file("pvc-1").parent)
+    assert run(node, **flags) == []
+    assert node.read() == expected
+    assert [(old.path / "file").read_text() for old in node.store.trashed()] == ["new"] * expected[1:].count("saved")
+
+
+def test_a_misspelled_volume_to_skip_changes_nothing(node: FakeNode) -> None:
+    with pytest.raises(CommandError, match="no PVC shop/logs"):
+        run(node, skip_volumes=["shop/data", "shop/logs"])
+    assert node.read() == ["new"] * 3
+
+
+@pytest.mark.parametrize(
+    ("nodes", "cluster", "owner"), [("acb", "ours", "b"), ("ac", "ours", "a"), ("ab", "other", "a")]
+)
+def test_a_stale_copy_is_used_only_if_the_volumes_node_is_gone(
+    node: FakeNode, nodes: str, cluster: str, owner: str
+) -> None:
+    node.nodes = [{"metadata": {"name": name}} for name in nodes]
+    node_state.update(node.layout, cluster_id=cluster)
+    node.volumes[1] = persistent_volume("pvc-2", "shop/log", "b")
+    problems = run(node, namespace="shop")
+    assert [inventory.volume_node_name(volume) for volume in node.volumes[:2]] == ["a", owner]
+    assert node.volumes[1]["spec"]["local"]["path"] == ("/b/pvc-2" if owner == "b" else str(node.file("pvc-2").parent))
+    assert [problem.split(".")[0] for problem in problems] == (["PVC shop/log is on node b"] if owner == "b" else [])
+    assert node.read() == ["saved", "new", "new"]
+
+
+def test_a_volume_in_use_is_not_replaced(node: FakeNode) -> None:
+    node.pods = [shop_pod("cache"), shop_pod("cache", "log")]
+    with pytest.raises(CommandError, match="uses PVC shop/log"):
+        run(node, namespace="shop")
+    assert node.read() == ["new"] * 3
+
+
+@pytest.mark.parametrize("overwrite", [False, True])
+def test_newer_data_return_from_the_trash_unless_overwritten(node: FakeNode, overwrite: bool) -> None:
+    for name, deleted in zip(node.claims, (1, time.time(), time.time()), strict=True):
+        node.store.delete(name, deleted)
+    assert run(node, overwrite) == []
+    assert node.read() == (["saved"] * 3 if overwrite else ["saved", "new", "new"])
+
+
+def test_a_damaged_datastore_changes_nothing_and_spares_the_volumes(node: FakeNode) -> None:
+    node.back_up()
+    node.write("newest")
+    node.restic.errors["/cluster.tar"] = "bad pack"
+    with pytest.raises(CommandError, match=f"Restore --snapshot {node.backups[0].id} instead"):
+        run(node, volumes_only=False)
+    assert node.read() == ["newest"] * 3
+    assert run(node) == []
+    assert node.read() == ["new"] * 3
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_images_are_restored_only_if_all_are_intact(node: FakeNode, is_damaged: bool) -> None:
+    node.restic.files[node.backups[0].id] |= {"/images/blobs/sha256/1": b"1", "/images/blobs/sha256/2": b"2"}
+    node.restic.errors = {"/images/blobs/sha256/2": "bad pack"} if is_damaged else {}
+    assert [problem.split(";")[0] for problem in run(node)] == ["the local images are not restored"] * is_damaged
+    assert node.layout.restored_images.exists() != is_damaged
+    assert node.read() == ["saved"] * 3
+
+
+@pytest.mark.parametrize("damaged", ["pvc-1", "pvc-2"])
+def test_one_damaged_volume_keeps_the_data_of_its_whole_pod(node: FakeNode, damaged: str) -> None:
+    node.restic.errors[f"/{damaged}/file"] = "bad pack"
+    assert len(run(node)) == 2
+    assert node.read() == ["new", "new", "saved"]
+
+
+@pytest.mark.parametrize(("error", "is_restored"), [("bad pack", True), ("write: no space left on device", False)])
+def test_a_lost_volume_returns_in_part_unless_the_disk_is_full(node: FakeNode, error: str, is_restored: bool) -> None:
+    node.restic.files[node.backups[0].volume("pvc-3").snapshot] |= {"/pvc-3/x": b"", "/pvc-3/y": b""}
+    node.restic.errors = {"/pvc-3/x": "bad pack", "/pvc-3/y": error}
+    shutil.rmtree(node.file("pvc-3").parent)
+    [problem] = run(node)
+    assert ("missing or damaged: x, y" if is_restored else "too little free space") in problem
+    assert node.read() == ["saved", "saved", "saved" if is_restored else None]
+
+
+@pytest.mark.parametrize(("restores_holes", "needed"), [(True, 10), (False, 100)])
+def test_a_volume_that_does_not_fit_is_not_downloaded(tmp_path: Path, restores_holes: bool, needed: int) -> None:
+    restic = Mock(restores_holes=restores_holes, restore_readable=Mock(return_value={}))
+    volume = VolumeBackup(snapshot="d", allocated_bytes=10, apparent_bytes=100)
+    with pytest.raises(volume_data.NoSpaceError):
+        volume_data.extract(restic, volume, "pvc-1", tmp_path, needed - 1)
+    restic.restore_readable.assert_not_called()
+    assert volume_data.extract(restic, volume, "pvc-1", tmp_path, needed) == {}
+
+
+def test_a_repository_that_goes_away_changes_nothing(node: FakeNode) -> None:
+    node.restic.errors["/pvc-3/file"] = "connection refused"
+    node.restic.snapshots = Mock(side_effect=[node.restic.listing, ResticError("unavailable")])
+    with pytest.raises(ResticError, match="unavailable"):
+        run(node)
+    assert node.read() == ["new"] * 3
+    assert not (node.store.directory / volume_data.STAGING).exists()
+
+
+def test_a_flawed_copy_replaces_data_only_on_request(node: FakeNode) -> None:
+    node.restic.errors["/pvc-3/file"] = "I/O error"
+    node.back_up()
+    with pytest.raises(CommandError, match=f"wiki/pages is marked unreadable-files.*{node.backups[0].id}"):
+        run(node)
+    assert node.read() == ["new"] * 3
+    [problem] = run(node, snapshot=node.backups[1].id)
+    assert "wiki/pages is marked" in problem
+    assert node.read() == ["new", "new", None]

@@ -1,0 +1,85 @@
+"""The edits of a restored datastore apply to every token, node and lease in it."""
+
+from pathlib import Path
+from unittest.mock import Mock
+
+import orjson
+import pytest
+
+from apimachinery import Obj
+from contracts import bootstrap_tokens, revocations, stored_volumes
+from contracts.incarnation import ID_KEY, SUSPENDED_KEY
+from contracts.revocations import Revocation, RevocationList
+from skiff.backup import snapshot_rewrite
+from skiff.backup.isolation import SETTINGS_KEY
+from skiff.node.membership import node_versions
+from skiff.pki import shared_keys
+
+NODES, LEASES = "/registry/minions/", "/registry/leases/kube-node-lease/"
+TOKENS, KEYS = (f"/registry/secrets/kube-system/{module.PREFIX}" for module in (bootstrap_tokens, shared_keys))
+REVOCATIONS = f"/registry/configmaps/{revocations.NAMESPACE}/{revocations.NAME}"
+
+
+class Snapshot:
+    """Has the nodes, leases and join tokens a, b and c."""
+
+    def __init__(self) -> None:
+        self.values: dict[bytes, bytes] = {}
+        self.put(SETTINGS_KEY, "ConfigMap", data={node_versions.PREFIX + name: "1" for name in "abc"})
+        for name in "abc":
+            metadata = {"name": name, "uid": f"uid-{name}", "annotations": {stored_volumes.ANNOTATION: "{}"}}
+            self.put(NODES + name, "Node", metadata=metadata, status={"addresses": [{"address": name}]})
+            for prefix, kind in ((LEASES, "Lease"), (TOKENS, "Secret"), (KEYS, "Secret")):
+                self.put(prefix + name, kind)
+
+    def put(self, key: str, kind: str, **fields: Obj) -> None:
+        obj = {"apiVersion": "v1", "kind": kind, "metadata": {"name": Path(key).name}, **fields}
+        self.values[key.encode()] = orjson.dumps(obj)
+
+    def get(self, key: str) -> Obj:
+        return orjson.loads(self.values[key.encode()])
+
+    def names(self, prefix: str) -> str:
+        return "".join(name for name in "abc" if self.values[(prefix + name).encode()])
+
+
+@pytest.fixture
+def snapshot(monkeypatch: pytest.MonkeyPatch) -> Snapshot:
+    snapshot = Snapshot()
+    monkeypatch.setattr(snapshot_rewrite, "snapshot_items", lambda _: snapshot.values.items())
+    monkeypatch.setattr(snapshot_rewrite, "edit_snapshot", lambda _, changes: snapshot.values.update(changes))
+    return snapshot
+
+
+async def rewrite(*revoked: Revocation, incarnation: str = "", tokens: dict[str, bytes] | None = None) -> str:
+    target = snapshot_rewrite.RestoreTarget(
+        Mock(node_name="a"), incarnation, None, RevocationList(revoked), tokens or {}
+    )
+    return "\n".join(await snapshot_rewrite.rewrite(Path("snapshot"), target, now=0))
+
+
+async def test_only_current_join_tokens_stay(snapshot: Snapshot) -> None:
+    assert "join tokens a, c," in await rewrite(tokens={TOKENS + "b": b'{"kind": "Secret"}'})
+    assert snapshot.names(TOKENS) == snapshot.names(KEYS) == "b"
+    assert snapshot.get(TOKENS + "b") == {"kind": "Secret"}
+
+
+async def test_only_nodes_removed_after_the_backup_are_left_out(snapshot: Snapshot) -> None:
+    removals = [Revocation("user", f"system:node:{name}", 1) for name in "abc"]
+    snapshot.put(REVOCATIONS, "ConfigMap", data=RevocationList(removals[:1]).data())
+    assert "left out node c" in await rewrite(*removals, Revocation("user", "a", 1))
+    assert snapshot.names(NODES) == "a"
+    assert list(snapshot.get(SETTINGS_KEY)["data"]) == [node_versions.PREFIX + "a"]
+    revoked = {entry.subject for entry in RevocationList.parse(snapshot.get(REVOCATIONS)["data"]).entries}
+    assert revoked >= {"uid-b", "uid-c"}
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+async def test_only_a_copy_is_detached_and_suspended(snapshot: Snapshot, is_copy: bool) -> None:
+    data = snapshot.get(SETTINGS_KEY)["data"]
+    assert ("adopted: b, c." in await rewrite(incarnation="copy" if is_copy else "")) == is_copy
+    assert snapshot.names(LEASES) == ("" if is_copy else "abc")
+    assert snapshot.get(SETTINGS_KEY)["data"] == data | ({ID_KEY: "copy", SUSPENDED_KEY: "true"} if is_copy else {})
+    for node in (snapshot.get(NODES + name) for name in "abc"):
+        assert ("addresses" in node["status"]) != is_copy
+        assert node["metadata"]["annotations"] == {stored_volumes.ANNOTATION: stored_volumes.UNKNOWN}

@@ -9,7 +9,9 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery import Obj
-from kubelet.volumes.local_path_store import PROVISIONED_BY, PROVISIONER, ClaimRecord, LocalPathVolumeStore
+from contracts.local_path_volumes import PROVISIONER
+from contracts.volumes import PROVISIONED_BY
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.backup import archive, catalog, datastore, file_move_journal, inventory, node_backup, restore_phases
 from skiff.backup.capture import pause, scan
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
@@ -90,7 +92,7 @@ def persistent_volume(name: str, claim: str, node: str) -> Obj:
 
 def shop_pod(*claims: str, annotations: Obj | None = None) -> Obj:
     return {
-        "metadata": {"name": "app", "namespace": "shop", "uid": "uid", "annotations": annotations},
+        "metadata": {"name": "app", "namespace": "shop", "uid": "+".join(claims), "annotations": annotations},
         "spec": {
             "containers": [{"volumeMounts": [{"name": claim} for claim in claims]}],
             "volumes": [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in claims],

@@ -10,7 +10,7 @@ import pytest
 
 from skiff.backup import hooks, suspension, volume_backup
 from skiff.backup.capture import pause
-from skiff.backup.capture.scan import CaptureError
+from skiff.backup.capture.scan import CaptureError, RacyWindow
 from skiff.backup.catalog import UNCHECKED, NodeBackup, VolumeBackup
 from skiff.backup.restic import ResticError
 from skiff.backup.restic_output import Damage
@@ -59,11 +59,14 @@ def test_a_volume_without_a_directory_is_missing(node: FakeNode, reason: str) ->
     assert node.flaws() == ["", "missing", ""]
 
 
-def test_a_failed_upload_spares_the_other_volumes(node: FakeNode) -> None:
+@pytest.mark.parametrize("errors", [[ResticError("refused"), None, None], [None, ResticError("refused"), None]])
+def test_a_failed_upload_spares_the_other_volumes(node: FakeNode, errors: list[ResticError | None]) -> None:
     node.pods = [shop_pod("data", "log")]
-    node.restic.after_upload = Mock(side_effect=[ResticError("refused"), None, None, None])
-    assert node.back_up().problems == ["PVC shop/data is not backed up: refused"]
-    assert node.flaws() == ["missing", "", ""]
+    node.restic.after_upload = Mock(side_effect=[*errors, None])
+    [problem] = node.back_up().problems
+    assert problem.endswith("is not backed up: refused")
+    assert node.backups[0].volumes == node.claims
+    assert node.flaws() == ["missing" if error else "" for error in errors]
 
 
 @pytest.mark.parametrize("is_changing", [False, True])
@@ -114,7 +117,7 @@ def test_a_failed_hook_marks_only_its_namespace(node: FakeNode, monkeypatch: pyt
 
 def test_one_pod_with_a_hook_prevents_the_pause(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hooks, "run_backup_hooks", lambda *_: [])
-    node.pods = [shop_pod("data"), shop_pod("data", "log", annotations={hooks.PREFIX + hooks.PRE: "dump"})]
+    node.pods = [shop_pod("data", "log"), shop_pod("log", annotations={hooks.PREFIX + hooks.PRE: "dump"})]
     keep_writing(node, "pvc-2")
     run = node.back_up()
     assert run.problems == run.warnings == []
@@ -164,3 +167,24 @@ def test_a_suspended_copy_avoids_the_originals_repository(
     node.restic.listing.append({"id": "c", "tags": NodeBackup(node="b", time=2, cluster_id="ours").tags()})
     with pytest.raises(CommandError, match="is a copy of"):
         node.back_up()
+
+
+def test_the_writers_of_every_volume_in_a_group_are_paused(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    writers = Mock(wraps=pause.Writers)
+    monkeypatch.setattr(pause, "Writers", writers)
+    node.pods = [shop_pod("data", "log"), shop_pod("cache"), shop_pod("log")]
+    keep_writing(node, "pvc-2")
+    assert node.back_up().problems == []
+    assert {tuple(call.args[1]) for call in writers.call_args_list} == {("data+log", "log"), ()}
+    assert node.restic.files[node.backups[0].volume("pvc-2").changes]["/files/file"] == b"saved++"
+
+
+def test_a_racy_file_is_not_taken_from_the_previous_snapshot(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    node.back_up()
+    monkeypatch.setattr(RacyWindow, "covers", lambda _, entry: entry.inode == node.file("pvc-1").stat().st_ino)
+    node.restic.backup = Mock(wraps=node.restic.backup)
+    node.back_up()
+    without, complete = (call.args[4:6] for call in node.restic.backup.call_args_list[:2])
+    assert without == (node.backups[0].volume("pvc-1").snapshot, ["pvc-1/file"])
+    assert complete == (node.restic.listing[4]["id"], ())
+    assert node.backups[1].volume("pvc-1").changes, "equal timestamps do not show that it is unchanged"

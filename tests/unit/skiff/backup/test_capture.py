@@ -1,11 +1,12 @@
 """An earlier copy of a volume, merged with the captured changes, equals the volume at the time of the pause."""
 
+import mmap
 import os
 import random
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -133,6 +134,20 @@ def test_a_writer_that_is_not_paused_is_noticed(volume: Path, monkeypatch: pytes
         pause.capture([staged], lambda: (writers(), 60))
 
 
+@pytest.mark.parametrize("fault", ["", "written", "vanished"])
+def test_the_last_volume_of_a_group_is_checked_too(volume: Path, fault: str) -> None:
+    def update(*_: object) -> bool:
+        if fault == "written":
+            (volume / os.urandom(4).hex()).touch()
+        return fault != "vanished"
+
+    volume.with_name("idle").mkdir()
+    last = Mock(volume=volume, update=update)
+    with pytest.raises(CaptureError, match="other than its running pods") if fault else nullcontext():
+        pause.capture([Mock(volume=volume.with_name("idle")), last], lambda: (writers(), 60))
+    assert last.finish.called == (not fault)
+
+
 @pytest.mark.parametrize("linked", ["copy", f"changes/{FILES}"])
 def test_a_forged_backup_changes_nothing_through_a_link(tmp_path: Path, linked: str) -> None:
     for top in ("copy", f"changes/{FILES}", "host"):
@@ -234,3 +249,24 @@ def test_the_volumes_of_a_pod_share_one_limit_of_memory(volume: Path, monkeypatc
     (volume / ("\U00010000" + "x" * 200)).touch()  # four bytes for each character
     first = scan.scan(volume, NONE)
     assert (first.is_too_large, scan.scan(volume, NONE, others=[first]).is_too_large) == (False, True)
+
+
+def test_a_sidecars_mount_and_a_post_hook_count() -> None:
+    writer = pod("a", post_hook="true")
+    writer["spec"] |= {"initContainers": writer["spec"]["containers"], "containers": [{}]}
+    assert pause_policy.writers(["ns/a"], [writer]) == [writer]
+    assert pause_policy.max_pause([writer]) == 0
+
+
+def test_all_paused_pods_are_searched_for_mappings_and_thawed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    freezer = Mock(pids={"a": [], "b": [0, os.getpid()]}.get)  # 0 stands for a process that has exited
+    monkeypatch.setattr(pause, "cgroup_freezer", freezer)
+    monkeypatch.setattr(pause.Writers, "_request", lambda *_: nullcontext(["a", "b"]))
+    files = [tmp_path / name for name in "123"]
+    with ExitStack() as stack:
+        for file, access in zip(files, (mmap.ACCESS_WRITE, mmap.ACCESS_WRITE, mmap.ACCESS_READ), strict=True):
+            file.write_text("data")
+            stack.enter_context(mmap.mmap(stack.enter_context(file.open("r+b")).fileno(), 0, access=access))
+        with pause.Writers(tmp_path / "socket", ["a", "b"]).paused(5) as mapped:
+            assert [file.stat().st_ino in mapped for file in files] == [True, True, False]
+    assert [call.args[0] for call in freezer.thaw.call_args_list] == ["a", "b"]

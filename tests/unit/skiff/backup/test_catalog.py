@@ -110,3 +110,11 @@ def test_a_link_is_not_restored_as_a_volume(tmp_path: Path, monkeypatch: pytest.
     (tmp_path / "pvc-1").symlink_to(tmp_path)
     with pytest.raises(CommandError, match="symbolic link"):
         Restic(RepositoryAccess("repository", "password"), None, print).restore("0123abcd", ["pvc-1"], tmp_path)
+
+
+def test_a_relevant_backup_is_found_among_others() -> None:
+    empty = backup(volumes={}, defects=frozenset({"empty"}))
+    backups = [empty, backup(), empty]
+    assert catalog.find_recent_volume_backup("pvc-1", "a", backups, now=0) == backup()
+    with pytest.raises(CommandError, match="worse than an older one"):
+        catalog.newest(backups, "a")

@@ -121,3 +121,27 @@ def test_all_data_are_read_within_about_a_month(interval: int, actual: int) -> N
     assert len(shares) > 1
     assert shares[-state.parts :] == [f"{part + 1}/{state.parts}" for part in range(state.parts)]
     assert now - 1 <= 30 * 86_400 + (0 if interval else 2 * actual)
+
+
+@pytest.mark.parametrize(
+    ("flawed", "policy", "expected"),
+    [("23", RetentionPolicy(keep=1), "02"), ("2", RetentionPolicy(keep=2), "0"), ("", RetentionPolicy(keep=2), "01")],
+)
+def test_a_backup_stays_for_one_of_its_volumes(flawed: str, policy: RetentionPolicy, expected: str) -> None:
+    def backup(name: str) -> NodeBackup:
+        stored = {"pvc-1": VolumeBackup(snapshot="d"), "pvc-2": VolumeBackup(snapshot="" if name in flawed else "e")}
+        volumes = dict.fromkeys(stored, "shop/data")
+        return NodeBackup(id=name, node="a", cluster_id="ours", time=int(name), volumes=volumes, stored=stored)
+
+    assert "".join(old.id for old in expired_in_repository(list(map(backup, "0123")), policy)) == expected
+
+
+def test_with_a_quarantined_snapshot_only_the_data_of_expired_backups_go(tmp_path: Path) -> None:
+    layout = Layout.of(tmp_path)
+    node_state.update(layout, cluster_id="ours")
+    restic = Mock(access=RepositoryAccess("/repository", "password"), unreadable_snapshots=[])
+    restic.has_quarantined_snapshots.return_value = True
+    restic.snapshots.return_value = [snapshots(0)[0], *snapshots(1), *captured(2, "hooks"), *captured(3, "hooks")]
+    config = ClusterSettings(node_name="a", node_ip="127.0.0.1")
+    BackupRun(config, layout, restic, print).rotate(RetentionPolicy(keep=1))
+    assert set(restic.forget.call_args.args[0]) == {"b1", "d1", "b2", "c2", "d2"}

@@ -16,7 +16,7 @@ def test_harmless_lines_hide_no_damage() -> None:
     lacking = f'pack {A}: not referenced in any index\n  tree 1: file "x" blob {B} not found in index\n'
     assert restic_output.parse_check(lacking) == Damage(has_missing_data=True, missing_blobs=frozenset({B}))
     damage = restic_output.parse_check(f"{lacking}pack {A}: does not exist\npack {B} contains 1 errors\n")
-    assert (damage.error, damage.missing_packs, damage.packs) == (f"pack {A}: does not exist", {A}, {B})
+    assert (damage.error, set(damage.missing_packs), set(damage.packs)) == (f"pack {A}: does not exist", {A}, {B})
     assert restic_output.parse_check("unknown\nmessage") == Damage(error="unknown message")
 
 

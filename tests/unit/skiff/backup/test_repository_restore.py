@@ -8,9 +8,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from skiff.backup import inventory, namespace_restore, restore, restore_phases, volume_data
+from component_base import mount_table
+from skiff.backup import inventory, namespace_restore, restore, restore_phases, volume_data, worker_passwords
 from skiff.backup.archive import BackupSummary
-from skiff.backup.catalog import VolumeBackup
+from skiff.backup.catalog import NodeBackup, VolumeBackup
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.backup.restic import ResticError
 from skiff.errors import CommandError
@@ -164,3 +165,42 @@ def test_a_flawed_copy_replaces_data_only_on_request(node: FakeNode) -> None:
     [problem] = run(node, snapshot=node.backups[1].id)
     assert "wiki/pages is marked" in problem
     assert node.read() == ["new", "new", None]
+
+
+def test_every_volume_from_a_worker_must_be_of_the_namespace(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(worker_passwords, "worker_name_from_password", lambda _: "b")
+    monkeypatch.setattr(worker_passwords, "check_contents", lambda *_: None)
+    node.store.record_claim("pvc-2", node.store.claim("pvc-3"))
+    with pytest.raises(CommandError, match="would overwrite this node's PVC wiki/pages"):
+        run(node, namespace="shop", volumes_only=True)
+    assert node.read() == ["new"] * 3
+
+
+def test_a_move_covers_every_volume(node: FakeNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with volume_data.staging_directory(tmp_path / "new", node.layout) as staging:
+        moves = volume_data.relocate(node.store.directory, staging, print)
+    assert [target.name for _, target in moves if target.parent == staging.parent] == [*node.claims, ".claims"]
+    mounts = [str(node.store.directory / name) for name in ("other", "pvc-3/disk")]
+    monkeypatch.setattr(mount_table, "mount_points_under", lambda *_: mounts)
+    with pytest.raises(CommandError, match="pvc-3/disk is a mount point"):
+        volume_data.reject_mount_points([node.store.directory / name for name in node.claims])
+
+
+def test_one_foreign_file_disqualifies_a_volumes_directory(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    glob = Path.glob
+    monkeypatch.setattr(Path, "glob", lambda *arguments: sorted(glob(*arguments)))
+    volume_data.check_dedicated_volumes_dir(node.store.directory)
+    (node.store.directory / "videos").mkdir()
+    with pytest.raises(CommandError, match="videos"):
+        volume_data.check_dedicated_volumes_dir(node.store.directory)
+
+
+def test_later_backups_without_this_clusters_datastore_are_ignored(node: FakeNode) -> None:
+    later = time.time() + 86_400
+    for backup in (
+        NodeBackup(node="a", cluster_id="ours", time=later),
+        NodeBackup(node="b", cluster_id="theirs", time=later, has_datastore=True),
+    ):
+        node.restic.listing.append({"id": backup.node, "hostname": backup.node, "tags": backup.tags()})
+    assert run(node, namespace="shop") == []
+    assert node.read() == ["saved", "saved", "new"]

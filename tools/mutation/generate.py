@@ -1,7 +1,8 @@
 """Prints the mutants of the given files as JSON. Runs in the environment of requirements/mutation.txt.
 
 Only decisions are mutated. To mutmut's operators for comparisons, `not`, Booleans, `break` and `continue`, this adds
-the forgotten guard: a condition that is constant, and a call that is left out.
+the forgotten guard: a condition that is constant, and a call that is left out. It also adds the mistakes that a
+test with one element cannot notice: `any` for `all` or the reverse, and a loop over only the first element.
 """
 
 import json
@@ -17,10 +18,11 @@ import libcst as cst
 from libcst.metadata import MetadataWrapper, PositionProvider
 from mutmut.mutation import mutators
 
-from tools.mutation.mutants import Mutant
+from tools.mutation.mutants import ISLICE, Mutant
 
 LOGGING = re.compile(r"_?(log|logger|LOG)\.|(print|say|click\.echo)\(")
 LITERALS = (cst.Dict, cst.List, cst.Tuple, cst.BaseString, cst.BaseNumber)
+OPPOSITE_QUANTIFIER = {"any": "all", "all": "any"}
 render = cst.Module([]).code_for_node
 
 
@@ -48,6 +50,19 @@ def forced_conditions(node: Any) -> Iterator[tuple[Any, bool]]:
         for operand in (node.left, node.right):
             if type(getattr(operand, "operator", None)) is not type(node.operator):
                 yield operand, isinstance(node.operator, cst.And)
+
+
+def is_quantifier(node: Any) -> bool:
+    return isinstance(node, cst.Call) and isinstance(node.func, cst.Name) and node.func.value in OPPOSITE_QUANTIFIER
+
+
+def iterable_of(node: Any) -> Any:
+    """Returns what a synchronous loop, a comprehension, `any` or `all` iterates over; None for other nodes."""
+    if isinstance(node, cst.For | cst.CompFor) and not node.asynchronous:
+        return node.iter
+    if is_quantifier(node) and not isinstance(node.args[0].value, cst.BaseComp):  # which has its own loop
+        return node.args[0].value
+    return None
 
 
 def walk_functions(node: Any, function: str = "") -> Iterator[tuple[Any, str]]:
@@ -84,6 +99,12 @@ def generate(file: str) -> Iterator[Mutant]:
         if isinstance(node, cst.Expr) and isinstance(node.value, cst.Call | cst.Await):
             line, offset, text = locate(node.value)
             yield Mutant(file, function, line, offset, text, f"False and ({text})")
+        if is_quantifier(node):
+            line, offset, text = locate(node.func)
+            yield Mutant(file, function, line, offset, text, OPPOSITE_QUANTIFIER[text])
+        if iterable := iterable_of(node):
+            line, offset, text = locate(iterable)
+            yield Mutant(file, function, line, offset, text, f"{ISLICE}(({text}), 1)")
         for mutated in mutate_with_mutmut(node):
             line, offset, text = locate(node)
             replacement = " ".join(re.sub(r"  # .*", "", render(mutated)).splitlines())

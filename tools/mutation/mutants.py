@@ -5,6 +5,8 @@ from dataclasses import dataclass
 
 #: The global through which instrumented code reports: `PROBE(mutant number, value)` returns the value.
 PROBE = "__mutation_probe__"
+#: An expression, since a mutant cannot add an import statement.
+ISLICE = "__import__('itertools').islice"
 
 
 @dataclass(frozen=True)
@@ -31,6 +33,8 @@ class Mutant:
         change = self.replacement if self.forced is None else self.forced
         if self.replacement.startswith("False and "):
             change = "removed"
+        elif self.replacement.startswith(ISLICE):
+            change = "first element only"
         return " ".join(f"{self.file}:{self.line} {self.function}: {self.original} => {change}".split())
 
 

@@ -9,7 +9,15 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from component_base import mount_table
-from skiff.backup import inventory, namespace_restore, restore, restore_phases, volume_data, worker_passwords
+from skiff.backup import (
+    file_move_journal,
+    inventory,
+    namespace_restore,
+    restore,
+    restore_phases,
+    volume_data,
+    worker_passwords,
+)
 from skiff.backup.archive import BackupSummary
 from skiff.backup.catalog import NodeBackup, VolumeBackup
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
@@ -204,3 +212,14 @@ def test_later_backups_without_this_clusters_datastore_are_ignored(node: FakeNod
         node.restic.listing.append({"id": backup.node, "hostname": backup.node, "tags": backup.tags()})
     assert run(node, namespace="shop") == []
     assert node.read() == ["saved", "saved", "new"]
+
+
+def test_an_interrupted_restore_is_completed_without_the_repository(node: FakeNode) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(file_move_journal, "complete", Mock(side_effect=SystemExit))
+        with pytest.raises(SystemExit):
+            run(node)
+    [advice] = restore_phases.run(node.layout, restore_phases.RestoreOptions(), Mock(), print)
+    assert "the volumes are in place" in advice
+    assert node.read() == ["saved"] * 3
+    assert file_move_journal.pending(node.layout) is None

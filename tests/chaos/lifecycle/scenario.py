@@ -502,6 +502,8 @@ class Scenario:
             raise ViolationError(f"the advice leads in a circle: {error}")
         if "mount" in error.lower() and len(node.host.system.mounted) < len(node.host.system.disks):
             node.host.system.mount_disks()
+        elif "`skiff restore --resume`" in error and node.has_restored_keys:
+            self._succeed(node, "restore", "--resume")
         elif "restore" in named and "volumes" in node.destroyed and command[0] != "restore":
             if "join" in named and "etcd" in node.destroyed and not single:
                 self._join(node)

@@ -114,3 +114,26 @@ def test_indexes_of_labels_do_not_crowd_out_that_of_nodes(cluster: Cluster) -> N
     for number in range(MAX_INDEXES):
         cache.iter_indexed("", "", ("label", f"label-{number}", "x"))
     assert [entry.name for entry in cache.iter_indexed("", "", ("field", "spec.nodeName", "n2"))] == ["other"]
+
+
+def test_access_to_each_secret_of_a_volume_ends_with_the_reference(cluster: Cluster) -> None:
+    secrets = {f"node{name}SecretRef": {"namespace": "storage", "name": name} for name in ("Stage", "Publish")}
+    for csi in (secrets, {}):
+        cluster.put("persistentvolumes", "pv1", {"claimRef": {"namespace": "a", "name": "kept"}, "csi": csi})
+        for name in ("Stage", "Publish"):
+            assert cluster.related("n1", "secrets", "storage", name) is bool(csi)
+
+
+def test_a_node_reads_the_secrets_of_later_list_elements(cluster: Cluster) -> None:
+    container = {
+        "envFrom": [{"secretRef": {"name": name}} for name in "ab"],
+        "env": [{"valueFrom": {"secretKeyRef": {"name": name}}} for name in "cd"],
+    }
+    spec = {
+        "nodeName": "n3",
+        "containers": [{"name": "first"}, container],
+        "imagePullSecrets": [{"name": name} for name in "ef"],
+        "volumes": [{"projected": {"sources": [{"secret": {"name": name}} for name in "gh"]}}],
+    }
+    cluster.put("pods", "shop/many", spec)
+    assert [name for name in "abcdefghi" if not cluster.related("n3", "secrets", "shop", name)] == ["i"]

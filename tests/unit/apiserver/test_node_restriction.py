@@ -188,3 +188,25 @@ async def test_only_a_restore_makes_volumes_unknown(
         {"metadata": {"name": "n1", "annotations": {"skiff.dev/stored-volumes": value}}} for value in (before, after)
     )
     assert await Cluster().allows(update("nodes", old, new, subresource)) is is_allowed
+
+
+@pytest.mark.parametrize(("audiences", "is_allowed"), [([], False), (["db", "vault"], True)])
+async def test_a_csi_driver_allows_exactly_the_audiences_that_it_lists(audiences: list[str], is_allowed: bool) -> None:
+    cluster = Cluster({"spec": {"volumes": [{"name": "tmp", "emptyDir": {}}, {"name": "v", "csi": {"driver": "d"}}]}})
+    requests = [{"audience": audience} for audience in audiences]
+    cluster.put("csidrivers", "d", group="storage.k8s.io", spec={"tokenRequests": requests})
+    assert await cluster.allows(token_request({"audiences": ["vault"]})) is is_allowed
+
+
+async def test_every_volume_and_projection_of_a_mirror_pod_is_checked() -> None:
+    sources: list[Obj] = [{"downwardAPI": {}}]
+    volumes = [{"name": "tmp", "emptyDir": {}}, {"name": "v", "projected": {"sources": sources}}]
+    mirror = pod(metadata=MIRROR, nodeName="n1", volumes=volumes)
+    assert await Cluster().allows(request("pods", mirror))
+    sources.append({"serviceAccountToken": {}})
+    assert not await Cluster().allows(request("pods", mirror))
+
+
+async def test_an_allowed_pvc_status_field_does_not_hide_a_forbidden_one() -> None:
+    old = {"metadata": {"name": "data"}, "status": {"capacity": {}, "phase": "Bound"}}
+    assert not await Cluster().allows(update("persistentvolumeclaims", old, {"status": {"phase": "Lost"}}, "status"))

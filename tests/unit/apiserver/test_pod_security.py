@@ -225,3 +225,37 @@ async def test_labelling_a_namespace_with_a_violating_pod(before: Obj | None, af
     objects = cluster()
     objects.put("pods", "p", "web", **pod(hostPID=True))
     assert await effects(PodSecurity(parts(objects)), request("namespaces", after, old=before)) == expected
+
+
+@pytest.mark.parametrize(
+    ("spec", "level", "reason"),
+    [
+        ({"containers": [{"name": "a"}, *context(privileged=True)["containers"]]}, "baseline", "privileged"),
+        ({"volumes": [{"name": "a", "emptyDir": {}}, {"name": "b", "hostPath": {}}]}, "baseline", "hostPath volumes"),
+        (
+            {"volumes": [{"name": "a", "emptyDir": {}}, {"name": "b", "nfs": {}}]},
+            "restricted",
+            "restricted volume types",
+        ),
+        (container(ports=[{"containerPort": 80}, {"containerPort": 81, "hostPort": 81}]), "baseline", "hostPort"),
+        (
+            pod_context(sysctls=[{"name": "kernel.shm_rmid_forced"}, {"name": "kernel.msgmax"}]),
+            "baseline",
+            "forbidden sysctls",
+        ),
+        (
+            {"metadata": {"annotations": {"a": "b", APPARMOR_ANNOTATION + "c": "unconfined"}}},
+            "baseline",
+            "forbidden AppArmor profile",
+        ),
+    ],
+)
+def test_an_allowed_element_does_not_hide_a_later_violation(spec: Obj, level: str, reason: str) -> None:
+    assert reasons(spec, level) == [reason]
+
+
+async def test_a_second_ephemeral_container_is_checked() -> None:
+    debuggers = [{"name": "first"}, {"name": "second", "securityContext": {"privileged": True}}]
+    old, new = (pod(ephemeralContainers=debuggers[:count]) for count in (1, 2))
+    update = request("pods", new, old=old, operation=Operation.UPDATE, subresource="ephemeralcontainers")
+    assert await effects(PodSecurity(parts(cluster(enforce="baseline"))), update) == {"denied"}

@@ -550,3 +550,18 @@ async def test_an_owner_that_cannot_be_read_does_not_count_as_deleted() -> None:
     world.graph.observe(PODS, meta("a", "set"))
     with pytest.raises(errors.StatusError):
         await world.look_at("uid-a")
+
+
+async def test_every_remaining_owner_keeps_its_reference() -> None:
+    world = World(one="uid-one", two="uid-two")
+    world.graph.observe(PODS, meta("a", "gone", "one", "two"))
+    ((method, _, body),) = await world.look_at("uid-a")
+    assert method == "PATCH"
+    assert [owner["name"] for owner in body["metadata"]["ownerReferences"]] == ["one", "two"]
+
+
+def test_every_dependent_blocks_each_of_its_owners() -> None:
+    graph = new_graph()
+    for name in "ab":
+        graph.observe(PODS, meta(name, "one", "two"))
+    assert {vertex.meta.name for vertex in graph.blocking_dependents(graph.vertices["uid-two"])} == {"a", "b"}

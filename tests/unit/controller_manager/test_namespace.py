@@ -259,3 +259,15 @@ async def test_cluster_scoped_and_undeletable_resources_are_not_touched() -> Non
     await controller(server).sync("x", NOW)
     assert server.finalized
     assert [line for line in server.log if "persistentvolumes" in line or "bindings" in line] == []
+
+
+@pytest.mark.parametrize(("finalizers", "failure"), [([], "True"), (["example.org/keep"], "False")])
+async def test_remaining_objects_are_a_failure_only_if_none_has_a_finalizer(
+    finalizers: list[str], failure: str
+) -> None:
+    server = Server(configmaps=[named("a"), named("b", finalizers=finalizers)])
+    server.sticky = {"configmaps"}
+    await controller(server).sync("x", NOW)
+    shown = {condition["type"]: condition["status"] for condition in server.reported["conditions"]}
+    assert shown["NamespaceDeletionContentFailure"] == failure
+    assert shown["NamespaceFinalizersRemaining"] == str(bool(finalizers))

@@ -532,6 +532,17 @@ def test_terminating_pods_on_out_of_service_node(ready: str, taint: str, ending:
     assert (world.pods["db"]["status"]["phase"] if world.pods else None) == phase
 
 
+@pytest.mark.parametrize(("keys", "deleted"), [([], []), (["unreachable", "out-of-service"], ["a", "b"])])
+def test_force_deletion_needs_out_of_service_among_the_taints(keys: list[str], deleted: list[str]) -> None:
+    caches = Caches()
+    controller = PodGcController(caches.informers, caches.api.client())
+    taints = [{"key": f"node.kubernetes.io/{key}", "effect": "NoExecute"} for key in keys]
+    caches.put(NODES, node("n1", ready="Unknown", taints=taints))
+    for name in "ab":
+        caches.put(PODS, pod(name, node="n1", meta={"deletionTimestamp": THEN}))
+    assert sorted(deletes(controller.reconcile("n1", NOW))) == deleted
+
+
 def test_a_pod_that_never_had_a_node_fails_when_only_finalizers_keep_it() -> None:
     world, keys = ControllerHarness(), set[str]()
     world.controller = PodGcController(world.caches.informers, world.caches.api.client())

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from contracts.volumes import ATTRIBUTES_CLASSES
 from controller_manager.storage_protection import (
     AttributesClassProtectionController,
@@ -206,3 +208,18 @@ def test_an_unbound_volume_is_protected_before_it_is_deleted() -> None:
     caches.put(VOLUMES, {"metadata": {"name": "disk"}, "status": {"phase": "Available"}})
     (patch,) = patches(controller.reconcile("disk", NOW))
     assert patch.body["metadata"]["finalizers"] == ["kubernetes.io/pv-protection"]
+
+
+@pytest.mark.parametrize("is_cached", [True, False])
+async def test_a_claim_stays_for_a_later_volume_of_a_later_pod(is_cached: bool) -> None:
+    caches = Caches()
+    controller = PvcProtectionController(caches.informers, caches.api.client())
+    caches.put(CLAIMS, {"metadata": {"name": "data", "namespace": "x", **HELD, **GOING}})
+    volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("logs", "data")]
+    for body in (user("a", node=""), pod("b", spec={"volumes": volumes})):
+        if is_cached:
+            caches.put(PODS, body)
+        else:
+            caches.api.put(f"/api/v1/namespaces/x/pods/{body['metadata']['name']}", body)
+    await controller.prepare("x/data")
+    assert not patches(controller.reconcile("x/data", NOW))

@@ -488,3 +488,11 @@ def test_sysctls_of_an_interface_with_a_dot() -> None:
 
 def test_an_empty_entrypoint_is_none() -> None:
     assert process_args(cri.ContainerConfig(), {"Entrypoint": [""], "Cmd": ["sh"]}) == ["sh"]
+
+
+def test_masked_and_read_only_paths_reach_the_runtime() -> None:
+    config = cri.ContainerConfig()
+    config.linux.security_context.masked_paths.append("/proc/kcore")
+    config.linux.security_context.readonly_paths.append("/proc/sys")
+    linux = spec_of(config)["linux"]
+    assert (linux["maskedPaths"], linux["readonlyPaths"]) == (["/proc/kcore"], ["/proc/sys"])

@@ -324,3 +324,14 @@ def test_file_removal_does_not_block(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert not old.exists()
     names, thread = closed.result(30)
     assert (names, thread == threading.get_ident()) == (0, False)
+
+
+def test_term_and_vote_outlive_the_segment_in_which_they_were_written() -> None:
+    disk = SimulatedDisk()
+    log = new_log(disk)
+    log.append(HardState(3, 2, 0))
+    for index in (1, 2, 3):
+        log.append(None, [entry(index, 3, b"x" * 4096)])
+    assert log.release(1)
+    _, found = WriteAheadLog.open(disk, "/wal", 4096)
+    assert found.hard_state == HardState(3, 2, 0)

@@ -192,3 +192,17 @@ async def test_after_a_pause_of_its_host_a_leader_that_is_alone_renews_again(mon
     assert clock.now() - renewed < 30
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_a_stopping_standby_does_not_release_the_leaders_lease() -> None:
+    api, clock = MemoryApi(), ManualClock(1000.0)
+    leader, standby = elector(api, clock, "a"), elector(api, clock, "b")
+    tasks = []
+    for candidate in (leader, standby):
+        tasks.append(asyncio.ensure_future(candidate.run(candidate.lead)))
+        await settle()
+    for task in tasks:
+        task.cancel()
+    await asyncio.wait(tasks)
+    await standby.release()
+    assert [lease["spec"]["holderIdentity"] for lease in api.objects.values()] == ["a"]

@@ -209,3 +209,14 @@ def test_other_directories_on_the_disk_are_no_volumes(tmp_path: Path) -> None:
     (tmp_path / "pvc-1_web_data").mkdir()
     assert LocalPathVolumeStore(tmp_path).names() == []
     assert LocalPathVolumeStore(tmp_path).locate("pvc-1_web_data") is None
+
+
+def test_each_of_several_volumes_returns_from_the_trash(tmp_path: Path) -> None:
+    store = LocalPathVolumeStore(tmp_path)
+    names = ["pvc-1", "pvc-2"]
+    for name in names:
+        (tmp_path / name).mkdir()
+        store.delete(name, now=1)
+    for name in reversed(names):
+        assert store.locate(name) == tmp_path / name
+    assert store.names() == names

@@ -98,3 +98,8 @@ def test_the_sandbox_has_the_pods_user_and_is_privileged_only_if_needed(privileg
     pod = make_pod("a", init=("setup",), extra=extra, securityContext={"runAsUser": 1, "runAsGroup": 2})
     context = security.sandbox_security(pod)
     assert (context.privileged, context.run_as_user.value, context.run_as_group.value) == (privileged, 1, 2)
+
+
+def test_a_later_privileged_container_makes_the_sandbox_privileged() -> None:
+    pod = make_pod("a", "b", extra={"b": {"securityContext": {"privileged": True}}})
+    assert security.sandbox_security(pod).privileged

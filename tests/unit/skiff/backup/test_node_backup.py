@@ -8,12 +8,12 @@ from unittest.mock import Mock
 import pytest
 
 from skiff.backup import repository_check
-from skiff.backup.catalog import VOLUME_TAG, VOLUMES_TAG, NodeBackup, VolumeBackup
+from skiff.backup.catalog import VOLUME_TAG, VOLUMES_TAG, Consistency, NodeBackup, VolumeBackup
 from skiff.backup.node_backup import BackupRun
 from skiff.backup.repository_check import CheckState
 from skiff.backup.restic import RepositoryAccess
 from skiff.backup.restic_output import Damage
-from skiff.backup.retention import RetentionPolicy, expired_in_repository
+from skiff.backup.retention import DAMAGED, RetentionPolicy, expired_in_repository
 from skiff.node.config import node_state
 from skiff.node.config.settings import ClusterSettings, Layout
 
@@ -145,3 +145,20 @@ def test_with_a_quarantined_snapshot_only_the_data_of_expired_backups_go(tmp_pat
     config = ClusterSettings(node_name="a", node_ip="127.0.0.1")
     BackupRun(config, layout, restic, print).rotate(RetentionPolicy(keep=1))
     assert set(restic.forget.call_args.args[0]) == {"b1", "d1", "b2", "c2", "d2"}
+
+
+@pytest.mark.parametrize(("defects", "expired"), [((), ["1"]), ((DAMAGED,), [])])
+def test_damaged_copies_do_not_displace_the_last_consistent_one(defects: tuple[str, ...], expired: list[str]) -> None:
+    backups = [
+        NodeBackup(
+            id=str(number),
+            node="a",
+            cluster_id="ours",
+            time=number,
+            volumes={"pvc-1": "shop/data"},
+            stored={"pvc-1": VolumeBackup(snapshot="d", consistency=consistency)},
+            defects=frozenset(defects if number == 2 else ()),
+        )
+        for number, consistency in ((1, Consistency.CONSISTENT), (2, Consistency.CONSISTENT), (3, Consistency.HOOKS))
+    ]
+    assert [backup.id for backup in expired_in_repository(backups, RetentionPolicy(keep=1))] == expired

@@ -137,7 +137,9 @@ def test_control_plane_node_loss_keeps_writes(control_planes: list[Host]) -> Non
 @pytest.mark.long
 def test_control_plane_nodes_change_ip_and_leave(control_planes: list[Host]) -> None:
     first, second, third = control_planes
-    rejected = third.skiff("down", "--purge", "--yes", check=False)  # m1 is off.
+    first.lose_power()
+    eventually(lambda: "no response from m1" in third.skiff("status", check=False).stdout, "m1 to be missed")
+    rejected = third.skiff("down", "--purge", "--yes", check=False)
     assert "would lose etcd quorum" in rejected.stderr
     first.change_address(91)
     first.skiff("up", "--no-kubeconfig")

@@ -156,11 +156,13 @@ local function ask(backend, method, host, path, headers)
   return answer and answer.status and answer.status > 0 and answer or { status = 503, headers = {}, body = "" }
 end
 
--- Ends responses to `ask` that are larger than a page can be.
+-- Ends every response to `ask` with what has arrived. A short body may go on: it is slow, or headers fill the buffer.
 core.register_action("shorten", { "http-res" }, function(txn)
   local body = txn.f:res_body() or ""
-  if #body <= MAX_PAGE then return end
-  txn:done({ status = txn.f:status(), headers = txn.http:res_get_headers(), body = body:sub(1, MAX_PAGE + 1) })
+  local headers = txn.http:res_get_headers()
+  if #body + #txn.f:res_hdrs() > MAX_PAGE then body, headers["x-forwarded-truncated"] = "", { "1" } end
+  headers["content-length"], headers["transfer-encoding"] = nil, nil
+  txn:done({ status = txn.f:status(), headers = headers, body = body })
 end)
 
 -- An address with nginx's variables, which `nginx.py` names.
@@ -375,7 +377,7 @@ local function page(txn, wanted, about)
     if code == status then
       about["x-code"] = { tostring(code) }
       local answer = ask(wanted.backend, "GET", "errors", "/", about)
-      if #answer.body > MAX_PAGE then return end
+      if answer.headers["x-forwarded-truncated"] then return end
       return { status = answer.status, headers = { ["content-type"] = answer.headers["content-type"] }, body = answer.body }
     end
   end

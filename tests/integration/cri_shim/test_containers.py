@@ -219,7 +219,7 @@ async def test_the_default_container_is_confined(pod: Pod) -> None:
         return response.exit_code, (response.stdout + response.stderr).decode()
 
     assert (await sh("touch /file"))[0] != 0
-    assert (await sh("echo 1 > /proc/sys/kernel/sysrq"))[0] != 0
+    assert "Read-only file system" in (await sh("echo test > /proc/sys/kernel/hostname"))[1]
     assert (await sh("cat /proc/timer_list"))[1] == ""
     assert (await sh("mount -t tmpfs none /tmp"))[0] != 0
     assert (await sh("unshare -m true"))[0] != 0

@@ -357,12 +357,14 @@ async def test_affinity_leads_a_client_to_the_same_pod_also_after_others_have_ch
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_endless_response_uses_bounded_memory(site: ProxyHarness) -> None:
+@pytest.mark.parametrize("padding", [1, 10_000])
+async def test_endless_response_uses_bounded_memory(site: ProxyHarness, padding: int) -> None:
     """A Service that is asked for a decision or a page may belong to anybody, and the proxy serves all."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(b"HTTP/1.1 200 OK\r\nX-User: ann\r\nTransfer-Encoding: chunked\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\nX-User: ann\r\nTransfer-Encoding: chunked\r\n")
+        writer.write(b"X-Padding: %s\r\n\r\n" % (b"x" * padding))  # headers share the buffer with the body
         with suppress(OSError):
             while not writer.is_closing():
                 writer.write(b"1000\r\n" + b"x" * 4096 + b"\r\n")
@@ -382,7 +384,7 @@ async def test_endless_response_uses_bounded_memory(site: ProxyHarness) -> None:
         await site.proxy.sync()
         await site.until("asks.com", "web")
         assert (await site.get("asks.com")).json()["headers"]["x-user"] == "ann"
-        assert (await site.get("pages.com", "/?id=endless&fails=1&status=404")).status_code == 404
+        assert (await site.get("pages.com", f"/?id=endless{padding}&fails=1&status=404")).status_code == 404
 
 
 def test_documented_annotations_match_tests() -> None:

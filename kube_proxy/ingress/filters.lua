@@ -183,10 +183,11 @@ local function forget(http, name)
   end
 end
 
--- Whether a header says where a message ends. With a tenant's value, `inside` would take a body for the next request.
-local function is_framing(name)
+-- Whether `inside` relies on a header: to find where a message ends, or to know what to do with it.
+local function is_reserved(name)
   name = name:lower():gsub("_", "-")
   return name == "content-length" or name == "transfer-encoding"
+    or name == "x-forwarded-inside" or name == "x-forwarded-asked"
 end
 
 -- HAProxy silently drops a header that does not fit its buffer. `apply` then rejects the request.
@@ -212,7 +213,7 @@ local function refused_by(txn, auth, host, later)
   local status, cookies = answer.status, answer.headers["set-cookie"]
   if status >= 200 and status < 300 then
     for _, name in ipairs(auth.headers or NONE) do
-      if not is_framing(name) then
+      if not is_reserved(name) then
         forget(txn.http, name)
         for _, value in pairs(answer.headers[name] or NONE) do add_request_header(txn, name, value) end
       end
@@ -263,11 +264,11 @@ end
 -- HAProxy sends a value as it is: a line break in it would begin another header, or another request.
 local function change(txn, kind, changes)
   local function drop(name)
-    if is_framing(name) then return end
+    if is_reserved(name) then return end
     if kind == "req" then forget(txn.http, name) else txn.http:res_del_header(name) end
   end
   local function add(name, value)
-    if is_framing(name) then return end
+    if is_reserved(name) then return end
     if kind == "req" then add_request_header(txn, name, value) else txn.http:res_add_header(name, value) end
   end
   for _, one in ipairs(changes.set or NONE) do

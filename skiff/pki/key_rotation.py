@@ -200,7 +200,7 @@ class KeyRotationCoordinator:
             name, annotations = node["metadata"]["name"], node["metadata"].get("annotations") or {}
             if name not in self._control_plane:
                 workers.append(name)
-                with suppress(KeyError, msgspec.MsgspecError):
+                with suppress(KeyError, msgspec.MsgspecError, RecursionError):  # the worker chooses the text
                     progress[name] = msgspec.json.decode(annotations[rotation_record.ANNOTATION], type=Progress)
         reports = await config_maps.read(client, ROTATION_STATUS)
         for name in self._control_plane:

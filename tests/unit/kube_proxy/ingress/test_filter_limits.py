@@ -59,3 +59,11 @@ async def test_a_request_without_room_for_a_header_is_rejected(tenants: Tenants,
     tenants.route("a/route", "a/gateway", "g/", filters=[set_header("Request", "X-Scope", "x" * 4000)])
     await tenants.sync()
     assert [(await harness.get("g", cookie="x" * size)).status_code for size in (1, 30_000)] == [200, 431]
+
+
+@pytest.mark.parametrize("name", ["X-Forwarded-Asked", "X-Forwarded-Inside"])
+async def test_no_filter_sets_an_internal_header(tenants: Tenants, harness: ProxyHarness, name: str) -> None:
+    tenants.gateway("a/gateway", listener())
+    tenants.route("a/route", "a/gateway", "g/", filters=[set_header("Request", name, "1")])
+    await tenants.sync()
+    assert name.lower() not in (await harness.get("g")).json()["headers"]

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import itertools
 import ssl
+import sys
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -18,6 +20,7 @@ from skiff.errors import CommandError
 from skiff.node.config import user_kubeconfig
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.pki import ca_rotation, certificates, encryption, file_transaction, rotation_record, shared_keys
+from skiff.pki.key_rotation import KeyRotationCoordinator
 from skiff.pki.rotation_record import Progress, Rotation, RotationPhase, next_nodes
 from tests.support.expired_pki import expire
 from tests.support.manual_clock import ManualClock
@@ -191,3 +194,17 @@ def test_an_admin_kubeconfig_in_system_masters_is_replaced(first: Layout) -> Non
     assert subject() == "CN=kubernetes-admin,O=system:masters"
     certificates.ensure(SETTINGS, first, CLOCK)
     assert subject() == "CN=kubernetes-admin,O=kubeadm:cluster-admins"
+
+
+async def test_an_unreadable_report_affects_only_its_worker(first: Layout) -> None:
+    depth = 20 * sys.getrecursionlimit()
+    reports = {"b": '{"unknown":' + "[" * depth + "]" * depth + "}", "c": "{", "d": '{"id":"r","finished":1}'}
+    nodes = [
+        {"metadata": {"name": name, "annotations": {rotation_record.ANNOTATION: text}}}
+        for name, text in reports.items()
+    ]
+    client = AsyncMock()
+    client.get.return_value, client.find.return_value = {"items": nodes}, None
+    workers, progress = await KeyRotationCoordinator("ca", SETTINGS, first, CLOCK, print, 1.0)._progress(client)
+    assert workers == ["b", "c", "d"]
+    assert progress == {"d": Progress(id="r", finished=RotationPhase.PREPARE)}

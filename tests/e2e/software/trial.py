@@ -102,7 +102,7 @@ class Trial:
         return self.kubectl("get", *what.split(), "-n", self.namespace, f"-o=jsonpath={{{path}}}").stdout
 
     def says(self, text: str, what: Callable[[], str], seconds: float = 90) -> None:
-        eventually(lambda: text in what(), f"{text!r} is the answer", seconds, 1)
+        eventually(lambda: text in what(), f"{text!r} is the answer", seconds, pause=1)
 
     def state(self) -> str:
         """What a failure's report needs: objects, events, and the last lines of every container."""

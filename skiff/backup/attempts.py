@@ -11,7 +11,7 @@ from typing import Literal
 import msgspec
 
 from component_base.clock import SystemClock
-from component_base.durability import write_private
+from component_base.durability import make_directories, write_private
 from component_base.file_locks import file_lock
 from skiff.node.config.settings import Layout
 
@@ -72,6 +72,8 @@ def _paths(layout: Layout, schedule: Schedule) -> list[Path]:
 
 def _write(layout: Layout, schedule: Schedule, attempt: Attempt) -> None:
     attempt.time = SystemClock().now()
+    with suppress(OSError):
+        make_directories(layout.backup_records, 0o700)
     for path in _paths(layout, schedule):
         with suppress(OSError):  # a node with a failing disk needs its backup most
             write_private(path, msgspec.json.encode(attempt))

@@ -33,6 +33,7 @@ def create(layout: Layout, directory: Path) -> None:
 
 def record_mounts(layout: Layout, directory: Path) -> None:
     """Records the mounts that hold the directory now as required. Raises OSError."""
+    make_directories(layout.backup_records, 0o700)
     write_private(layout.backup_records / _RECORD, msgspec.json.encode({str(directory): sorted(_mounts(directory))}))
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from apimachinery import Obj
-from component_base.durability import write_private
+from component_base.durability import make_directories, write_private
 from skiff.backup import file_destination
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic, ResticError
@@ -64,6 +64,7 @@ def load(layout: Layout, access: RepositoryAccess) -> CheckState:
 
 def save(layout: Layout, access: RepositoryAccess, state: CheckState) -> None:
     with suppress(OSError):  # the disk may be full
+        make_directories(layout.backup_records, 0o700)
         write_private(_path(layout, access), msgspec.json.encode(state))
 
 

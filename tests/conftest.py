@@ -66,6 +66,17 @@ def no_hidden_errors(request: pytest.FixtureRequest) -> Iterator[None]:
         assert before == UNEXPECTED_ERRORS.counts, "the log says which object could not be worked on"
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
+    """Fails a test that leaves another working directory, which would break whichever tests run after it."""
+    try:
+        yield
+    finally:
+        left_in = os.readlink("/proc/self/cwd") if sys.platform == "linux" else os.getcwd()
+        os.chdir(item.config.invocation_params.dir)
+    assert left_in == os.getcwd(), "use monkeypatch.chdir() in a test of code that changes the working directory"
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     outcome = yield

@@ -34,7 +34,6 @@ from tests.support.file_trees import describe
 from tests.support.restic_repository import create_repository, flip_bit
 from tests.unit.skiff.backup.test_capture import pod
 
-thorough = pytest.mark.skipif("SKIFF_TEST_BACKUP" not in os.environ, reason="part of the suite backup-consistency")
 PASSWORD = f"skiff-worker:w:{'0' * 64}"
 
 
@@ -283,7 +282,7 @@ def test_a_pod_that_starts_during_the_upload_keeps_its_limit(worker: Worker, mon
     assert "pause of 0s" in worker.back_up(code=3)
 
 
-@pytest.mark.parametrize("name", ["notes: 2025", pytest.param("notes\n2025", marks=thorough)])
+@pytest.mark.parametrize("name", ["notes: 2025", pytest.param("notes\n2025", marks=pytest.mark.long)])
 def test_a_damaged_volume_and_its_pods_others_overwrite_nothing(
     worker: Worker, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
@@ -299,7 +298,7 @@ def test_a_damaged_volume_and_its_pods_others_overwrite_nothing(
     assert describe(worker.store.directory) == expected
 
 
-@thorough
+@pytest.mark.long
 def test_a_backup_whose_description_is_lost_keeps_its_volumes(worker: Worker) -> None:
     worker.skiff("backup")
     [first] = worker.backups()
@@ -310,7 +309,7 @@ def test_a_backup_whose_description_is_lost_keeps_its_volumes(worker: Worker) ->
     assert "damaged/snapshots" in worker.status()
 
 
-@thorough
+@pytest.mark.long
 def test_a_backup_without_its_volume_snapshot_displaces_none(worker: Worker) -> None:
     worker.back_up()
     worker.back_up()
@@ -320,7 +319,7 @@ def test_a_backup_without_its_volume_snapshot_displaces_none(worker: Worker) -> 
     assert first in worker.backups()
 
 
-@thorough
+@pytest.mark.long
 def test_a_backup_is_complete_after_another_nodes_repair(worker: Worker, tmp_path: Path) -> None:
     (worker.a / "large").write_bytes(os.urandom(100_000))
     worker.back_up()
@@ -330,7 +329,7 @@ def test_a_backup_is_complete_after_another_nodes_repair(worker: Worker, tmp_pat
     assert not worker.status()
 
 
-@thorough
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["index", "trees", "data"])
 @pytest.mark.parametrize(
     "fault", [Path.unlink, flip_bit, lambda file: os.truncate(file, 60)], ids=["gone", "bit", "cut"]
@@ -349,7 +348,7 @@ def test_every_kind_of_damage_is_repaired(worker: Worker, kind: str, fault: Call
     assert describe(worker.a) == expected
 
 
-@thorough
+@pytest.mark.long
 @pytest.mark.parametrize(("pattern", "code"), [("index/*", 0), ("data/*/*", 3)])
 def test_a_restore_continues_without_a_file(worker: Worker, pattern: str, code: int) -> None:
     worker.back_up()

@@ -266,7 +266,10 @@ async def test_the_status_appears_when_the_disk_takes_files_again(
     await task
 
 
-def test_supervisor_continues_if_successor_fails(layout: Layout, caplog: pytest.LogCaptureFixture) -> None:
+def test_supervisor_continues_if_successor_fails(
+    layout: Layout, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir("/")
     status.write_json(layout.next_supervisor, ["/removed/bin/python", "-m", "skiff.cluster.supervisor"])
     handler = signal.getsignal(signal.SIGHUP)
     exec_next_supervisor(layout)

@@ -41,6 +41,8 @@ class NonResourceHandler:
     log_directory: Path
     worker: Worker
     handlers: Mapping[str, Callable[[HttpExchange], Awaitable[None]]]
+    #: Returns the metrics that are the same in all workers.
+    cluster_metrics: Callable[[], bytes]
 
     def __post_init__(self) -> None:
         self._logs_app = LazyApp(self._build_logs_app)
@@ -68,7 +70,8 @@ class NonResourceHandler:
                 index = {"paths": root_paths(self.discovery.groups(), self.health, self.documents)}
                 return StaticResponse(JSON, orjson.dumps(index, option=orjson.OPT_INDENT_2), NO_CACHE)
             case "/metrics":
-                return StaticResponse(metrics.CONTENT_TYPE, await workers.exposition(self.worker), NO_CACHE)
+                text = await workers.exposition(self.worker) + self.cluster_metrics()
+                return StaticResponse(metrics.CONTENT_TYPE, text, NO_CACHE)
             case "/metrics/slis":
                 return StaticResponse(metrics.CONTENT_TYPE, sli_metrics.exposition(), NO_CACHE)
             case "/version":

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from apiserver import bootstrap, health, zpages
+from apiserver import bootstrap, health, problem_metrics, zpages
 from apiserver.admission import options as admission
 from apiserver.admission.chain import PluginDependencies
 from apiserver.aggregation.layer import AggregationLayer
@@ -67,6 +67,7 @@ from component_base.metrics_text import register_collector
 from component_base.rng import Rng, system_rng
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
+from contracts import problems
 from kinds.resources import RESOURCES, require
 from serving.version import VERSION
 
@@ -140,7 +141,14 @@ class ServerComponents:
         }
         directory = Path(values["log-dir"])
         non_resource = NonResourceHandler(
-            discovery, openapi, self._health, token_endpoints.documents, directory, self._worker, debug_handlers
+            discovery,
+            openapi,
+            self._health,
+            token_endpoints.documents,
+            directory,
+            self._worker,
+            debug_handlers,
+            self._problem_metrics,
         )
 
         # The server, which limits and checks every request first
@@ -158,6 +166,10 @@ class ServerComponents:
         )
         register_collector(partial(api.in_flight.families, clock.monotonic))
         self.app = dashboard.DashboardMiddleware(api)
+
+    def _problem_metrics(self) -> bytes:
+        listed = self._registry.objects.get(require("v1", "configmaps"), problems.LIST_NAMESPACE, problems.LIST_NAME)
+        return problem_metrics.exposition(listed)
 
     def _watch_revocations(self, authenticator: RequestAuthenticator) -> Revocations:
         revocations = Revocations()

@@ -38,4 +38,5 @@ def file_lock(
             fcntl.flock(descriptor, operation)
         yield is_free or wait
     finally:
+        fcntl.flock(descriptor, fcntl.LOCK_UN)  # a forked child that is blocked on a disk would keep it
         os.close(descriptor)

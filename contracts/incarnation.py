@@ -5,7 +5,9 @@ ID_KEY = "incarnation"
 #: In the same ConfigMap: present until RESUME_COMMAND. Meanwhile, nothing may compete with the original.
 SUSPENDED_KEY = "suspended"
 RESUME_COMMAND = "`skiff restore --resume`"
-SUSPENDED_NOTICE = "scheduled backups, their retention, ACME orders and load balancer announcements are suspended"
+SUSPENDED_NOTICE = (
+    "notifications, scheduled backups, their retention, ACME orders and load balancer announcements are suspended"
+)
 #: The reason in the 503 response to a component of an earlier incarnation.
 NOT_ADOPTED = "NodeNotAdopted"
 #: Sent as the bearer token alongside a kubelet's old certificate. It is no secret: it only shows that the request comes

@@ -14,6 +14,10 @@ CONFIG_MAP_KEY = f"kube-system/{CONFIG_MAP}"
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 #: Holds the ACME account keys and certificates. Neither nodes nor tenants may read it.
 ACME_NAMESPACE = "skiff-acme"
+#: The type of the Secrets there that hold a certificate. They are named HOST-HASH.
+ACME_CERTIFICATE_TYPE = "skiff.dev/acme-certificate"
+#: With the value "false", an Ingress, Gateway or ListenerSet gets no automatic certificates.
+ACME_ANNOTATION = "skiff.dev/acme"
 #: The ConfigMap's key with the comma-separated CIDRs whose X-Forwarded-For and X-Forwarded-Proto are believed.
 TRUSTED_PROXIES_KEY = "ingressTrustedProxies"
 ACME_EMAIL_KEY, ACME_SERVER_KEY, ACME_CA_KEY = "acmeEmail", "acmeServer", "acmeCA"
@@ -26,6 +30,13 @@ class AcmeSettings(msgspec.Struct, frozen=True, omit_defaults=True):
     ca: str
     #: A restored copy serves its certificates, but its orders would count against the original's rate limits.
     is_suspended: bool = False
+
+
+def is_opted_out(annotations: Mapping[str, str]) -> bool:
+    """Returns whether an object declines automatic certificates, or gets its certificates from cert-manager."""
+    if "cert-manager.io/issuer" in annotations or "cert-manager.io/cluster-issuer" in annotations:
+        return True
+    return annotations.get(ACME_ANNOTATION, "true").lower() != "true"
 
 
 def acme_settings(data: Mapping[str, str]) -> AcmeSettings | None:

@@ -15,7 +15,7 @@ from apiserver.authz import references
 from apiserver.authz.node import LEASE_NAMESPACE, NODE_PREFIX, node_identity
 from apiserver.interfaces import AdmissionRequest, AuthorizationAttributes, Operation
 from component_base.pki import common_name
-from contracts import stored_volumes
+from contracts import problems, stored_volumes
 from contracts.node_labels import is_forbidden_for_kubelet
 from kinds.resources import require
 
@@ -32,6 +32,7 @@ class NodeRestriction(Plugin):
         self._checks: dict[tuple[str, str], Check] = {
             (CORE, "pods"): self._admit_pod,
             (CORE, "nodes"): self._admit_node,
+            (CORE, "configmaps"): self._admit_health_report,
             (CORE, "persistentvolumeclaims"): self._admit_pvc_status,
             (CORE, "serviceaccounts"): self._admit_service_account,
             ("coordination.k8s.io", "leases"): self._admit_lease,
@@ -100,6 +101,12 @@ class NodeRestriction(Plugin):
             raise admission_denied(request, f"can only access leases in the {quote(LEASE_NAMESPACE)} system namespace")
         if _object_name(request) != node:
             raise admission_denied(request, "can only access node lease with the same name as the requesting node")
+
+    async def _admit_health_report(self, node: str, request: AdmissionRequest) -> None:
+        """An addition to upstream, whose nodes write no ConfigMaps."""
+        own = problems.REPORT_PREFIX + node
+        if request.namespace == problems.REPORT_NAMESPACE and _object_name(request) != own:
+            raise admission_denied(request, f"node {quote(node)} can only write its own health report, {quote(own)}")
 
     async def _admit_csi_node(self, node: str, request: AdmissionRequest) -> None:
         if _object_name(request) != node:

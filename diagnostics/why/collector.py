@@ -2,7 +2,9 @@
 
 import asyncio
 import re
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from itertools import filterfalse
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
@@ -25,6 +27,7 @@ from diagnostics.why.evidence import (
     TraceQuery,
 )
 from diagnostics.why.model import Diagnosis
+from diagnostics.why.objects import namespace_of
 from diagnostics.why.rules import evaluate
 
 MAX_ROUNDS = 24
@@ -51,7 +54,39 @@ async def diagnose(reader: Reader, obj: Obj, now: float, probe: bool = True) -> 
 
 async def diagnose_all(reader: Reader, objects: Sequence[Obj], now: float, probe: bool = True) -> list[Diagnosis]:
     """Diagnoses several objects as `diagnose` does, and reads what they share only once."""
-    collected = Collected()
+    return await _run_rules(objects, Collected(), partial(_fetch, reader, now=now, probe=probe), now)
+
+
+async def diagnose_for_publication(reader: Reader, obj: Obj, now: float) -> Diagnosis:
+    """Diagnoses an object for readers with fewer permissions than `reader`, as in an Event or a notification.
+
+    It uses no Secret, ConfigMap, log or other output of a container, and nothing from another namespace.
+    """
+
+    async def fetch(query: Query) -> object:
+        if not isinstance(query, GetQuery | ListQuery) or query.kind in ("Secret", "ConfigMap"):
+            raise UnavailableError("it is not public")
+        if query.namespace != namespace_of(obj) and query.kind != "StorageClass":
+            raise UnavailableError("it is outside the namespace")
+        if isinstance(query, ListQuery) and query.kind == "Event":
+            return list(
+                filterfalse(_may_quote_output, await reader.list("Event", query.namespace, fields=query.fields))
+            )
+        return await _fetch(reader, query, now, probe=False)
+
+    return (await _run_rules([obj], Collected(withholds_output=True), fetch, now))[0]
+
+
+def _may_quote_output(event: Obj) -> bool:
+    """Returns whether an event may contain a hook's output, or a command line with expanded variables."""
+    if event.get("reason") == "Failed":
+        return not event.get("message", "").startswith("Failed to pull image")
+    return event.get("reason") in ("FailedPostStartHook", "FailedPreStopHook", "ProbeWarning")
+
+
+async def _run_rules(
+    objects: Sequence[Obj], collected: Collected, fetch: Callable[[Query], Awaitable[object]], now: float
+) -> list[Diagnosis]:
     slots = asyncio.Semaphore(CONCURRENT_QUERIES)
 
     async def collect(query: Query) -> None:
@@ -59,7 +94,7 @@ async def diagnose_all(reader: Reader, objects: Sequence[Obj], now: float, probe
             try:
                 if len(collected.results) >= MAX_QUERIES:
                     raise UnavailableError(f"the limit of {MAX_QUERIES} requests was reached")
-                collected.results[query] = await _fetch(reader, query, now, probe)
+                collected.results[query] = await fetch(query)
             except UnavailableError as error:
                 collected.results[query] = error
 

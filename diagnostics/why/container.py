@@ -175,7 +175,7 @@ class Container:
 
         Returns "" if a request for a Secret has failed, except with Forbidden: that user could never see any log.
         """
-        if not output:
+        if not output or self.evidence.withholds_output:
             return ""
         if self._secret_values is None:
             self.evidence.not_checked(f"the output of {self}: the Secrets to mask in it could not be read")

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.quantity import ZERO, Quantity
+from contracts.problems import EVENT_REASON
 from diagnostics.client import UnavailableError
 from diagnostics.trace.model import Trace
 from diagnostics.why.model import Finding
@@ -92,7 +93,9 @@ Rule = Callable[[Obj, "Evidence"], list[Finding]]
 class Collected:
     """The results of queries, shared by all diagnoses of one command."""
 
-    def __init__(self) -> None:
+    def __init__(self, withholds_output: bool = False) -> None:
+        #: Whether nothing that a container has written may be used.
+        self.withholds_output = withholds_output
         #: The value is an UnavailableError if the query has failed.
         self.results: dict[Query, Any] = {}
         self.requests_by_node: dict[tuple[str, str], Quantity] = {}
@@ -106,6 +109,7 @@ class Evidence:
 
     def __init__(self, target: Obj, rule: Rule, collected: Collected, now: float) -> None:
         self.now = now
+        self.withholds_output = collected.withholds_output
         #: These six are ordered sets.
         self.pending: dict[Query, None] = {}
         self.checked: dict[str, None] = {}
@@ -201,7 +205,9 @@ class Evidence:
         return [{"reason": "", "message": "", **event} for event in events if _last_seen(event) >= since]
 
     def warnings(self, obj: Obj, since: float = 0) -> list[Obj]:
-        return [event for event in self.events(obj, since) if event.get("type") == "Warning"]
+        """Returns the warning events, except those that repeat an earlier diagnosis."""
+        events = self.events(obj, since)
+        return [event for event in events if event.get("type") == "Warning" and event["reason"] != EVENT_REASON]
 
     def log(self, pod: Obj, container: str, previous: bool, after: str = "") -> str | None:
         """Returns the raw end of a log. Rules use `Container.log`, which redacts it."""

@@ -77,7 +77,9 @@ def attempt_findings(subject: str, attempt: attempts.Attempt, interval: float) -
     retry = ages.human_duration(interval / 10)
     if attempt.was_suspended:
         hint = f"they continue within {retry} of {RESUME_COMMAND}"
-        return [Finding(subject, False, "the cluster was suspended at the last attempt", hint, fatal=False)]
+        return [
+            Finding(subject, False, "the cluster was suspended at the last attempt", hint, fatal=False, is_note=True)
+        ]
     hint = f"it is retried every {retry}; see `skiff logs supervisor`"
     return [Finding(subject, False, f"the last attempt failed: {problem}", hint) for problem in attempt.problems]
 
@@ -109,7 +111,14 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
         else:
             yield check_age("datastore backups", files.folder, last, files.every_seconds)
     elif config.role == "control-plane" and not config.etcd_servers:
-        yield Finding("datastore backups", False, "turned off", "`skiff backup --every 12h` turns them on", fatal=False)
+        yield Finding(
+            "datastore backups",
+            False,
+            "turned off",
+            "`skiff backup --every 12h` turns them on",
+            fatal=False,
+            is_note=True,
+        )
     yield from _verification_findings(layout, now)
     if planned := load(layout):
         attempt = attempts.last(layout, "repository")
@@ -120,7 +129,7 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
             hint = "after fixing this, run `skiff backup --now`"
             yield Finding("volume backups", False, f"in the last attempt, {problem}", hint)
         for warning in attempt.warnings:
-            yield Finding("volume backups", False, warning, fatal=False)
+            yield Finding("volume backups", False, warning, fatal=False, is_note=True)
         if planned.access.location.startswith("/") and _is_missing(planned.access.location):
             yield Finding("volume backups", False, f"{planned.access} has no repository", "mount its disk")
         elif not attempt.problems:
@@ -128,7 +137,7 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
         yield from _integrity_findings(repository_check.load(layout, planned.access), now)
     elif any(storage_checks.volumes_directory(layout).glob("pvc-*")):
         hint = "schedule them: `skiff backup --repository DIRECTORY --password-file FILE --every 24h`"
-        yield Finding("volume backups", False, "not scheduled for this node's volumes", hint, fatal=False)
+        yield Finding("volume backups", False, "not scheduled for this node's volumes", hint, fatal=False, is_note=True)
 
 
 def _is_missing(repository: str) -> bool:

@@ -77,7 +77,8 @@ def check_manifests(node: ClusterSettings, layout: Layout, clock: Clock) -> Iter
         return
     unfinished = {result.file: result for result in report.results if result.state not in ("Applied", "Removed")}
     for result in unfinished.values():
-        yield Finding("manifests", False, result.describe(), hint, fatal=False)
+        public = msgspec.structs.replace(result, message="").describe()  # errors can quote secret values
+        yield Finding("manifests", False, result.describe(), hint, fatal=False, public_detail=public)
     if not unfinished:
         removed = sum(result.state == "Removed" for result in report.results)
         detail = f"{len(report.results) - removed} applied from {directory}"

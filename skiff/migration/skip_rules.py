@@ -48,6 +48,7 @@ _TITLES = {
     REGENERATED: (
         "(CSINode|CSIStorageCapacity|ResourceSlice) .*",
         "Lease kube-node-lease/.*",
+        r"ConfigMap (kube-node-lease/health\..*|kube-system/skiff-problems)",
         "Lease kube-system/(kube-scheduler|kube-controller-manager|(kube-)?apiserver-.*|k3s(-.*)?)",
         "(Service|Endpoints|EndpointSlice) default/kubernetes",
         "ServiceCIDR kubernetes",

@@ -21,6 +21,7 @@ _numbers = itertools.count(1)
 #: Tests that take minutes or need the docker engine run only if their suite in tests/suites.toml sets these.
 ASKED_FOR = {
     "SKIFF_TEST_LAB": "test_lab.py",
+    "SKIFF_TEST_ALERTS": "test_alerts.py",
     "SKIFF_TEST_AUTOSCALING": "test_autoscaling.py",
     "SKIFF_TEST_BACKUP": "test_disaster_recovery.py",
     "SKIFF_TEST_BACKUP_COUNT": "test_backup_consistency.py",

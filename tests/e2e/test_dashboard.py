@@ -19,7 +19,7 @@ from playwright.sync_api import Browser, Error, Page, ViewportSize, expect, sync
 from kubeclient.kubeconfig import KubeConfig
 from tests.browser.conftest import find_chromium
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
-from tests.support.hosts.host import SKIFF
+from tests.support.hosts.host import SKIFF, Host
 
 TIMEOUT_MS = 90_000
 SCREENSHOTS = os.environ.get("SKIFF_TEST_SCREENSHOTS", "")
@@ -72,7 +72,7 @@ def token(cluster: Cluster) -> Iterator[str]:
         assert command.wait(60) == 0
 
 
-def visit(browser: Browser, cluster: Cluster, token: str, route: str, **options: Any) -> Page:
+def visit(browser: Browser, cluster: Host, token: str, route: str, **options: Any) -> Page:
     """Logs in."""
     server = KubeConfig.load(cluster.kubeconfig).server
     context = browser.new_context(ignore_https_errors=True, base_url=server, **options)

@@ -1,7 +1,7 @@
 """The page's diagnostic queries, and the length-prefixed MessagePack messages between the server and a worker."""
 
 import asyncio
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta, Struct
@@ -54,7 +54,13 @@ class DrainQuery(_Query, tag="drain"):
     name: Name
 
 
-Query = WhyQuery | TraceQuery | GraphQuery | PolicyQuery | AllocationQuery | DrainQuery
+class HealthQuery(_Query, tag="health"):
+    """Without a namespace, covers all."""
+
+    page: Literal["problems", "certificates", "disks"]
+
+
+Query = HealthQuery | WhyQuery | TraceQuery | GraphQuery | PolicyQuery | AllocationQuery | DrainQuery
 
 
 class ApiRequest(Struct, tag_field="query", tag=True):

@@ -11,6 +11,7 @@ from component_base.clock import SystemClock
 from diagnostics import nodes
 from diagnostics.client import Client, Reader, UnavailableError
 from diagnostics.graph import application_graph
+from diagnostics.problems import pages
 from diagnostics.trace.collector import trace
 from diagnostics.trace.model import TraceError
 from diagnostics.trace.policies import describe_policy
@@ -35,6 +36,12 @@ async def _dispatch(reader: Reader, query: protocol.Query) -> object:
     now = SystemClock().now()
     namespace = query.namespace or "default"
     match query:
+        case protocol.HealthQuery(page="problems"):
+            return await pages.problems_page(reader, query.namespace, now)
+        case protocol.HealthQuery(page="certificates"):
+            return await pages.certificates_page(reader, query.namespace, now)
+        case protocol.HealthQuery():
+            return await pages.disks_page(reader, now)
         case protocol.WhyQuery():
             return await diagnose(reader, await _read_any(reader, query), now, probe=query.probe)
         case protocol.TraceQuery(source=source, destination=destination):

@@ -3,7 +3,9 @@ import {
   Alert, Anchor, Badge, Card, Group, IconCheck, RingProgress, SimpleGrid, Stack, Table, Text, ThemeIcon, Title, useMemo,
 } from "./libraries/core.js";
 import { html } from "./html.js";
-import { Loaded, Panel, isLoaded } from "./panel.js";
+import { useQuery } from "./diagnostics.js";
+import { Loaded, NotChecked, Panel, isLoaded } from "./panel.js";
+import { ProblemRow } from "./problems.js";
 import { Involved, newestFirst, timeOf } from "./events.js";
 import { kindOf, routeOf } from "./kinds.js";
 import { ConnectionAlert } from "./list.js";
@@ -40,21 +42,32 @@ function StatCard({ title, value, of, parts, href, lists }) {
   `;
 }
 
-/** `lists` are those that `rows` were found in. */
-function Attention({ rows, lists, checked }) {
+/** The cluster's list of problems, and `rows`, which are more recent. `lists` are those that `rows` were found in. */
+function Attention({ rows, lists, namespace }) {
   const isPast = Boolean(useRoute().query.at);
-  if (!rows.length)
-    return html`<${Loaded} sources=${lists}><${Group} gap="sm" wrap="nowrap"><${ThemeIcon} color="teal" variant="light" radius="xl"><${IconCheck} size=${16} /><//>
-      <${Text} size="sm">No ${checked} reports a problem.<//><//><//>`;
-  return html`<${Table} verticalSpacing=${6}><${Table.Tbody}>${rows.slice(0, 8).map(({ kind, object, namespace, name, state }) => html`
+  const listed = useQuery({ query: "health", page: "problems", namespace });
+  const shown = rows.slice(0, 8);
+  const hasRow = (problem) => shown.some(({ kind, namespace, name }) =>
+    [`namespace/${namespace}/${kind.kind.toLowerCase()}/${name}`, `${kind.kind.toLowerCase()}/${name}/not-ready`].includes(problem.id));
+  const problems = (listed.data?.problems ?? []).filter((problem) => !hasRow(problem));
+  const entries = (isNote) => problems.filter(({ severity }) => (severity === "note") === isNote)
+    .map((problem) => html`<${ProblemRow} key=${problem.id} problem=${problem} />`);
+  const sources = isPast ? lists : [...lists, listed];
+  const isQuiet = !rows.length && !entries(false).length && isLoaded(...sources);
+  const isComplete = listed.data?.notChecked.length === 0;
+  return html`${isQuiet && html`<${Group} gap="sm" wrap="nowrap">
+      ${isComplete && html`<${ThemeIcon} color="teal" variant="light" radius="xl" role="img" aria-label="Healthy"><${IconCheck} size=${16} /><//>`}
+      <${Text} size="sm">No ${namespace ? "" : "node, "}workload or pod reports a problem.<//><//>`}
+    <${Table} verticalSpacing=${6}><${Table.Tbody}>${entries(false)}${shown.map(({ kind, object, namespace, name, state }) => html`
     <${Table.Tr} key=${kind.id + namespace + name}>
       <${Table.Td} pl=${0}><${Anchor} size="sm" href=${link(routeOf(kind, namespace, name))}>${name}<//>
         <${Text} span ml="xs" size="xs" c="dimmed">${kind.kind}${namespace && ` in ${namespace}`}<//>
         ${!isPast && html`<${WhyLine} kind=${kind} object=${object} />`}<//>
       <${Table.Td} ta="right" pr=${0}><${Badge} miw="max-content" tt="none" fw=${500} variant="light" color=${stateColor(state) || "yellow"}>${state}<//><//>
-    <//>`)}<//><//>
+    <//>`)}${entries(true)}<//><//>
     ${rows.length > 8 && html`<${Text} size="xs" c="dimmed">and ${rows.length - 8} more<//>`}
-    <${Loaded} sources=${lists} />`;
+    <${NotChecked} items=${listed.data?.notChecked} />
+    <${Loaded} sources=${sources} />`;
 }
 
 function Latest({ events }) {
@@ -123,7 +136,7 @@ export function Overview({ namespace, user }) {
       <${Title} order=${1} size="h3">${namespace ? `Namespace ${namespace}` : "Overview"}<//>
       <${ConnectionAlert} list=${pods} />
       ${pods.error && html`<${ForbiddenAlert} error=${pods.error} namespace=${namespace} user=${user} />`}
-      <${Panel} title="Problems"><${Attention} rows=${problems} lists=${sources} checked=${namespace ? "workload or pod" : "node, workload or pod"} /><//>
+      <${Panel} title="Problems"><${Attention} rows=${problems} lists=${sources} namespace=${namespace} /><//>
       <${SimpleGrid} cols=${{ base: 1, xs: 2, lg: 3 }}>
         ${!namespace && html`<${StatCard} title="Nodes ready" lists=${[nodes]} value=${up} of=${nodes.items.length}
           parts=${[["teal", up], ["red", nodes.items.length - up]]} href=${link(["nodes"])} />`}

@@ -20,7 +20,7 @@ from component_base.clock import Clock
 from component_base.hosts import join_host_port
 from component_base.pki import private_pem
 from contracts.incarnation import RESUME_COMMAND
-from contracts.ingress_settings import ACME_NAMESPACE, AcmeSettings
+from contracts.ingress_settings import ACME_CERTIFICATE_TYPE, ACME_NAMESPACE, AcmeSettings
 from contracts.routes import NAMESPACE, AcmeHost
 from controller_manager.addons.automatic_https import schedule
 from controller_manager.addons.automatic_https.order import Failed, Issued, OrderRequest, run_order
@@ -44,7 +44,7 @@ from kubeclient.views import Meta
 log = logging.getLogger(__name__)
 
 SECRETS = f"/api/v1/namespaces/{ACME_NAMESPACE}/secrets"
-CERTIFICATE_TYPE, ACCOUNT_TYPE = "skiff.dev/acme-certificate", "skiff.dev/acme-account"
+ACCOUNT_TYPE = "skiff.dev/acme-account"
 #: The key that reads the published routes. All other keys are names of certificate Secrets.
 ROUTES_KEY = "published routes"
 #: Events expire after an hour, so a lasting problem is reported again.
@@ -111,7 +111,7 @@ class AcmeController(ImperativeController):
         secret = self._secrets.get(f"{ACME_NAMESPACE}/{key}")
         if request := self._requests.get(key):
             return await self._sync_certificate(request, secret or Secret(Meta(name=key)), settings, now)
-        if secret is not None and secret.type == CERTIFICATE_TYPE:
+        if secret is not None and secret.type == ACME_CERTIFICATE_TYPE:
             return await self._delete_unused(secret, settings, now)
         return None
 
@@ -206,7 +206,7 @@ class AcmeController(ImperativeController):
             metadata["resourceVersion"] = secret.metadata.resourceVersion
             await self._client.patch(f"{SECRETS}/{name}", {"metadata": metadata}, MERGE_PATCH)
         else:
-            await self._client.create(SECRETS, {"metadata": metadata, "type": CERTIFICATE_TYPE})
+            await self._client.create(SECRETS, {"metadata": metadata, "type": ACME_CERTIFICATE_TYPE})
 
     async def _present(self, request: CertificateRequest, key_authorization: str) -> str:
         from controller_manager.addons.automatic_https.self_check import wait_until_served  # late: httpx is large

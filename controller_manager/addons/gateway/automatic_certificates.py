@@ -1,8 +1,9 @@
 """Gives automatic certificates to the Gateway listeners that have no Secret. No I/O."""
 
+from contracts.ingress_settings import is_opted_out
 from controller_manager.addons.gateway.listeners import ListenerState
 from controller_manager.addons.gateway.route_attachment import GatewayState
-from controller_manager.addons.ingress.automatic_certificates import MAX_HOSTS, AutomaticCertificates, is_opted_out
+from controller_manager.addons.ingress.automatic_certificates import MAX_HOSTS, AutomaticCertificates
 
 
 def add_automatic_certificates(state: GatewayState, store: AutomaticCertificates) -> None:

@@ -14,8 +14,6 @@ from contracts.routes import AcmeHost, SiteCertificate
 from controller_manager.views import ConfigMap, Secret
 from kubeclient.informer import InformerFactory
 
-#: With the value "false", an Ingress, Gateway or ListenerSet gets no automatic certificates.
-ACME_ANNOTATION = "skiff.dev/acme"
 #: On a certificate's Secret: the key authorization of its pending HTTP-01 challenge.
 CHALLENGE_ANNOTATION = "skiff.dev/acme-challenge"
 #: The scope of all Ingresses, and of the Gateways at their addresses. Any other Gateway is a scope, named by its key.
@@ -31,13 +29,6 @@ def secret_name(scope: str, host: str) -> str:
     """Returns the name of the Secret in `ACME_NAMESPACE` with the certificate for a host."""
     digest = hashlib.sha256(f"{scope} {host}".encode()).hexdigest()[:20]
     return f"{host[:200].rstrip('.-')}-{digest}"
-
-
-def is_opted_out(annotations: Mapping[str, str]) -> bool:
-    """Returns whether an object declines automatic certificates, or gets its certificates from cert-manager."""
-    if "cert-manager.io/issuer" in annotations or "cert-manager.io/cluster-issuer" in annotations:
-        return True
-    return annotations.get(ACME_ANNOTATION, "true").lower() != "true"
 
 
 class AcmeSettingsWatch:

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from contracts import nginx, routes
 from contracts.hostname_ownership import SHARE_HOSTS, host_pattern, listed_namespaces
+from contracts.ingress_settings import is_opted_out
 from contracts.routes import MAX_BYTES, MISSING_BACKEND, RouteBackend, RouteRule, RoutesDocument
 from controller_manager.addons.ingress import host_owners
 from controller_manager.addons.ingress.auth_servers import ALLOW_AUTH_FROM, allows_auth_from
@@ -26,7 +27,6 @@ from controller_manager.addons.ingress.automatic_certificates import (
     MAX_HOSTS,
     TOO_MANY_HOSTS,
     AutomaticCertificates,
-    is_opted_out,
 )
 from controller_manager.addons.ingress.backends import AddressLookup, BackendError, BackendResolver, parse_service_name
 from controller_manager.addons.ingress.certificates import dns_names, sni_names

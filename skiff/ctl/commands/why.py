@@ -1,6 +1,7 @@
 """`why`: prints the diagnosis of `diagnostics.why`."""
 
 import json
+import sys
 
 import click
 import msgspec
@@ -9,6 +10,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from diagnostics.client import resource_path
+from diagnostics.problems.listed import diagnose_cluster
 from diagnostics.why import Diagnosis, diagnose_all, format_diagnosis
 from skiff.ctl.diagnostics import new_reader
 from skiff.ctl.failures import AlreadyReportedError
@@ -23,24 +25,47 @@ _EXIT_CODES = {"problem": 1, "unknown": 3, "ok": 0}
 
 @command("why", "words report")
 @click.option("--no-probe", is_flag=True, help="Only read objects, events and logs; do not connect to pods or exec.")
-async def why_command(session: Session, words: tuple[str, ...], no_probe: bool, output: str | None) -> None:
+@click.option(
+    "-A",
+    "--all-namespaces",
+    "whole_cluster",
+    is_flag=True,
+    help="Diagnose all namespaces, and list the problems of nodes, backups and certificates.",
+)
+async def why_command(
+    session: Session, words: tuple[str, ...], no_probe: bool, whole_cluster: bool, output: str | None
+) -> None:
     """Diagnose why an object is not working, and suggest a fix.
 
     \b
     skiffctl why                   everything in the namespace
+    skiffctl why -A                the whole cluster
     skiffctl why hello-1           a pod
     skiffctl why deploy/hello      or a service, an ingress, a PVC, a job, a node, …
 
     Exits with 0 if all checks pass, 1 for a problem, and 3 if something could not be checked.
     """
-    objects = await _read_targets(session, words) if words else [await _read_namespace(session)]
-    diagnoses = await diagnose_all(await new_reader(session), objects, session.now(), probe=not no_probe)
+    if whole_cluster and words:
+        raise CommandError("-A diagnoses everything; name an object with -n NAMESPACE instead")
+    diagnoses = []
+    if whole_cluster:
+        namespaces = await _read_targets(session, ("namespaces",))
+        diagnoses.append(await diagnose_cluster(await new_reader(session), session.now()))
+        batches = [[namespace] for namespace in namespaces]  # each has its own limits
+    else:
+        batches = [await _read_targets(session, words) if words else [await _read_namespace(session)]]
+    for objects in batches:
+        if whole_cluster and sys.stderr.isatty():
+            click.echo(f"checking namespace {objects[0]['metadata']['name']}", err=True)
+        diagnoses += await diagnose_all(await new_reader(session), objects, session.now(), probe=not no_probe)
     diagnoses.sort(key=lambda diagnosis: list(_EXIT_CODES).index(diagnosis.verdict))
     verdict = diagnoses[0].verdict
     if output:
         click.echo(json.dumps({"verdict": verdict, "items": msgspec.to_builtins(diagnoses)}, indent=2))
     else:
-        reports = (format_diagnosis(_with_namespace_flag(item, session.config.namespace)) for item in diagnoses)
+        reports = [format_diagnosis(_with_namespace_flag(item, session.config.namespace)) for item in diagnoses]
+        if whole_cluster:
+            reports = [f"== {item.object}\n{report}" for item, report in zip(diagnoses, reports, strict=True)]
         click.echo("\n\n".join(reports))
     if code := _EXIT_CODES[verdict]:
         raise AlreadyReportedError(code)

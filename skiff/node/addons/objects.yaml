@@ -34,6 +34,20 @@ nodes:
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
   subjects:
   - {kind: Group, name: 'kubeadm:cluster-admins', apiGroup: rbac.authorization.k8s.io}
+# Workers publish the results of their health checks. NodeRestriction limits each to its own ConfigMap.
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: Role
+  metadata: {name: 'skiff:health-reports', namespace: kube-node-lease}
+  rules:
+  - apiGroups: ['']
+    resources: [configmaps]
+    verbs: [create, update]
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: RoleBinding
+  metadata: {name: 'skiff:health-reports', namespace: kube-node-lease}
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: 'skiff:health-reports'}
+  subjects:
+  - {kind: Group, name: 'system:nodes', apiGroup: rbac.authorization.k8s.io}
 # Workers follow `skiff certs rotate-ca`.
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: Role

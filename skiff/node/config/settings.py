@@ -146,6 +146,7 @@ class Layout:
             self.code_cache,
             self.helm_scratch,
             self.protections,
+            self.alerts,
             self.network_backend,
             self.restore_staging,
             self.run,
@@ -204,6 +205,11 @@ class Layout:
     @property
     def manifests_report(self) -> Path:
         return self.run / "manifests.json"
+
+    @property
+    def alerts(self) -> Path:
+        """A copy of the notification settings, for when the API is unavailable."""
+        return self.state / "alerts.json"
 
     @property
     def helm_scratch(self) -> Path:

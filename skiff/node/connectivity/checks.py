@@ -26,6 +26,8 @@ T = TypeVar("T")
 #: Longer than the apiserver's dial timeout, whose error says more.
 REQUEST_SECONDS = 13.0
 PAUSE_SECONDS = 1.0
+#: How long to wait for another test, such as the supervisor's periodic one.
+LOCK_SECONDS = 15.0
 MAX_NODES, MAX_PODS = 50, 6
 
 
@@ -118,9 +120,12 @@ class ConnectivityTest:
     async def _attach(self, stack: AsyncExitStack) -> list[Finding]:
         """Creates the test's network namespace, or returns why it cannot."""
         subject = "pod network"
-        if not stack.enter_context(workflow.try_lock(self._layout.locks / "connectivity.lock")):
-            hint = "try again when it has finished"
-            return [Finding(subject, False, "another connectivity test is running", hint, checked=False)]
+        deadline = self._clock.monotonic() + LOCK_SECONDS
+        while not stack.enter_context(workflow.try_lock(self._layout.locks / "connectivity.lock")):
+            if self._clock.monotonic() >= deadline:
+                hint = "try again when it has finished"
+                return [Finding(subject, False, "another connectivity test is running", hint, checked=False)]
+            await self._clock.sleep(PAUSE_SECONDS)
         try:
             self._pod = await stack.enter_async_context(
                 attach_temporary_pod_netns(self._layout.cni_configuration, cni_directory())

@@ -47,7 +47,7 @@ async def check_apiservers(node: ClusterSettings, layout: Layout, clock: Clock) 
         if finding.ok or finding.subject != "API" or not any_ready:
             yield finding
         elif url in listed and not node.behind_nat:  # clients fail over, and the list may be outdated
-            yield replace(finding, fatal=False)
+            yield replace(finding, fatal=False, is_note=True)
 
 
 async def _inspect(config: KubeConfig, node: ClusterSettings, expected: str) -> Finding:
@@ -82,7 +82,7 @@ async def check_suspension(node: ClusterSettings, layout: Layout, clock: Clock) 
         return
     if SUSPENDED_KEY in data:
         hint = f"once the original cluster is gone, run {RESUME_COMMAND} on a control-plane node"
-        yield Finding("restored copy", False, SUSPENDED_NOTICE, hint, False)
+        yield Finding("restored copy", False, SUSPENDED_NOTICE, hint, False, is_note=True)
 
 
 async def check_leaders(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Result]:

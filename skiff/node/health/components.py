@@ -119,10 +119,13 @@ def _evaluate(process: status.ProcessStatus, state: str, now: float) -> Iterator
         yield Finding(name, False, "responds, but fails its readiness probe", hint)
     else:
         history = f"; previously it {process.last_exit}" if process.last_exit else ""
-        yield Finding(name, state == "ready", state + history, hint)
+        public = state + history.partition(": ")[0]  # the rest is a line of its log
+        yield Finding(name, state == "ready", state + history, hint, public_detail=public)
     has_crashed = process.last_exit not in ("", "ended", "exited with code 0", "was killed by SIGTERM")
     if state == "ready" and has_crashed and now - process.since < RECENT_SECONDS:
-        yield Finding(f"restart of {name}", False, f"it recently {process.last_exit}", hint, fatal=False)
+        detail = f"it recently {process.last_exit}"
+        public = detail.partition(": ")[0]
+        yield Finding(f"restart of {name}", False, detail, hint, fatal=False, is_note=True, public_detail=public)
     if name in UNPRIVILEGED and process.pid and not process.uid:
         hint = "run `skiff down`, then `skiff up` without SKIFF_SANDBOX=no"
-        yield Finding(f"user of {name}", False, "root, without a sandbox", hint, fatal=False)
+        yield Finding(f"user of {name}", False, "root, without a sandbox", hint, fatal=False, is_note=True)

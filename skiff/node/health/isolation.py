@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 from collections.abc import AsyncIterable, Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection, Pipe, wait
 from typing import Any, NoReturn
@@ -18,6 +19,7 @@ from skiff.errors import CommandError
 
 Job = Callable[[], Iterable[Any] | AsyncIterable[Any]]
 PROGRESS_SECONDS = 5.0
+EXIT_SECONDS = 0.1
 
 
 @dataclass
@@ -63,6 +65,8 @@ def run_jobs(
 def _kill(receiver: Connection, pid: int) -> None:
     receiver.close()
     os.kill(pid, signal.SIGKILL)
+    with suppress(OSError), os.fdopen(os.pidfd_open(pid), "rb", buffering=0) as exited:
+        wait([exited.fileno()], EXIT_SECONDS)  # in a container, nobody else may reap it
     os.waitpid(pid, os.WNOHANG)  # a blocked child exits when its disk returns
 
 

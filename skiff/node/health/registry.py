@@ -2,11 +2,13 @@
 
 To add one, write a generator, plain or async, that takes (node, layout, clock) and yields Findings, and list it in
 CHECKS. It runs in its own process. A CommandError becomes a problem; other errors and timeouts become "not checked".
+`skiff.alerts` runs the same checks unattended, and publishes their findings.
 """
 
-from collections.abc import AsyncIterable, Callable, Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
+from typing import Literal
 
 from component_base.clock import Clock
 from skiff.backup import schedules
@@ -15,7 +17,17 @@ from skiff.manifests.report import check_manifests
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import diagnosis
-from skiff.node.health import api, components, datastore, disks, isolation, local, orphaned_volumes, version_skew
+from skiff.node.health import (
+    api,
+    components,
+    datastore,
+    disks,
+    isolation,
+    listed_problems,
+    local,
+    orphaned_volumes,
+    version_skew,
+)
 from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader, HealthReport, Result, not_checked
 from skiff.node.host import interoperability, preflight
 from skiff.node.host.preflight import Finding
@@ -29,6 +41,10 @@ class Check:
     run: Callable[[ClusterSettings, Layout, Clock], Iterable[Result] | AsyncIterable[Result]]
     #: Whether it also runs while the node is stopped.
     offline: bool = False
+    #: Where it runs unattended: on each node, on one control-plane node for all, or nowhere.
+    scope: Literal["node", "cluster", "command"] = "node"
+    #: After it has passed, it does not run unattended for this many seconds.
+    period: float = 0.0
 
 
 def _check_backups(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
@@ -40,7 +56,11 @@ def _check_network(node: ClusterSettings, layout: Layout, clock: Clock) -> Itera
     for finding in diagnosis.inspect_network(node, layout, clock, diagnosis.DOCTOR_SECONDS, lambda _: None, is_active):
         is_duplicate = finding.subject in ("node", "other nodes") and "NotReady" in finding.detail  # see check_nodes
         if not is_duplicate:
-            yield finding
+            yield replace(finding, is_note=not finding.fatal)
+
+
+def _check_list(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterable[Finding]:
+    return listed_problems.check(node, layout, clock, [check.subject for check in CHECKS if check.scope == "cluster"])
 
 
 CHECKS = [
@@ -48,19 +68,20 @@ CHECKS = [
     Check("disks", disks.check_disks, offline=True),
     Check("supervisor", components.check_supervisor),
     Check("haproxy", components.check_haproxy),
-    Check("datastore", datastore.check_datastore),
+    Check("datastore", datastore.check_datastore, scope="cluster"),
     Check("apiservers", api.check_apiservers),
-    Check("leaders", api.check_leaders),
-    Check("nodes", api.check_nodes),
-    Check("version skew", version_skew.check_versions),
-    Check("revocations", version_skew.check_revocations),
-    Check("restored copy", api.check_suspension),
-    Check(orphaned_volumes.SUBJECT, orphaned_volumes.check),
+    Check("leaders", api.check_leaders, scope="cluster"),
+    Check("nodes", api.check_nodes, scope="cluster"),
+    Check("version skew", version_skew.check_versions, scope="cluster"),
+    Check("revocations", version_skew.check_revocations, scope="cluster"),
+    Check("restored copy", api.check_suspension, scope="cluster"),
+    Check(orphaned_volumes.SUBJECT, orphaned_volumes.check, scope="cluster"),
     Check("configuration", lambda node, _layout, _clock: check_config_file(node), offline=True),
     Check("manifests", check_manifests),
     Check("CNI and standard paths", lambda node, layout, _clock: interoperability.inspect(node, layout)),
     Check("backups", _check_backups, offline=True),
-    Check("network", _check_network, offline=True),
+    Check("network", _check_network, offline=True, period=1800.0),  # it attaches a network interface
+    Check(listed_problems.SUBJECT, _check_list, scope="command"),
 ]
 
 
@@ -74,9 +95,14 @@ async def _remote_leaders(node: ClusterSettings, layout: Layout, clock: Clock) -
 
 
 def run_checks(
-    layout: Layout, clock: Clock, timeout: float, progress: Callable[[str], None], with_host: bool = False
+    layout: Layout,
+    clock: Clock,
+    timeout: float,
+    progress: Callable[[str], None],
+    with_host: bool = False,
+    checks: Sequence[Check] | None = None,
 ) -> HealthReport:
-    """Runs all checks for up to `timeout` seconds.
+    """Runs `checks`, by default all, for up to `timeout` seconds.
 
     `with_host` adds the host's prerequisites; a host without a cluster is then not a problem.
     """
@@ -95,19 +121,20 @@ def run_checks(
     if node is not None:
         report.node = node.node_name
         report.role = node.role
-        checks = [check for check in CHECKS if check.offline or not inactive]
+        checks = [check for check in (CHECKS if checks is None else checks) if check.offline or not inactive]
         if inactive:
             checks.append(Check("leaders", _remote_leaders))
         jobs += [(check.subject, partial(check.run, node, layout, clock)) for check in checks]
     for (subject, _), outcome in zip(jobs, isolation.run_jobs(jobs, timeout, progress), strict=True):
-        for result in outcome.items:
-            report.add(result)
+        results = outcome.items
         if isinstance(outcome.error, CommandError):
-            report.add(Finding(subject, False, str(outcome.error)))
+            results.append(Finding(subject, False, str(outcome.error)))
         elif isinstance(outcome.error, TimeoutError):
-            report.add(not_checked(subject, str(outcome.error), "on a slow or busy host, raise --timeout"))
+            results.append(not_checked(subject, str(outcome.error), "on a slow or busy host, raise --timeout"))
         elif outcome.error is not None:
-            report.add(not_checked(subject, str(outcome.error)))
+            results.append(not_checked(subject, str(outcome.error)))
+        for result in results:
+            report.add(replace(result, check=subject) if isinstance(result, Finding) else result)
     # With a missing disk, the advice to create a cluster would be wrong.
     expects_cluster = not with_host and not any(finding.subject == "data" for finding in report.findings)
     if inactive and (layout.settings.exists() or expects_cluster):

@@ -46,6 +46,12 @@ class Finding:
     fatal: bool = True
     #: False if the check could not be completed.
     checked: bool = True
+    #: True for a warning that may be intended, or that another finding covers. It causes no notification.
+    is_note: bool = False
+    #: Replaces `detail` in the API and in notifications, if that may quote a log or a secret.
+    public_detail: str = ""
+    #: The name of the health check, which `registry.run_checks` fills in.
+    check: str = ""
 
     @property
     def status(self) -> str:

@@ -1,12 +1,15 @@
 """The supervisor's background tasks: control-plane discovery, the fallback address, certificate renewal, scheduled
-backups, and completing startup after boot.
+backups, health checks, and completing startup after boot.
 
 Commands run as subprocesses, so that their modules do not stay in the supervisor's memory.
 """
 
 import asyncio
 import logging
+import os
+import signal
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
 
@@ -16,7 +19,7 @@ from component_base.backoff import Backoff
 from component_base.clock import Clock
 from component_base.privileges import set_oom_score_adj
 from component_base.tasks import restart_on_failure, wait_for_clock_jump, wait_for_first
-from contracts import pod_network
+from contracts import pod_network, problems
 from skiff.manifests import files as manifest_files
 from skiff.manifests import report as manifests_report
 from skiff.node import workflow
@@ -45,6 +48,7 @@ def create_background_tasks(
     move = partial(follow_address, node, layout, clock) if may_move else None
     tasks = [
         renew_daily(layout, clock),
+        check_health(layout, clock),
         credential_watch.run(node, layout, clock),
         addon_watch.run(node, layout, clock, partial(_run_skiff, layout, "up", "--no-kubeconfig", "--no-wait")),
         ControlPlaneDiscovery(node, layout, clock).run(),
@@ -72,6 +76,29 @@ async def renew_daily(layout: Layout, clock: Clock) -> None:
         if abs(clock.now() - last_check) >= DAY_SECONDS:
             last_check = clock.now()
             await _run_skiff(layout, "certs", "renew", "--due")
+
+
+async def check_health(layout: Layout, clock: Clock) -> None:
+    """Publishes this node's health regularly. Unlike other commands, a check ends when the node shuts down."""
+    command = subprocesses.supervised_python_command(
+        "skiff", "alerts", "check", "--scheduled", f"--state-dir={layout.state}"
+    )
+    await clock.sleep(problems.INTERVAL_SECONDS / 2)
+    while True:
+        due = clock.monotonic() + problems.INTERVAL_SECONDS
+        child = None
+        try:
+            child = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL, start_new_session=True)
+            set_oom_score_adj(child.pid, 0)
+            async with asyncio.timeout(problems.STALE_SECONDS):
+                await child.wait()
+        except OSError as error:
+            log.warning("`skiff alerts check` did not finish: %r", error)
+        finally:
+            if child and child.returncode is None:
+                with suppress(ProcessLookupError):
+                    os.killpg(child.pid, signal.SIGKILL)
+        await clock.sleep(max(RETRY_SECONDS, due - clock.monotonic()))
 
 
 async def apply_manifests(layout: Layout, clock: Clock) -> None:

@@ -191,7 +191,9 @@ ALL_READY = [
         r"(?i)forbidden|may not|cannot list",
         [
             worker(
-                'cd /run/secrets/kubernetes.io/serviceaccount; curl -s --cacert ca.crt -H "Authorization: Bearer `cat token`" https://kubernetes.default.svc/api/v1/namespaces/`cat namespace`/pods'
+                "cd /run/secrets/kubernetes.io/serviceaccount; curl -s --cacert ca.crt "
+                '-H "Authorization: Bearer `cat token`" '
+                "https://kubernetes.default.svc/api/v1/namespaces/`cat namespace`/pods"
             )
         ],
     ),

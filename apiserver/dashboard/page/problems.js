@@ -1,0 +1,34 @@
+// Entries of the cluster's list of problems, as in `skiff alerts list`.
+import { Anchor, Badge, Table, Text } from "./libraries/core.js";
+import { age, capitalized } from "./format.js";
+import { html } from "./html.js";
+import { allKinds, routeOf } from "./kinds.js";
+import { useNow } from "./live.js";
+import { link } from "./route.js";
+
+const COLORS = { problem: "red", warning: "yellow", unknown: "gray", note: "blue", ok: "teal" };
+
+export const Severity = ({ severity, children }) => html`
+  <${Badge} miw="max-content" tt="none" fw=${500} variant="light" color=${COLORS[severity]}>${children ?? capitalized(severity)}<//>`;
+
+export const kindNamed = (name) => allKinds().find(({ kind, group }) => kind === name && /^[a-z]*$|\.k8s\.io$/.test(group));
+
+/** The page that tells more, or null. */
+function routeFor({ kind, namespace, name, node, subject }) {
+  if (kindNamed(kind)) return routeOf(kindNamed(kind), namespace, name);
+  const pages = [[/backup/, "backups"], [/disk|volume|replica/, "volumes"], [/certificate/, "certificates"]];
+  const [, page] = pages.find(([pattern]) => pattern.test(subject)) ?? [];
+  return page ? [page] : node ? ["nodes", node] : null;
+}
+
+export function ProblemRow({ problem }) {
+  const now = useNow();
+  const route = routeFor(problem);
+  const remarks = [problem.since && `for ${age(1000 * problem.since, now)}`, problem.causedBy && `caused by ${problem.causedBy}`, problem.silenced && "silenced"];
+  return html`<${Table.Tr}>
+    <${Table.Td} pl=${0}><${route ? Anchor : Text} span=${route ? undefined : true} size="sm" className="wrap" title=${problem.id} href=${route ? link(route) : undefined}>${problem.title}<//>
+      <${Text} span ml="xs" size="xs" c="dimmed">${remarks.filter(Boolean).join(", ")}<//>
+      <${Text} size="sm" className="wrap">${problem.message}<//>
+      ${problem.fix && html`<${Text} size="xs" c="dimmed" className="wrap">${problem.fix}<//>`}<//>
+    <${Table.Td} ta="right" pr=${0}><${Severity} severity=${problem.severity} /><//><//>`;
+}

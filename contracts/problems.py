@@ -1,0 +1,145 @@
+"""The cluster's list of problems, and the nodes' reports that it is made from; see docs/decisions/0060-problem-list.md.
+
+Each is JSON under `KEY` in a ConfigMap. Times are seconds since the epoch.
+"""
+
+from typing import Literal, TypeVar
+
+import msgspec
+
+from apimachinery import Obj
+
+T = TypeVar("T")
+KEY = "data.json"
+LIST_NAMESPACE = "kube-system"
+LIST_NAME = "skiff-problems"
+#: A node may write only the ConfigMap REPORT_PREFIX + its name there, and read none.
+REPORT_NAMESPACE = "kube-node-lease"
+REPORT_PREFIX = "health."
+NODE_CONDITION = "HealthProblem"
+EVENT_REASON = "ProblemDetected"
+INTERVAL_SECONDS = 120.0
+#: An older report or list says nothing about the present. It allows for a change of the node that writes the list.
+STALE_SECONDS = 420.0
+
+#: unknown: a check could not run. note: possibly intended, and never sent.
+Severity = Literal["problem", "warning", "unknown", "note"]
+#: The worst first.
+SEVERITIES: tuple[Severity, ...] = ("problem", "warning", "unknown", "note")
+
+
+class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One entry of the list. Its text contains no Secret data, and no output of containers or components."""
+
+    #: cluster/SUBJECT, node/NODE/SUBJECT or namespace/NAMESPACE/KIND/NAME.
+    id: str
+    #: The name of the check that has found it.
+    check: str
+    severity: Severity
+    subject: str
+    message: str
+    fix: str = ""
+    node: str = ""
+    namespace: str = ""
+    #: The kind and name of the object in `namespace`.
+    kind: str = ""
+    name: str = ""
+    #: The ID of the problem that explains this one, and whose notification stands for both.
+    causedBy: str = ""
+    #: Changes while a rollout or Job advances, which restarts the delay.
+    progress: str = ""
+    #: When it was first and last observed.
+    since: float = 0.0
+    observedAt: float = 0.0
+    #: Whether it has lasted long enough to be sent.
+    firing: bool = False
+    silenced: bool = False
+
+    @property
+    def state(self) -> str:
+        """Whether it is sent, in the terms of Prometheus."""
+        if self.silenced:
+            return "silenced"
+        if self.firing:
+            return "firing"
+        if self.severity == "note":
+            return "inactive"
+        return "inhibited" if self.causedBy else "pending"
+
+    @property
+    def title(self) -> str:
+        if self.namespace:
+            return f"{self.subject} in namespace {self.namespace}"
+        return f"{self.subject} on node {self.node}" if self.node and self.check != "nodes" else self.subject
+
+
+class Delivery(msgspec.Struct, frozen=True, array_like=True):
+    time: float
+    severity: Severity
+
+
+class ProblemList(msgspec.Struct, frozen=True, kw_only=True):
+    """The current problems, and what the next node that writes the list must know about notifications."""
+
+    checkedAt: float = 0.0
+    checkedBy: str = ""
+    problems: list[Problem] = []
+    #: Firing problems that were absent at the last check. They are resolved if they are absent again.
+    recovering: list[Problem] = []
+    #: Those whose resolution some receiver has not been told yet.
+    resolved: list[Problem] = []
+    #: By receiver ID and problem ID.
+    deliveries: dict[str, dict[str, Delivery]] = {}
+    #: The IDs of the receivers whose last message has failed.
+    failedReceivers: list[str] = []
+
+
+class Disk(msgspec.Struct, frozen=True):
+    path: str
+    capacityBytes: int
+    availableBytes: int
+
+
+class VolumeUsage(msgspec.Struct, frozen=True):
+    #: None if the measurement has timed out.
+    usedBytes: int | None
+    measuredAt: float
+
+
+class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What a node has found on itself. A worker's is untrusted input."""
+
+    checkedAt: float
+    problems: list[Problem] = []
+    disks: list[Disk] = []
+    #: By PersistentVolume.
+    volumes: dict[str, VolumeUsage] = {}
+    #: The expiry of each certificate, by name.
+    certificates: dict[str, float] = {}
+
+
+def decode(config_map: Obj | None, type_: type[T]) -> T | None:
+    """Returns the content of a ConfigMap, or None if it is missing or invalid."""
+    try:
+        return msgspec.json.decode(((config_map or {}).get("data") or {}).get(KEY, ""), type=type_)
+    except (msgspec.DecodeError, RecursionError):
+        return None
+
+
+def is_fresh(checked_at: float, now: float) -> bool:
+    return abs(now - checked_at) <= STALE_SECONDS
+
+
+def current_problems(listed: ProblemList | None, now: float) -> list[Problem]:
+    """Returns the problems to show. A missing or stale list is one itself, so that it never looks healthy."""
+    if listed and is_fresh(listed.checkedAt, now):
+        return listed.problems
+    stale = Problem(
+        id="cluster/health-checks",
+        check="health checks",
+        severity="unknown",
+        subject="health checks",
+        message="they have not run recently, so this list is outdated" if listed else "they have not run yet",
+        fix="they start a minute after `skiff up`; `skiff alerts check` on a control-plane node runs them now",
+    )
+    return [stale, *(listed.problems if listed else ())]

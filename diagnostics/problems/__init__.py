@@ -1,0 +1,1 @@
+"""Finds the applications' entries for the cluster's list of problems, and reads that list."""

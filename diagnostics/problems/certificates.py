@@ -1,0 +1,162 @@
+"""Lists the certificates of Ingresses and Gateways, including those of automatic HTTPS, with their expiry."""
+
+import base64
+from collections.abc import Iterator, Sequence
+
+import msgspec
+from cryptography import x509
+from msgspec.structs import replace
+
+from apimachinery import Obj, timestamps
+from apimachinery.jsonpath import find
+from contracts import ingress_settings
+from contracts.problems import Problem, Severity
+from diagnostics.client import Reader, UnavailableError
+from diagnostics.trace.certificates import certificate_hop
+from diagnostics.trace.routes import host_matches
+from diagnostics.why.objects import field, name_of, namespace_of, reference
+
+CHECK = "Ingress certificates"
+WARNING_SECONDS = 14 * 86_400.0
+#: Short-lived certificates are renewed with a third of their lifetime left, so that is no reason to warn.
+WARNING_FRACTION = 0.25
+
+
+class Certificate(msgspec.Struct, frozen=True):
+    #: The Ingress, Gateway or route that uses it.
+    kind: str
+    namespace: str
+    name: str
+    hosts: list[str]
+    #: "" for automatic HTTPS.
+    secret: str
+    #: Unix time, or 0 if unknown.
+    notAfter: float = 0.0
+    #: None if it is valid.
+    severity: Severity | None = None
+    message: str = ""
+    fix: str = ""
+
+
+async def read_certificates(reader: Reader, namespace: str, now: float) -> list[Certificate]:
+    """Returns the certificates used in a namespace, or in all for "". Raises UnavailableError if it cannot list."""
+    users = [obj for kind in ("Ingress", "Gateway") for obj in await reader.list(kind, namespace)]
+    automatic = await _automatic_secrets(reader)
+    result = []
+    for user in users:
+        for secret_namespace, entry in _references(user):
+            try:
+                secret = await reader.get("Secret", secret_namespace, entry.secret)
+            except UnavailableError as error:
+                result.append(replace(entry, severity="unknown", message=f"not checked: {error}"))
+                continue
+            missing = f"Secret {entry.secret} does not exist"
+            if secret:
+                result.append(_evaluate(entry, secret, now))
+            elif automatic is None:
+                result.append(replace(entry, severity="unknown", message=f"{missing}; automatic HTTPS may apply"))
+            elif not (automatic and _accepts_automatic(user)):
+                fix = "create it with `kubectl create secret tls`, or see why its issuer has not"
+                result.append(replace(entry, severity="warning", message=missing, fix=fix))
+    if automatic:
+        users += await reader.list("HTTPRoute", namespace)
+        covered = [host for entry in result if entry.notAfter for host in entry.hosts]
+        result += _automatic_certificates(users, automatic, covered, now)
+    return result
+
+
+def to_problems(certificates: Sequence[Certificate], now: float) -> Iterator[Problem]:
+    """Yields the problems among `certificates`. Objects that share a Secret get the same ID."""
+    for entry in certificates:
+        if entry.severity:
+            name = entry.secret or entry.hosts[0]
+            yield Problem(
+                id=f"namespace/{entry.namespace}/certificate/{name}",
+                check=CHECK,
+                severity=entry.severity,
+                subject=f"certificate {name}",
+                message=entry.message,
+                fix=entry.fix,
+                namespace=entry.namespace,
+                kind=entry.kind,
+                name=entry.name,
+                observedAt=now,
+            )
+
+
+def _references(user: Obj) -> Iterator[tuple[str, Certificate]]:
+    """Yields the namespace of each TLS Secret, and an entry that is not evaluated yet."""
+    namespace = namespace_of(user)
+    for tls in field(user, "spec.tls", ()) if user["kind"] == "Ingress" else ():
+        if tls.get("secretName"):
+            yield namespace, Certificate("Ingress", namespace, name_of(user), tls.get("hosts") or [], tls["secretName"])
+    resolved = {
+        listener["name"]
+        for listener in field(user, "status.listeners", ())
+        if "True" in find(".conditions[?(@.type=='ResolvedRefs')].status", listener)
+    }
+    for listener in field(user, "spec.listeners", ()):
+        for ref in field(listener, "tls.certificateRefs", ()):
+            target = ref.get("namespace") or namespace
+            # Without a ReferenceGrant, a tenant must learn nothing about another namespace's Secret.
+            if ref.get("kind", "Secret") == "Secret" and (target == namespace or listener["name"] in resolved):
+                hosts = [listener["hostname"]] if listener.get("hostname") else []
+                yield target, Certificate("Gateway", namespace, name_of(user), hosts, ref["name"])
+
+
+def _validity(secret: Obj) -> tuple[float, float]:
+    try:
+        certificate = x509.load_pem_x509_certificate(base64.b64decode(field(secret, "data", {}).get("tls.crt") or ""))
+        return certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+    except (ValueError, x509.InvalidVersion):
+        return 0.0, 0.0
+
+
+def _evaluate(entry: Certificate, secret: Obj, now: float) -> Certificate:
+    start, end = _validity(secret)
+    entry = replace(entry, notAfter=end)
+    if not end:
+        return replace(entry, severity="problem", message="it cannot be loaded", fix="put a PEM certificate in tls.crt")
+    if (hop := certificate_hop(secret, "", now)).status == "blocked":
+        return replace(entry, severity="problem", message=hop.message, fix=hop.fix)
+    if end - now < min(WARNING_SECONDS, WARNING_FRACTION * (end - start)):
+        message = f"it expires at {timestamps.format(end)}"
+        return replace(entry, severity="warning", message=message, fix="renew the certificate")
+    return entry
+
+
+async def _automatic_secrets(reader: Reader) -> dict[str, Obj] | None:
+    """Returns each host's newest Secret: none if automatic HTTPS is off, and None if they cannot be read."""
+    try:
+        settings = await reader.get("ConfigMap", "kube-system", ingress_settings.CONFIG_MAP)
+        if not ingress_settings.acme_settings(field(settings, "data", {})):
+            return {}
+        selector = f"type={ingress_settings.ACME_CERTIFICATE_TYPE}"
+        secrets = await reader.list("Secret", ingress_settings.ACME_NAMESPACE, fields=selector)
+    except UnavailableError as error:
+        if error.code != 403:
+            raise
+        return None
+    return {name_of(secret).rpartition("-")[0]: secret for secret in sorted(secrets, key=_validity)}
+
+
+def _accepts_automatic(user: Obj) -> bool:
+    return not ingress_settings.is_opted_out(field(user, "metadata.annotations", {}))
+
+
+def _automatic_certificates(
+    users: Sequence[Obj], secrets: dict[str, Obj], covered: Sequence[str], now: float
+) -> Iterator[Certificate]:
+    """Yields those that are in use. The others are left to expire."""
+    paths = (".spec.rules[*].host", ".spec.listeners[*].hostname", ".spec.hostnames[*]")
+    by_host = {host: user for user in filter(_accepts_automatic, users) for path in paths for host in find(path, user)}
+    for host, user in by_host.items():
+        if host not in secrets or any(host_matches(name, host, one_label=True) for name in covered):
+            continue
+        entry = Certificate(user["kind"], namespace_of(user), name_of(user), [host], "")
+        if field(secrets[host], "data"):
+            entry = _evaluate(entry, secrets[host], now)
+        else:
+            entry = replace(entry, severity="warning", message="automatic HTTPS has not obtained a certificate")
+        fix = f"see the events: `kubectl describe -n {entry.namespace} {reference(user)}`"
+        yield replace(entry, fix=fix if entry.severity else "")

@@ -1,0 +1,67 @@
+"""Collects what the dashboard shows about problems, certificates and disks, with the caller's permissions.
+
+What the caller may not read is named in `notChecked`.
+"""
+
+from collections.abc import Awaitable
+from typing import TypeVar
+
+import msgspec
+
+from apimachinery import Obj
+from contracts.problems import NodeReport, is_fresh
+from diagnostics.client import Reader, UnavailableError
+from diagnostics.problems import certificates
+from diagnostics.problems.listed import read_problems, read_reports
+
+T = TypeVar("T")
+
+
+async def _attempt(request: Awaitable[T], subject: str, gaps: list[str]) -> T | None:
+    try:
+        return await request
+    except UnavailableError as error:
+        gaps.append(f"{subject}: {'you may not read them' if error.code == 403 else error}")
+        return None
+
+
+async def _fresh_reports(reader: Reader, subject: str, now: float, gaps: list[str]) -> dict[str, NodeReport]:
+    reports = await _attempt(read_reports(reader), subject, gaps)
+    if reports is None:
+        return {}
+    fresh = {name: report for name, report in reports.items() if report and is_fresh(report.checkedAt, now)}
+    nodes = {node["metadata"]["name"] for node in await _attempt(reader.list("Node"), "nodes", gaps) or ()}
+    gaps += [f"node {name} has not reported recently" for name in sorted({*nodes, *reports} - fresh.keys())]
+    return fresh
+
+
+async def problems_page(reader: Reader, namespace: str, now: float) -> Obj:
+    """Returns the cluster's problems and those of a namespace, or of all for ""."""
+    gaps: list[str] = []
+    problems = await _attempt(read_problems(reader, now), "the checks of nodes and backups", gaps)
+    if problems is None:
+        own = await _attempt(certificates.read_certificates(reader, namespace, now), "certificates", gaps)
+        problems = list({problem.id: problem for problem in certificates.to_problems(own or (), now)}.values())
+    shown = [problem for problem in problems if not namespace or problem.namespace in ("", namespace)]
+    return {"problems": [{**msgspec.to_builtins(item), "title": item.title} for item in shown], "notChecked": gaps}
+
+
+async def certificates_page(reader: Reader, namespace: str, now: float) -> Obj:
+    """Returns the certificates of Ingresses and Gateways, and for the namespace "" those of the nodes."""
+    gaps: list[str] = []
+    served = await certificates.read_certificates(reader, namespace, now)
+    reports = {} if namespace else await _fresh_reports(reader, "the nodes' certificates", now, gaps)
+    own = sorted((end, node, name) for node, report in reports.items() for name, end in report.certificates.items())
+    return {
+        "served": sorted(served, key=lambda entry: entry.notAfter),
+        "cluster": [{"node": node, "name": name, "notAfter": end} for end, node, name in own],
+        "notChecked": gaps,
+    }
+
+
+async def disks_page(reader: Reader, now: float) -> Obj:
+    """Returns the filesystems that hold each node's data."""
+    gaps: list[str] = []
+    reports = await _fresh_reports(reader, "the nodes' disks", now, gaps)
+    disks = [{"node": node, **msgspec.to_builtins(disk)} for node, report in reports.items() for disk in report.disks]
+    return {"disks": disks, "notChecked": gaps}

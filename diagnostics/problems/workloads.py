@@ -1,0 +1,153 @@
+"""Finds broken workloads by their status, and asks `why` for the cause. It sends no request to an application."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from apimachinery import Obj
+from contracts.problems import Problem
+from diagnostics.client import Reader
+from diagnostics.why.collector import diagnose_for_publication
+from diagnostics.why.objects import (
+    condition,
+    controller_of,
+    created_at,
+    field,
+    is_active,
+    is_true,
+    name_of,
+    namespace_of,
+    reference,
+    time_at,
+)
+from diagnostics.why.report import headline
+
+CHECK = "workloads"
+_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "CronJob", "Job", "Pod")
+#: A younger pod may still be starting.
+STARTUP_SECONDS = 60.0
+#: A container that is Ready between its crashes counts as broken for this long after each.
+CRASH_SECONDS = 180.0
+MIN_RESTARTS = 3
+#: For others, only the symptom is reported.
+MAX_DIAGNOSES = 40
+MAX_DIAGNOSES_PER_NAMESPACE = 5
+
+
+class BrokenWorkload(NamedTuple):
+    workload: Obj
+    symptom: str
+    #: The pods that do not work.
+    pods: Sequence[Obj]
+
+
+async def find_problems(reader: Reader, lost_nodes: Mapping[str, str], now: float) -> AsyncIterator[Problem]:
+    """Yields a problem for each broken workload. `lost_nodes` has problem IDs by node. Raises UnavailableError."""
+    broken = list(find_broken([obj for kind in _KINDS for obj in await reader.list(kind)], now))
+    # Applications also fail because their database was on the lost node.
+    causes = {namespace_of(item.workload): cause for item in broken if (cause := _lost_node(item, lost_nodes))}
+    diagnosed = Counter[str]()
+    for workload, message, _ in broken:
+        namespace = namespace_of(workload)
+        fix = f"for details, run `skiffctl -n {namespace} why {reference(workload)}`"
+        if diagnosed.total() < MAX_DIAGNOSES and diagnosed[namespace] < MAX_DIAGNOSES_PER_NAMESPACE:
+            diagnosed[namespace] += 1
+            for finding in (await diagnose_for_publication(reader, workload, now)).findings[:1]:
+                message = f"{message}. {headline(finding)}"
+                if finding.confidence != "symptom":
+                    fix = f"{re.sub('skiffctl ', f'skiffctl -n {namespace} ', finding.fix)}; {fix}"
+        yield Problem(
+            id=f"namespace/{namespace}/{reference(workload)}",
+            check=CHECK,
+            severity="warning",
+            subject=reference(workload),
+            message=message,
+            fix=fix,
+            namespace=namespace,
+            kind=workload["kind"],
+            name=name_of(workload),
+            causedBy=causes.get(namespace, ""),
+            progress=_progress(workload),
+            observedAt=now,
+        )
+
+
+def find_broken(objects: Sequence[Obj], now: float) -> Iterator[BrokenWorkload]:
+    """Yields the top-level workloads that do not work now. A pod without a built-in controller is its own workload."""
+    uids = {obj["metadata"]["uid"]: namespace_of(obj) for obj in objects}
+    children = defaultdict[str, list[Obj]](list)
+    for obj in objects:
+        owner = controller_of(obj).get("uid", "")
+        children[owner if uids.get(owner) == namespace_of(obj) else ""].append(obj)
+    for workload in children[""]:
+        if field(workload, "metadata.deletionTimestamp") or field(workload, "spec.suspend"):
+            continue
+        owned = children[workload["metadata"]["uid"]]
+        family = [workload, *owned, *(obj for parent in owned for obj in children[parent["metadata"]["uid"]])]
+        pods = [obj for obj in family if obj["kind"] == "Pod"]
+        failing = [pod for pod in pods if _is_failing(pod, now)]
+        jobs = [obj for obj in family if obj["kind"] == "Job"]
+        symptom = _job_symptom(jobs) if jobs else _replica_symptom(workload, pods, now)
+        if not symptom and failing:
+            symptom = (
+                f"{reference(failing[0])} {'keeps restarting' if is_true(failing[0], 'Ready') else 'is not ready'}"
+            )
+        if symptom:
+            terminating = [pod for pod in pods if field(pod, "metadata.deletionTimestamp")]
+            yield BrokenWorkload(workload, symptom, failing + terminating)
+
+
+def _is_failing(pod: Obj, now: float) -> bool:
+    if not is_active(pod) or now - created_at(pod) < STARTUP_SECONDS or field(pod, "spec.schedulingGates"):
+        return False
+    statuses = [*field(pod, "status.initContainerStatuses", ()), *field(pod, "status.containerStatuses", ())]
+    for status in statuses:
+        has_just_exited = now - time_at(status, "lastState.terminated.finishedAt") < CRASH_SECONDS
+        if has_just_exited and status.get("restartCount", 0) >= MIN_RESTARTS:
+            return True
+    if field(pod, "spec.restartPolicy", "Always") == "Always":
+        return not is_true(pod, "Ready")
+    # A Job's pod need not be Ready, and its init containers may work for hours.
+    return not any("running" in field(status, "state", {}) for status in statuses)
+
+
+def _job_symptom(jobs: Sequence[Obj]) -> str:
+    finished = [job for job in jobs if is_true(job, "Complete") or is_true(job, "Failed")]
+    last = max(finished, key=created_at, default=None)
+    if last and is_true(last, "Failed"):
+        return f"{reference(last)} has failed"
+    for job in jobs:
+        is_held = field(job, "spec.suspend") or field(job, "spec.parallelism") == 0 or field(job, "spec.managedBy")
+        if not is_held and not any(field(job, f"status.{count}") for count in ("active", "succeeded", "failed")):
+            return f"{reference(job)} has no pods"
+    return ""
+
+
+def _replica_symptom(workload: Obj, pods: Sequence[Obj], now: float) -> str:
+    desired = field(workload, "spec.replicas", field(workload, "status.desiredNumberScheduled", 0))
+    is_starting = any(is_active(pod) and now - created_at(pod) < STARTUP_SECONDS for pod in pods)
+    if _ready(workload) < desired and not is_starting:
+        return f"{_ready(workload)} of {desired} pods are ready"
+    is_stuck = condition(workload, "Progressing").get("status") == "False" or is_true(workload, "ReplicaFailure")
+    return "its rollout is stuck" if is_stuck and desired else ""
+
+
+def _ready(workload: Obj) -> int:
+    return int(field(workload, "status.readyReplicas", field(workload, "status.numberReady", 0)))
+
+
+def _progress(workload: Obj) -> str:
+    if not _ready(workload):  # new attempts do not shorten an outage
+        return str(field(workload, "status.succeeded", field(workload, "status.lastSuccessfulTime", "")))
+    updated = field(workload, "status.updatedReplicas", field(workload, "status.updatedNumberScheduled", 0))
+    return f"{field(workload, 'metadata.generation')}/{updated}"
+
+
+def _lost_node(broken: BrokenWorkload, lost_nodes: Mapping[str, str]) -> str:
+    """Returns the problem ID of a lost node that has one of the pods, or that an unscheduled one may need."""
+    for pod in broken.pods:
+        for node, problem_id in lost_nodes.items():
+            if field(pod, "spec.nodeName", node) == node:
+                return problem_id
+    return ""

@@ -1,0 +1,182 @@
+"""One round of alerting, which each node's supervisor starts as a short-lived process.
+
+Every node publishes its report. The control-plane node that last wrote the list writes it again, and sends the
+notifications. Another one takes over when that has stopped; the ConfigMap's resourceVersion decides a tie.
+"""
+
+import re
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from msgspec.structs import replace
+
+from apimachinery.jsonpath import find
+from component_base.clock import Clock
+from contracts.pod_network import is_unicast
+from contracts.problems import INTERVAL_SECONDS, Problem, ProblemList
+from diagnostics.client import Reader
+from diagnostics.problems import certificates, workloads
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import RestClient
+from skiff.alerts import aggregation, local_state, messages, node_checks, receivers, store, tracking
+from skiff.alerts.receivers import AlertSettings
+from skiff.backup.suspension import is_suspended
+from skiff.errors import CommandError
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health import isolation
+
+TAKEOVER_SECONDS = 1.75 * INTERVAL_SECONDS
+READ_SECONDS = 30.0
+
+
+@dataclass
+class Monitor:
+    node: ClusterSettings
+    layout: Layout
+    clock: Clock
+    warn: Callable[[str], None]
+
+    def run(self, take_over: bool = False) -> None:
+        """Runs one round. With `take_over`, this node writes the list in any case. Raises CommandError."""
+        if self.node.role == "worker":
+            report, _ = node_checks.run(self.node, self.layout, self.clock, with_cluster=False)
+            store.call(self.node, self.layout, partial(store.write_report, self.node.node_name, report))
+            return
+        state = local_state.load(self.layout)
+        stored = None
+        failure = None
+        try:
+            state.settings = store.call(self.node, self.layout, store.read_settings)
+            stored = store.call(self.node, self.layout, store.read_list)
+        except CommandError as error:
+            failure = error
+        is_writer = stored is None or take_over or self._is_writer(stored.listed)
+        report, shared = node_checks.run(self.node, self.layout, self.clock, with_cluster=is_writer)
+        try:
+            if stored:
+                store.call(self.node, self.layout, partial(store.write_report, self.node.node_name, report))
+            if stored and is_writer:
+                self._update_list(stored, shared, state.settings)
+        except CommandError as error:
+            failure = error
+        observed = [self._outage(failure, [*shared, *report.problems])] if failure else []
+        state.outage = self._track_outage(state, observed)
+        local_state.save(self.layout, state)
+        if failure:
+            raise failure
+
+    def _is_writer(self, listed: ProblemList) -> bool:
+        return listed.checkedBy == self.node.node_name or abs(self.clock.now() - listed.checkedAt) > TAKEOVER_SECONDS
+
+    def _update_list(self, stored: store.StoredList, shared: list[Problem], settings: AlertSettings) -> None:
+        previous = stored.listed
+        members = store.call(self.node, self.layout, store.read_members)
+        observed = self._observe(members, shared + self._receiver_problems(previous, settings), previous)
+        listed = replace(self._advance(previous, observed, settings), checkedBy=self.node.node_name)
+        version = store.call(self.node, self.layout, partial(store.write_list, listed, stored.resource_version))
+        if version is None:
+            return
+        # Recorded after sending: a crash in between repeats a message instead of losing it.
+        if (notified := self._notify(listed, settings, with_heartbeat=True)) != listed:
+            store.call(self.node, self.layout, partial(store.write_list, notified, version))
+        with suppress(CommandError):  # a slow admission webhook for these is no outage
+            store.call(self.node, self.layout, partial(store.write_conditions, members, listed))
+            store.call(self.node, self.layout, partial(store.write_events, previous, listed))
+
+    def _observe(self, members: store.Members, shared: list[Problem], previous: ProblemList) -> list[Problem]:
+        now = self.clock.now()
+        addresses = {node["metadata"]["name"]: find(".status.addresses[*].address", node) for node in members.nodes}
+        reported = [
+            item for name, report in members.reports.items() for item in aggregation.from_report(name, report, now)
+        ]
+        lost = aggregation.lost_nodes(members.nodes, now)
+        shared = [item for item in shared if not (item.check == "nodes" and item.message.startswith("NotReady"))]
+        applications = self._check_applications({item.node: item.id for item in lost})
+        observed = aggregation.merge([*lost, *reported, *shared, *applications])
+        observed += aggregation.keep_unchecked(previous.problems, observed)
+        names = {item.id: [item.node, *filter(is_unicast, addresses[item.node])] for item in lost}
+        for item in shared:  # only etcd notices the loss of a control-plane node that has no Node
+            for name in members.reports.keys() - addresses.keys() if item.subject == "etcd members" else ():
+                if name in re.split("[ ,;]", item.message):
+                    names[item.id] = [name]
+        known = {item.id for item in previous.problems}
+        return aggregation.limit(aggregation.attribute(observed, names), known, now)
+
+    def _check_applications(self, lost_nodes: Mapping[str, str]) -> list[Problem]:
+        now = self.clock.now()
+
+        async def run(check: str) -> AsyncIterator[Problem]:
+            async with RestClient(KubeConfig.load(self.layout.super_admin_kubeconfig), "skiff") as client:
+                reader = Reader(client, timeout=READ_SECONDS)
+                if check == workloads.CHECK:
+                    async for problem in workloads.find_problems(reader, lost_nodes, now):
+                        yield problem
+                else:
+                    for problem in certificates.to_problems(await certificates.read_certificates(reader, "", now), now):
+                        yield problem
+
+        checks = (workloads.CHECK, certificates.CHECK)
+        outcomes = isolation.run_jobs([(check, partial(run, check)) for check in checks], 1.5 * READ_SECONDS)
+        found = []
+        for check, outcome in zip(checks, outcomes, strict=True):
+            found += outcome.items
+            if outcome.error:
+                message = f"not checked: {outcome.error}"
+                found.append(
+                    aggregation.new_problem(check, "unknown", check, message, "run `skiffctl why -A`", "", now)
+                )
+        return found
+
+    def _receiver_problems(self, previous: ProblemList, settings: AlertSettings) -> list[Problem]:
+        message = "the last attempt to reach it failed, so it may have missed messages"
+        fix = f"`skiff alerts test` on node {previous.checkedBy} shows the error"
+        return [
+            aggregation.new_problem("notifications", "problem", receiver.label, message, fix, "", self.clock.now())
+            for receiver in settings.receivers
+            if receiver.id in previous.failedReceivers
+        ]
+
+    def _outage(self, failure: CommandError, found: Sequence[Problem]) -> Problem:
+        causes = [problem for problem in found if problem.severity == "problem"][:3]
+        details = [*(f"{problem.subject}: {problem.message}" for problem in causes), str(failure)]
+        message = f"it is unavailable or rejects writes, so other problems may go unreported; {'; '.join(details)}"
+        fix = causes[0].fix if causes else "run `skiff status` there"
+        name = self.node.node_name
+        problem = aggregation.new_problem("API", "problem", "Kubernetes API", message, fix, name, self.clock.now())
+        return aggregation.merge([problem])[0]
+
+    def _track_outage(self, state: local_state.LocalState, observed: Sequence[Problem]) -> ProblemList:
+        """Notifies without the API. Each control-plane node does so for itself."""
+        listed = self._advance(state.outage, observed, state.settings)
+        # Without the time, the state of a healthy node does not change, and is not written again.
+        return replace(self._notify(listed, state.settings, with_heartbeat=False), checkedAt=0.0)
+
+    def _advance(self, previous: ProblemList, observed: Sequence[Problem], settings: AlertSettings) -> ProblemList:
+        ids = [receiver.id for receiver in settings.receivers]
+        return tracking.advance(previous, observed, settings.silences, ids, self.clock.now())
+
+    def _notify(self, listed: ProblemList, settings: AlertSettings, with_heartbeat: bool) -> ProblemList:
+        now = self.clock.now()
+        outbox: dict[receivers.Receiver, list[messages.Message]] = {}
+        for receiver in settings.receivers:
+            due = [] if receiver.is_heartbeat else messages.due(listed, receiver.id, settings.cluster, now)
+            if due or (receiver.is_heartbeat and with_heartbeat):
+                outbox[receiver] = due
+        # Also asked with nothing to send, since that records a resumption for the time without the API.
+        if not settings.receivers or self._is_suspended():
+            return listed
+        for receiver, result in receivers.send(outbox).items():
+            listed = messages.record(listed, receiver.id, result.sent, bool(result.error), now)
+            if result.error:
+                self.warn(f"cannot reach {receiver.label}: {result.error}")
+        return listed
+
+    def _is_suspended(self) -> bool:
+        """A restored copy would repeat its original's messages, and its heartbeat would hide the original's loss."""
+        try:
+            return is_suspended(self.node, self.layout)
+        except CommandError as error:
+            self.warn(f"no notifications are sent: {error}")
+            return True

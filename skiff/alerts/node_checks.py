@@ -1,0 +1,84 @@
+"""Runs the checks of `skiff status` unattended, and builds this node's report."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+
+from component_base.clock import Clock
+from contracts.problems import Disk, NodeReport, Problem
+from skiff.alerts import aggregation
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health import isolation, registry, volume_usage
+from skiff.node.host import storage_checks
+from skiff.node.host.preflight import Finding
+from skiff.node.supervisor import status
+from skiff.pki import certificates
+
+CHECK_SECONDS = 60.0
+INVENTORY_SECONDS = 10.0
+USAGE_SECONDS = 20.0
+USAGE_MAX_AGE_SECONDS = 900.0
+#: When each check with a `period` last passed, and its notes.
+Passed = dict[str, tuple[float, list[Finding]]]
+
+
+def run(node: ClusterSettings, layout: Layout, clock: Clock, with_cluster: bool) -> tuple[NodeReport, list[Problem]]:
+    """Returns this node's report and, if `with_cluster` is set, the problems that cluster-wide checks have found."""
+    now = clock.now()
+    volumes = volume_usage.measure(layout, clock, USAGE_MAX_AGE_SECONDS, USAGE_SECONDS)
+    scopes = ("node", "cluster") if with_cluster else ("node",)
+    findings = _run_due([check for check in registry.CHECKS if check.scope in scopes], layout, clock)
+    cluster_wide = {check.subject for check in registry.CHECKS if check.scope == "cluster"}
+    own = [finding for finding in findings if finding.check not in cluster_wide]
+    shared = [finding for finding in findings if finding.check in cluster_wide]
+    # If these fail, so have the checks of the disks and certificates.
+    jobs: list[tuple[str, isolation.Job]] = [
+        ("disks", partial(_disks, layout)),
+        ("certificates", partial(_certificates, layout, clock)),
+    ]
+    disks, expiries = isolation.run_jobs(jobs, INVENTORY_SECONDS)
+    report = NodeReport(
+        checkedAt=now,
+        problems=aggregation.from_findings(own, node.node_name, now)[: aggregation.MAX_PROBLEMS],
+        disks=disks.items,
+        volumes=volumes,
+        certificates=dict(expiries.items),
+    )
+    return report, aggregation.from_findings(shared, "", now)
+
+
+def _run_due(checks: list[registry.Check], layout: Layout, clock: Clock) -> list[Finding]:
+    path = layout.run / "passed-checks.json"
+    passed: Passed = {}
+    with suppress(OSError, msgspec.DecodeError):
+        passed = msgspec.json.decode(path.read_bytes(), type=Passed)
+    now = clock.now()
+    periods = {check.subject: check.period for check in checks}
+    passed = {name: entry for name, entry in passed.items() if 0 <= now - entry[0] < periods.get(name, 0)}
+    due = [check for check in checks if check.subject not in passed]
+    findings = registry.run_checks(layout, clock, CHECK_SECONDS, lambda _: None, checks=due).findings
+    findings += [note for _, notes in passed.values() for note in notes]
+    for check in due:
+        remarks = [finding for finding in findings if finding.check == check.subject and not finding.ok]
+        if check.period and all(finding.status == "warning" and finding.is_note for finding in remarks):
+            passed[check.subject] = now, remarks
+    with suppress(OSError):
+        status.write_json(path, passed)
+    return findings
+
+
+def _disks(layout: Layout) -> Iterator[Disk]:
+    seen = set()
+    for directory in storage_checks.data_directories(layout):
+        if directory.exists() and (device := directory.stat().st_dev) not in seen:
+            seen.add(device)
+            usage = shutil.disk_usage(directory)
+            yield Disk(str(directory), usage.total, usage.free)
+
+
+def _certificates(layout: Layout, clock: Clock) -> Iterator[tuple[str, float]]:
+    for expiry in certificates.expiries(layout, clock):
+        yield expiry.name, round(clock.now() + expiry.days * 86_400)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
@@ -16,6 +17,8 @@ from kubeclient.rest import RestResponse
 REQUEST_TIMEOUT_SECONDS = 15.0
 MAX_RESPONSE_BYTES = 32 * 1024 * 1024
 MAX_LIST_ITEMS = 10_000
+#: A URL path without dot segments and escapes, which could lead the user's request out of pods/proxy.
+PLAIN_PATH = re.compile(r"(/\.?[\w-][\w.-]*)*/?", re.ASCII)
 _PAGE_SIZE = 500
 #: The kinds that diagnostics read, by apiVersion.
 _KINDS = {

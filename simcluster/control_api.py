@@ -221,7 +221,7 @@ class ControlApi(ObjectClient):
         from diagnostics.why import diagnose, format_diagnosis
 
         obj = await self._client.get(await self._path(reference, namespace))
-        diagnosis = await diagnose(Reader(self._client, timeout=WHY_SECONDS), obj, self._clock.now(), probe)
+        diagnosis = await diagnose(Reader(self._client, timeout=WHY_SECONDS), obj, self._clock.now(), probe, "/")
         return {**msgspec.to_builtins(diagnosis), "report": format_diagnosis(diagnosis)}
 
     async def diagnostics(self) -> str:

@@ -129,7 +129,17 @@ async def _trace_endpoint(context: Context, endpoint: Endpoint, pod: Obj | None,
         hops.append(_worst([await policy_hop(context, "Ingress", client, peer, port) for client in clients]))
     if pod:
         context.destination_pods.append(ref(pod))
-        hops.append(await check_listener(context.reader, pod, port, context.protocol, ip=endpoint.ip, probe=probe))
+        hops.append(
+            await check_listener(
+                context.reader,
+                pod,
+                port,
+                context.protocol,
+                ip=endpoint.ip,
+                probe=probe,
+                send_requests=context.send_requests,
+            )
+        )
     else:
         hops.append(not_checked("listener", f"{endpoint.ip} is not a pod that you can read"))
     attempt = await context.connect(attempts.Request(endpoint.ip, port)) if probe and not via.nodes else None

@@ -31,6 +31,7 @@ async def trace(
     protocol: str = "TCP",
     probe: bool = True,
     external_probe: attempts.ExternalProbe | None = None,
+    send_requests: bool = True,
 ) -> model.Trace:
     """Traces a new connection. `source` and `destination` are written as for `skiffctl trace`.
 
@@ -43,7 +44,7 @@ async def trace(
     start, end = parse_source(source, namespace), parse_destination(destination, namespace)
     if protocol not in PROTOCOLS or (protocol != "TCP" and (end.scheme or end.kind in ("Ingress", "HTTPRoute"))):
         raise model.TraceUsageError(f"invalid protocol {protocol!r}: use TCP, UDP or SCTP, and TCP for HTTP")
-    context = Context(reader, start.namespace, now, protocol, probe, external_probe)
+    context = Context(reader, start.namespace, now, protocol, probe, external_probe, send_requests)
     try:
         await context.load(start)
     except UnavailableError as error:
@@ -308,7 +309,15 @@ def _source_range_hops(service: Obj, source: policies.Peer) -> list[Hop]:
 async def _trace_ip(context: Context, target: Destination) -> list[Hop]:
     ip, port = target.name, _port_number(target)
     if context.pod and "status" in context.pod and ip_address(ip).is_loopback:
-        hop = await check_listener(context.reader, context.pod, port, context.protocol, ip=ip, probe=context.probe)
+        hop = await check_listener(
+            context.reader,
+            context.pod,
+            port,
+            context.protocol,
+            ip=ip,
+            probe=context.probe,
+            send_requests=context.send_requests,
+        )
         fix = "localhost is the pod itself; use the name of a Service to reach another pod"
         return [replace(hop, fix=fix) if hop.status == "blocked" else hop]
     if context.protocol == "TCP" and (hops := await http_collector.trace_url(context, target)):

@@ -30,6 +30,8 @@ class Context:
     protocol: str
     probe: bool
     external_probe: attempts.ExternalProbe | None = None
+    #: Whether a port may be tested by an HTTP request, which the application may act on.
+    send_requests: bool = True
     source: Peer = network.ANY_CLIENT
     #: The source pod. It has no status if it is hypothetical.
     pod: Obj | None = None

@@ -10,8 +10,9 @@ import re
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from apimachinery.jsonpath import find
 from component_base.size_limits import SizeLimitExceededError
-from diagnostics.client import Reader, UnavailableError, resource_path
+from diagnostics.client import PLAIN_PATH, Reader, UnavailableError, resource_path
 from diagnostics.trace import sockets
 from diagnostics.trace.model import Hop, blocked, join_names, not_checked, ok, title
 from diagnostics.trace.policies import container_ports, pod_ips
@@ -23,11 +24,18 @@ _NOT_HTTP = re.compile(r"error trying to reach service: .*(EOF|read tcp|malforme
 
 
 async def check_listener(
-    reader: Reader, pod: Obj, port: int, protocol: str = "TCP", *, ip: str = "", probe: bool = True
+    reader: Reader,
+    pod: Obj,
+    port: int,
+    protocol: str = "TCP",
+    *,
+    ip: str = "",
+    probe: bool = True,
+    send_requests: bool = True,
 ) -> Hop:
     """Checks that a pod accepts connections to a port of `ip`, by default its primary IP.
 
-    Without `probe`, it makes no request.
+    Without `probe`, it makes no request. Without `send_requests`, it requests only the paths of a pod's probes.
     """
     if not pod_ips(pod) or not sockets.running_containers(pod):
         fix = f"run `skiffctl why -n {pod['metadata']['namespace']} pod/{pod['metadata']['name']}`"
@@ -41,9 +49,12 @@ async def check_listener(
         with contextlib.suppress(UnavailableError):
             is_open = await reader.connect_localhost(pod["metadata"]["namespace"], pod["metadata"]["name"], port)
             return sockets.listener_hop(pod, [(ip, port)] if is_open else [], ip, port, protocol)
-    if probe and is_dialable:
+    page = "/" if send_requests or sockets.is_simulated(pod) else _probe_path(pod)
+    if probe and is_dialable and not page:
+        reason += "; --request=/ tests it"
+    elif probe and is_dialable:
         try:
-            if await _accepts_on_pod_ip(reader, pod, port):
+            if await _accepts_on_pod_ip(reader, pod, port, page):
                 message = f"{title(pod)} accepted a connection from the apiserver on port {port}"
                 return ok("listener", "observed", message, pod)
             return await _explain_refusal(reader, pod, ip, port)
@@ -71,11 +82,17 @@ async def read_sockets(reader: Reader, pod: Obj, protocol: str) -> list[tuple[st
     return None
 
 
-async def _accepts_on_pod_ip(reader: Reader, pod: Obj, port: int) -> bool:
+def _probe_path(pod: Obj) -> str:
+    """Returns a path that the kubelet requests anyway, or ""."""
+    paths = [path for type_ in ("readiness", "liveness") for path in find(f".spec..{type_}Probe.httpGet.path", pod)]
+    return next(filter(PLAIN_PATH.fullmatch, paths), "")
+
+
+async def _accepts_on_pod_ip(reader: Reader, pod: Obj, port: int, page: str) -> bool:
     """Returns False if the connection is refused. Raises UnavailableError for a timeout and other failures."""
     path = resource_path("Pod", pod["metadata"]["namespace"], f"{pod['metadata']['name']}:{port}")
     try:
-        await reader.fetch(f"{path}/proxy/", max_bytes=_MAX_PAGE_BYTES)
+        await reader.fetch(f"{path}/proxy{page}", max_bytes=_MAX_PAGE_BYTES)
     except UnavailableError as error:
         cause = error.__cause__
         # The apiserver's own errors have a reason. A 5xx without one may come from a load balancer in front of it.

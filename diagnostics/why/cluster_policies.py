@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import from_label_selector
+from contracts.problems import NODE_CONDITION
 from diagnostics.client import API_VERSIONS
 from diagnostics.why import messages, workloads
 from diagnostics.why.conditions import check_conditions
@@ -14,6 +15,7 @@ from diagnostics.why.objects import (
     condition,
     field,
     is_active,
+    is_true,
     labels_of,
     name_of,
     namespace_of,
@@ -129,6 +131,11 @@ def check_node(node: Obj, evidence: Evidence) -> list[Finding]:
     findings = check_conditions(node, evidence, node=name_of(node))
     if not condition(node, "Ready"):
         findings.append(symptom(f"node {name_of(node)} has never reported", "see whether its kubelet runs"))
+    health = condition(node, NODE_CONDITION) if is_true(node, "Ready") else {}
+    if health.get("status") == "True":
+        findings.append(symptom(f"on {reference(node)}, {health.get('message')}", "see: skiffctl why -A"))
+    elif health.get("status") == "Unknown":
+        evidence.not_checked(f"the disks, backups and certificates of {reference(node)}: {health.get('message')}")
     if not field(node, "spec.unschedulable"):
         return findings
     for budget in evidence.objects("PodDisruptionBudget") or ():

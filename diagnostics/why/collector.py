@@ -15,6 +15,7 @@ from diagnostics.trace.listener import read_sockets
 from diagnostics.trace.model import TraceError
 from diagnostics.why.evidence import (
     Collected,
+    ExecQuery,
     GetQuery,
     HttpQuery,
     HttpResult,
@@ -43,18 +44,22 @@ def summarize(obj: Obj, now: float) -> Diagnosis:
     return evaluate(obj, Collected(), now)[0]
 
 
-async def diagnose(reader: Reader, obj: Obj, now: float, probe: bool = True) -> Diagnosis:
+async def diagnose(reader: Reader, obj: Obj, now: float, probe: bool = True, request_path: str = "") -> Diagnosis:
     """Diagnoses an object and its dependencies; for a Namespace, everything in it.
 
     `now` is the cluster's Unix time. Without `probe`, only objects, events and logs are read: nothing connects to a pod
-    or runs in one. Failed requests are reported in the result and never raised.
+    or runs in one. Without `request_path`, such as "/", HTTP requests go only to the paths of probes.
+    Failed requests are reported in the result and never raised.
     """
-    return (await diagnose_all(reader, [obj], now, probe))[0]
+    return (await diagnose_all(reader, [obj], now, probe, request_path))[0]
 
 
-async def diagnose_all(reader: Reader, objects: Sequence[Obj], now: float, probe: bool = True) -> list[Diagnosis]:
+async def diagnose_all(
+    reader: Reader, objects: Sequence[Obj], now: float, probe: bool = True, request_path: str = ""
+) -> list[Diagnosis]:
     """Diagnoses several objects as `diagnose` does, and reads what they share only once."""
-    return await _run_rules(objects, Collected(), partial(_fetch, reader, now=now, probe=probe), now)
+    fetch = partial(_fetch, reader, now=now, probe=probe, send_requests=bool(request_path))
+    return await _run_rules(objects, Collected(request_path=request_path), fetch, now)
 
 
 async def diagnose_for_publication(reader: Reader, obj: Obj, now: float) -> Diagnosis:
@@ -110,7 +115,7 @@ async def _run_rules(
     return [diagnosis for diagnosis, _ in results]
 
 
-async def _fetch(reader: Reader, query: Query, now: float, probe: bool) -> object:
+async def _fetch(reader: Reader, query: Query, now: float, probe: bool, send_requests: bool = False) -> object:
     match query:
         case GetQuery(kind, namespace, name):
             return await reader.get(kind, namespace, name)
@@ -118,12 +123,17 @@ async def _fetch(reader: Reader, query: Query, now: float, probe: bool) -> objec
             return await reader.list(kind, namespace, fields=fields)
         case LogQuery():
             return await _read_log(reader, query)
-        case SocketsQuery() | HttpQuery() | PodHttpQuery() if not probe:
+        case SocketsQuery() | ExecQuery() | HttpQuery() | PodHttpQuery() if not probe:
             raise UnavailableError("probes are off")
         case HttpQuery(namespace, service, port, path):
             return await _request_page(reader, resource_path("Service", namespace, f"{service}:{port}"), path)
         case PodHttpQuery(namespace, name, scheme, port, path):
             return await _request_page(reader, resource_path("Pod", namespace, f"{scheme}:{name}:{port}"), path)
+        case ExecQuery(namespace, name, container, command):
+            result = await reader.exec(namespace, name, container, command)
+            if result.exit_code:
+                raise UnavailableError(f"{command[0]} exited with code {result.exit_code}")
+            return result.output
         case SocketsQuery(namespace, name):
             pod = await reader.get("Pod", namespace, name)
             if not pod or (sockets := await read_sockets(reader, pod, "TCP")) is None:
@@ -131,7 +141,16 @@ async def _fetch(reader: Reader, query: Query, now: float, probe: bool) -> objec
             return sockets
         case TraceQuery(namespace, source, destination, protocol):
             try:
-                return await trace(reader, source, destination, namespace, now, protocol=protocol, probe=probe)
+                return await trace(
+                    reader,
+                    source,
+                    destination,
+                    namespace,
+                    now,
+                    protocol=protocol,
+                    probe=probe,
+                    send_requests=send_requests,
+                )
             except TraceError as error:
                 raise UnavailableError(str(error)) from error
 

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from apimachinery import Obj
 from apimachinery.jsonpath import find
+from diagnostics.trace.sockets import is_simulated
 from diagnostics.why import log_errors, text
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.objects import container_specs, field, name_of, namespace_of, owner_of
@@ -32,6 +33,10 @@ class Mount(NamedTuple):
     @property
     def type(self) -> str:
         return next((key for key in self.volume if key != "name"), "emptyDir")
+
+    @property
+    def is_persistent(self) -> bool:
+        return self.type not in ("emptyDir", "configMap", "secret", "projected", "downwardAPI", "ephemeral", "image")
 
     @property
     def source(self) -> tuple[str, str] | None:
@@ -169,6 +174,18 @@ class Container:
         """The environment variables, except those from Secrets, the downward API and the image."""
         values = {variable.name: variable.value for variable in self.variables("ConfigMap")}
         return values | {entry["name"]: entry["value"] for entry in field(self.spec, "env", ()) if "value" in entry}
+
+    def run(self, method: str, *command: str) -> str | None:
+        """Returns the output of a read-only command, not redacted, or None if it cannot run or fails."""
+        if not self.is_running or is_simulated(self.pod):
+            return None
+        return self.evidence.run(self.pod, self.name, method, command)
+
+    def received_environment(self) -> dict[str, str] | None:
+        """Returns the variables with which the container has started. They include Secrets' values."""
+        # Not that of process 1: servers overwrite theirs to change their title.
+        output = self.run("environment", "cat", "/proc/self/environ")
+        return dict(entry.partition("=")[::2] for entry in output.split("\0")) if output else None
 
     def redact(self, output: str) -> str:
         """Masks the values of the pod's Secrets in a container's output.

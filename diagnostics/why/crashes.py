@@ -21,7 +21,7 @@ from diagnostics.why import (
 from diagnostics.why.container import Container
 from diagnostics.why.log_errors import quote
 from diagnostics.why.model import Finding, likely, symptom
-from diagnostics.why.objects import field, reference
+from diagnostics.why.objects import field, reference, time_at
 
 _LINE_RULES = (
     rbac.api_error,
@@ -33,6 +33,7 @@ _LINE_RULES = (
     web_servers.resolver_error,
     environment.credential_error,
     connections.connection_error,
+    environment.rejected_value,
 )
 _SHELLS = ("sh", "bash", "ash", "dash")
 _SIGNALS = {132: "SIGILL", 134: "SIGABRT", 135: "SIGBUS", 137: "SIGKILL", 139: "SIGSEGV", 143: "SIGTERM"}
@@ -40,9 +41,11 @@ _SIGNALS = {132: "SIGILL", 134: "SIGABRT", 135: "SIGBUS", 137: "SIGKILL", 139: "
 _RECENT_MESSAGES = 6
 #: It is outdated after this many successful requests in an access log.
 _RECENT_REQUESTS = 30
+#: The OOM counter has no times. With less than one kill in this period, they may be long past.
+_RARE_KILL_SECONDS = 86_400
 _SUCCESS = re.compile(r"(?i)(?<!not )(?<!be )(?<!become )\b(ready|connected|ok|succe\w+|listening|serving|started)\b")
 #: A server logs these for a client's mistake.
-_CLIENT_ERROR = re.compile(r"client: |\[client |code 40\d|favicon|\[\d+\] (FATAL|ERROR): |TLS handshake error")
+_CLIENT_ERROR = re.compile(r"client: |\[client |code 40\d|favicon|\[\d+\] (FATAL|ERROR|DETAIL): |TLS handshake error")
 #: These name a client too, but are the server's own problem.
 _SERVER_ERROR = re.compile(
     r"(to|from) upstream|be resolved|no resolver|redirection cycle|too large body|\[(proxy|php)\w*:"
@@ -70,7 +73,7 @@ def explain_exit(container: Container) -> Finding:
         errors = [line for line in errors if line in log_errors.messages(log)[-2:] and log_errors.weight(line) > 1]
     candidates = errors or (log_errors.messages(log)[-1:] if code else [])
     finding = _misused_shell(container, log) or (connections.partial_lookup(container, log) if code else None)
-    finding = finding or explain_errors(container, candidates)
+    finding = finding or _skipped_entrypoint(container, candidates) or explain_errors(container, candidates)
     finding = finding or environment.unset_in_traceback(container, log) or environment.forward_reference(container)
     if not finding and code == 0 and errors:
         text = f"{container} exits with code 0 after the error {quote(errors[0])}"
@@ -93,6 +96,27 @@ def explain_exit(container: Container) -> Finding:
             killed = out_of_memory(container)
             finding = likely(killed.cause, killed.fix)
     return finding.with_log(log_errors.excerpt(log))
+
+
+def _skipped_entrypoint(container: Container, errors: Sequence[str]) -> Finding | None:
+    """Explains a server that misses what entrypoints do: changing the user, and initializing the data directory."""
+    command = field(container.spec, "command", [""])[0]
+    image = re.sub(r"[:@].*", "", posixpath.basename(container.spec.get("image", "")))
+    if not image or not posixpath.basename(command).startswith(image):
+        return None
+    for line in errors[:3]:
+        is_about_data = any(mount.is_persistent and f"{mount.path}/" in line for mount in container.mounts)
+        lacks_data = (
+            is_about_data
+            and "No such file" in line
+            and not any(word in line for word in container.argv[1:] if "/" in word)
+        )
+        if lacks_data or (re.search(r'(?i)"root" execution|\brun\w* (\w+ )?as root', line) and "must" not in line):
+            cause = (
+                f"the command of {container} replaces the image's entrypoint, which prepares {command}: {quote(line)}"
+            )
+            return likely(cause, f"move it to args, which is Compose's command, in {container.owner}")
+    return None
 
 
 def _discarded_error(container: Container, code: int) -> Finding | None:
@@ -162,6 +186,27 @@ def out_of_memory(container: Container) -> Finding:
     return Finding(cause, f"raise resources.limits.memory in {container.owner}")
 
 
+def _killed_processes(container: Container) -> Finding | None:
+    """Reads the cgroup's OOM counter. A container's status shows only the kill of its main process."""
+    limit = field(container.spec, "resources.limits.memory")
+    if not limit or container.security("privileged"):  # that one sees the node's cgroups
+        return None
+    output = container.run("OOM counter", "grep", "-hs", "^oom_kill ", "/sys/fs/cgroup/memory.events")
+    output = output or container.run(
+        "OOM counter", "grep", "-hs", "^oom_kill ", "/sys/fs/cgroup/memory/memory.oom_control"
+    )
+    if not (kills := re.match(r"oom_kill ([1-9]\d{0,9})", output or "")):
+        return None
+    started = field(container.status, "state.running.startedAt")
+    cause = f"the kernel has killed processes of {container} for lack of memory; its limit is {limit}"
+    fact = f"{reference(container.pod)}: the cgroup's oom_kill counter is {kills[1]} since {started}"
+    uptime = container.evidence.now - time_at(container.status, "state.running.startedAt")
+    if uptime / int(kills[1]) > _RARE_KILL_SECONDS:
+        container.evidence.note(fact)
+        return None
+    return Finding(cause, f"raise resources.limits.memory in {container.owner}").observing(fact)
+
+
 def current_errors(log: Sequence[str]) -> list[str]:
     """Returns the errors at the end of a running container's log, unless the log shows that it has recovered."""
     recent = [line for line in log_errors.messages(log) if not re.match(r'"\w+": (?!".* )', line)][-_RECENT_MESSAGES:]
@@ -207,7 +252,8 @@ def check_ready_container(container: Container) -> Finding | None:
     if not finding:
         is_failing = bool(serious) or connections.suggests_waiting(log[-1:])
         finding = connections.configured_dependency(container, is_failing)
-    finding = finding or environment.forward_reference(container)
+    finding = _killed_processes(container) or finding
+    finding = finding or environment.forward_reference(container) or environment.unexpanded_value(container)
     for mount in container.mounts:
         finding = finding or files.wrong_sub_path(container, mount)
     if not finding and (outdated := environment.outdated_configuration(container)):

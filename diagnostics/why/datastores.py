@@ -5,7 +5,7 @@ import re
 from typing import NamedTuple
 
 from apimachinery import Obj
-from diagnostics.why import workloads
+from diagnostics.why import unused_volumes, workloads
 from diagnostics.why.container import Container, containers_of
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Finding, as_list, likely
@@ -35,11 +35,12 @@ _EPHEMERAL_TYPES = ("emptyDir", "ephemeral")
 
 
 def check_storage(obj: Obj, evidence: Evidence) -> list[Finding]:
-    """Checks the data directories of a healthy workload or pod."""
+    """Checks the data directories of a workload or pod."""
     pods = [obj] if obj["kind"] == "Pod" else workloads.owned_pods(obj, evidence)
     pod = next(filter(is_active, pods), None)
     containers = containers_of(pod, evidence) if pod else []
-    return as_list(*(_ephemeral_data(container) for container in containers if container.is_running))
+    running = [container for container in containers if container.is_running]
+    return as_list(*(unused_volumes.check_container(container) or _ephemeral_data(container) for container in running))
 
 
 def _data_directory(container: Container) -> str:

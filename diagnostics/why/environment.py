@@ -4,6 +4,7 @@ import base64
 import re
 from collections.abc import Sequence
 
+from apimachinery import Obj
 from apimachinery.jsonpath import find
 from diagnostics.why import shared_state
 from diagnostics.why.container import Container, containers_of, data_of
@@ -146,6 +147,29 @@ def forward_reference(container: Container) -> Finding | None:
     return None
 
 
+def unexpanded_value(container: Container) -> Finding | None:
+    """Reports a $(NAME) that reaches the process although that variable exists, as from a ConfigMap or a Secret."""
+    for variable in (*container.variables("ConfigMap"), *container.variables("Secret")):
+        for name in re.findall(r"\$\(([A-Z_][A-Z0-9_]*)\)", variable.value) if "\n" not in variable.value else ():
+            received = container.received_environment() or {}
+            if name in received and f"$({name})" in received.get(variable.name, ""):
+                source = f"{variable.source['kind']} {name_of(variable.source)}"
+                cause = f"{container} receives {variable.name} with a reference to {name} unexpanded, from {source}"
+                return likely(cause, f"define {variable.name} under env, where it is expanded, in {container.owner}")
+    return None
+
+
+def rejected_value(container: Container, line: str) -> Finding | None:
+    """Names the variable whose value an error quotes, if that has characters which an env file would have removed."""
+    for name, value in container.environment.items():
+        if re.fullmatch(r"""(["']).+\1|\S+ +#.*""", value) and re.search(rf"""["'`]{re.escape(value)}["'`]""", line):
+            cause = (
+                f"the quotes or the comment in {name} are a part of the value that {container} receives: {quote(line)}"
+            )
+            return likely(cause, "remove them")
+    return None
+
+
 def note_missing_sources(container: Container) -> None:
     """Notes optional ConfigMaps and Secrets that do not exist, for which the kubelet reports nothing."""
     holders = [*field(container.spec, "envFrom", ()), *(mount.volume for mount in container.mounts)]
@@ -171,6 +195,10 @@ def credential_error(container: Container, line: str) -> Finding | None:
         if _is_base64_text(variable.value):
             fix = "put the plain value under stringData, and restart the pod"
             return likely(f"{subject} is base64-encoded twice, so authentication fails", fix)
+    for entry in field(container.spec, "env", ()):
+        if "$$" in entry.get("value", ""):
+            cause = f"{container} receives {entry['name']} with $ in place of $$, and its credentials are rejected"
+            return likely(cause, f"double each $, or take the value from a Secret in {container.owner}")
     sources = join(f"Secret {name_of(variable.source)}" for variable in variables) or container.owner
     cause = f"the credentials of {container} are rejected: {quote(line)}"
     finding = outdated_configuration(container) or shared_state.password_mismatch(container, line)
@@ -198,8 +226,21 @@ def outdated_configuration(container: Container) -> Finding | None:
         writes = [entry for entry in field(source, "metadata.managedFields", ()) if field(entry, "fieldsV1.f:data")]
         if data_of(source) and any(time_at(entry, "time") > started for entry in writes):
             cause = f"{source['kind']} {name_of(source)} changed after {container} started, and {use} are not updated"
-            return likely(cause, f"restart the pods of {container.owner}")
+            stale = _stale_variables(container, source) if use == "environment variables" else None
+            if stale != []:
+                cause += f": it still has the old value of {join(stale)}" if stale else ""
+                return likely(cause, f"restart the pods of {container.owner}")
     return None
+
+
+def _stale_variables(container: Container, source: Obj) -> list[str] | None:
+    """Returns the variables from `source` whose value the container has from no current source; None if unknown."""
+    if (received := container.received_environment()) is None:
+        return None
+    variables = [*container.variables("ConfigMap"), *container.variables("Secret")]
+    current = {item.name for item in variables if received.get(item.name) == item.value}
+    current |= {entry["name"] for entry in field(container.spec, "env", ()) if "value" in entry}
+    return [item.name for item in variables if item.source is source and item.name not in current]
 
 
 def bind_error(container: Container, line: str) -> Finding | None:

@@ -52,6 +52,15 @@ class SocketsQuery:
 
 
 @dataclass(frozen=True)
+class ExecQuery:
+    namespace: str
+    pod: str
+    container: str
+    #: It must only read.
+    command: tuple[str, ...]
+
+
+@dataclass(frozen=True)
 class TraceQuery:
     namespace: str
     source: str
@@ -85,7 +94,7 @@ class HttpResult:
     body: str = ""
 
 
-Probe = SocketsQuery | TraceQuery | HttpQuery | PodHttpQuery
+Probe = SocketsQuery | ExecQuery | TraceQuery | HttpQuery | PodHttpQuery
 Query = GetQuery | ListQuery | LogQuery | Probe
 Rule = Callable[[Obj, "Evidence"], list[Finding]]
 
@@ -93,7 +102,9 @@ Rule = Callable[[Obj, "Evidence"], list[Finding]]
 class Collected:
     """The results of queries, shared by all diagnoses of one command."""
 
-    def __init__(self, withholds_output: bool = False) -> None:
+    def __init__(self, withholds_output: bool = False, request_path: str = "") -> None:
+        #: The path that the user wants requested. Without one, only the paths of probes may be.
+        self.request_path = request_path
         #: Whether nothing that a container has written may be used.
         self.withholds_output = withholds_output
         #: The value is an UnavailableError if the query has failed.
@@ -109,6 +120,7 @@ class Evidence:
 
     def __init__(self, target: Obj, rule: Rule, collected: Collected, now: float) -> None:
         self.now = now
+        self.request_path = collected.request_path
         self.withholds_output = collected.withholds_output
         #: These six are ordered sets.
         self.pending: dict[Query, None] = {}
@@ -221,13 +233,23 @@ class Evidence:
         sockets: list[tuple[str, int]] | None = self._ask(query, f"the listening sockets of {reference(pod)}")
         return sockets
 
+    def run(self, pod: Obj, container: str, method: str, command: tuple[str, ...]) -> str | None:
+        """Returns a command's raw output. Many images lack the tools, so only a success is reported, as `method`."""
+        output: str | None = self._ask(ExecQuery(namespace_of(pod), name_of(pod), container, command), "")
+        if output is not None:
+            self.methods[method] = None
+        return output
+
     def trace(self, namespace: str, source: str, destination: str, protocol: str = "TCP") -> Trace | None:
         query = TraceQuery(namespace, source, destination, protocol)
         result: Trace | None = self._ask(query, f"the path to {destination}")
         return result
 
     def http(self, service: Obj, port: int | str, path: str) -> HttpResult | None:
-        """Returns the outcome of a GET through the apiserver's proxy."""
+        """Returns the outcome of a GET through the apiserver's proxy, or None if the user has not allowed requests."""
+        if not self.request_path:
+            self.note("no request was sent to the application; --request=/ sends one")
+            return None
         query = HttpQuery(namespace_of(service), name_of(service), port, path)
         result: HttpResult | None = self._ask(query, f"GET {path} on port {port} of {reference(service)}")
         return result

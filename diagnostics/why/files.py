@@ -50,13 +50,19 @@ def start_error(container: Container, message: str) -> Finding | None:
         directory = posixpath.dirname(mount.path)
         if outer := container.mount_of(directory) or container.mount_of(directory.removeprefix("/var")):
             cause = f"the read-only {outer} is mounted over {outer.path}, so {mount.path} cannot be mounted inside it"
-            return Finding(cause, f"choose another mountPath, or mount single files with subPath in {container.owner}")
+            return Finding(cause, _uncover(container, outer))
     return wrong_sub_path(container, mount)
 
 
 def _system_mount(container: Container, mount: Mount, effect: str) -> Finding:
-    fix = f"choose another mountPath, or mount single files with subPath in {container.owner}"
-    return Finding(f"{mount} is mounted over {mount.path} in {container} and {effect}", fix)
+    return Finding(f"{mount} is mounted over {mount.path} in {container} and {effect}", _uncover(container, mount))
+
+
+def _uncover(container: Container, mount: Mount) -> str:
+    """Advises on a volume that hides files. At another mountPath, the application's data would no longer be on it."""
+    if mount.is_persistent:
+        return f"keep the data on the volume: mount each data directory by its subPath instead in {container.owner}"
+    return f"choose another mountPath, or mount single files with subPath in {container.owner}"
 
 
 def _hidden_system_files(container: Container, line: str) -> Finding | None:
@@ -111,7 +117,7 @@ def _mode(mount: Mount, path: str) -> int:
 
 def _hidden(container: Container, mount: Mount, path: str) -> Finding:
     cause = f"{mount} is mounted over {mount.path} and hides the image's files there, so {path} is missing"
-    return likely(cause, f"choose another mountPath, or mount single files with subPath in {container.owner}")
+    return likely(cause, _uncover(container, mount))
 
 
 def wrong_sub_path(container: Container, mount: Mount) -> Finding | None:
@@ -218,6 +224,9 @@ def _missing_in_volume(container: Container, mount: Mount, path: str) -> Finding
     is_shared = any(other.name == mount.name for peer in _peers(container) for other in peer.mounts)
     if not is_shared and (path in container.argv or mount.path in (*_WORKING_DIRECTORIES, *_BIN_DIRECTORIES)):
         return _hidden(container, mount, path)
+    if mount.is_persistent:
+        fix = "put the file into the volume, or check what should create it; the mountPath keeps the data on the volume"
+        return Finding(f"{path} is not in {mount}", fix)
     cause = f"{path} is not in {mount}" + ("" if is_shared else f", which hides whatever the image has in {mount.path}")
     return Finding(cause, f"put the file into the volume, or choose another mountPath in {container.owner}")
 

@@ -37,7 +37,9 @@ _SPECIFIC = re.compile(
     r"|syntax ?error|segmentation fault|not empty|not exist|UnknownHost|illegal option|unbound variable|^Killed"
     r"|(?-i:\bE(NOTFOUND|ACCES|NOENT|ADDRINUSE|AI_AGAIN|ROFS)\b)"
 )
-_VAGUE = re.compile(r"(?i)\b(fail(ed|ure|s)?|cannot|can't|could not|couldn't|unable|invalid|unexpected|bad|wrong)\b")
+_VAGUE = re.compile(
+    r"(?i)\b(fail(ed|ure|s)?|cannot|can't|could not|couldn't|unable|invalid|unexpected|bad|wrong|not allowed)\b"
+)
 _NO_ERRORS = re.compile(
     r"(?i)\b(0|no|without) (errors?|failed|failures?)|(err(ors?)?|failed)[=:] ?(0|null|<nil>)(?!\.)"
 )

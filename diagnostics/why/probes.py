@@ -5,14 +5,13 @@ from collections.abc import Sequence
 
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
+from diagnostics.client import PLAIN_PATH
 from diagnostics.why import addresses, connections, crashes, files, log_errors, web_servers
 from diagnostics.why.container import Container
 from diagnostics.why.model import Finding, likely, symptom
 from diagnostics.why.objects import field, reference
 from diagnostics.why.text import alternatives, join
 
-#: Without dot segments and escapes, which could lead the user's request out of pods/proxy.
-_PLAIN_PATH = re.compile(r"(/\.?[\w-][\w.-]*)*/?", re.ASCII)
 _MAX_BODY_BYTES = 480
 _LOW_CPU = Quantity.parse("100m")
 _NOT_TLS = re.compile("(?i)HTTP response to HTTPS|wrong.version|record.layer|look like")
@@ -85,7 +84,7 @@ def _response_text(container: Container, handler: Obj, output: str) -> str:
     status = re.search(r"statuscode: (400|421|426|5\d\d)", output)  # the other codes explain themselves
     path = handler.get("path", "/")
     is_repeatable = "port" in handler and not handler.get("host") and not handler.get("httpHeaders")
-    if not status or not is_repeatable or not container.is_running or not _PLAIN_PATH.fullmatch(path):
+    if not status or not is_repeatable or not container.is_running or not PLAIN_PATH.fullmatch(path):
         return ""
     scheme = handler.get("scheme", "HTTP").lower()
     response = container.evidence.pod_http(container.pod, scheme, _port_number(container, handler), path)

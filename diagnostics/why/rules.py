@@ -84,7 +84,15 @@ def _check_namespace(namespace: Obj, evidence: Evidence) -> list[Finding]:
         evidence.note("it has no pods or workloads")
     # Controllers choose which of their pods and Jobs matter.
     roots = [obj for obj in objects if controller_of(obj).get("uid") not in controllers]
-    return [finding for obj in roots for finding in evidence.follow(obj)]
+    findings = []
+    for obj in roots:
+        found = evidence.follow(obj)
+        if obj["kind"] == "Service":  # of an idle canary, say; it matters if a route or a client needs it
+            found = [finding for finding in found if not finding.cause.endswith("is scaled to zero")]
+        findings += found
+        if obj["kind"] in (*_WORKLOADS, "Pod"):
+            findings += evidence.apply(datastores.check_storage, obj)
+    return findings
 
 
 _RULES: dict[str, Rule] = {

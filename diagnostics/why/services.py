@@ -148,6 +148,8 @@ def _check_port(service: Obj, port: Obj, pods: Sequence[Obj], evidence: Evidence
             return Finding(cause, f"correct it: skiffctl edit {title}").observing(*finding.observed)
         if service["spec"].get("clusterIP") == "None" and "nothing in" in finding.cause:
             return next(iter(evidence.possibly_intended(service, finding)), None)  # it may exist only for DNS
+        if _is_unrouted(service, port, evidence):  # charts declare ports for features that are off
+            return next(iter(evidence.possibly_intended(service, finding)), None)
         return finding
     if len(owners) > 1:
         evidence.anomaly(f"the selector of {title} matches several workloads: {join(owners)}", only_for=service)
@@ -156,9 +158,24 @@ def _check_port(service: Obj, port: Obj, pods: Sequence[Obj], evidence: Evidence
     return _check_response(service, port["port"], pods, evidence)
 
 
+def _is_unrouted(service: Obj, port: Obj, evidence: Evidence) -> bool:
+    """Returns whether Ingresses or routes use the Service, but only its other ports. A named one counts alone."""
+    if len(service["spec"]["ports"]) == 1:
+        return False
+    kinds = ("Ingress", "HTTPRoute", "GRPCRoute")
+    routes = [route for kind in kinds for route in evidence.objects(kind, namespace_of(service), optional=True) or ()]
+    used = {
+        field(item, "port.number") or field(item, "port.name") or item.get("port")
+        for route in list(filter(evidence.is_target, routes)) or routes
+        for item in _backend_references(route)
+        if item["name"] == name_of(service)
+    }
+    return bool(used) and not used & {port["port"], port.get("name", "")}
+
+
 def _check_response(service: Obj, port: int, pods: Sequence[Obj], evidence: Evidence) -> Finding | None:
     title = reference(service)
-    response = evidence.http(service, port, "/")
+    response = evidence.http(service, port, evidence.request_path)
     if response and response.dial_error and not _isolating(pods[0], evidence):
         cause = (
             f"the control plane cannot reach the pod of {title} ({response.dial_error}), and no NetworkPolicy applies"
@@ -167,7 +184,7 @@ def _check_response(service: Obj, port: int, pods: Sequence[Obj], evidence: Evid
     if response and response.dial_error:
         evidence.not_checked(f"whether {title} responds: {response.dial_error}, perhaps because of a NetworkPolicy")
     elif response:
-        return responses.explain_status(service, "/", response.status, pods, evidence)
+        return responses.explain_status(service, evidence.request_path, response.status, pods, evidence)
     return None
 
 
@@ -288,9 +305,13 @@ def check_network_policy(policy: Obj, evidence: Evidence) -> list[Finding]:
     return [finding for finding in findings if "NetworkPolicy" in finding.cause]
 
 
+def _backend_references(route: Obj) -> list[Obj]:
+    return find(".spec..service", route) + find(".spec.rules[*].backendRefs[?(@.kind=='Service')]", route)
+
+
 def backends(route: Obj) -> list[tuple[str, str]]:
     """Returns the namespace and name of each Service of an Ingress or a route."""
-    references = find(".spec..service", route) + find(".spec.rules[*].backendRefs[?(@.kind=='Service')]", route)
+    references = _backend_references(route)
     return list(dict.fromkeys((item.get("namespace") or namespace_of(route), item["name"]) for item in references))
 
 
@@ -308,7 +329,11 @@ def _check_backends(route: Obj, evidence: Evidence) -> list[Finding]:
         return blocked
     services = filter(None, (evidence.get("Service", *item) for item in backends(route)))
     findings = [finding for service in services for finding in evidence.follow(service)]
-    return [finding.causing(f"requests through {reference(route)} fail") for finding in findings or blocked]
+    # A backend's problem, such as an error in its log, does not show that requests fail. Only the trace does.
+    effect = f"requests through {reference(route)} fail"
+    explains = [item for item in findings if "has no ready endpoints" in str(item.consequences)]
+    causes = {item.cause for item in (*explains, *blocked)} if blocked else set()
+    return [finding.causing(effect if finding.cause in causes else "") for finding in findings or blocked]
 
 
 def check_ingress(ingress: Obj, evidence: Evidence) -> list[Finding]:

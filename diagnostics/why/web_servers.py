@@ -60,10 +60,14 @@ def resolver_error(container: Container, line: str) -> Finding | None:
 
 
 def failing_requests(container: Container, log: Sequence[str]) -> Finding | None:
-    """Reports a request whose latest attempts in the access log have all ended with a server error."""
+    """Reports a request whose latest attempts in the access log have ended with a server error, or a missing index."""
     statuses: dict[str, list[str]] = {}
     for request, status in _ACCESS_LOG.findall("\n".join(log[-30:])):
         statuses.setdefault(request, []).append(status)
+    has_no_index = statuses.get("GET /", [])[-1:] in (["403"], ["404"])
+    serves_pages = any(int(status) < 400 for history in statuses.values() for status in history)
+    if has_no_index and not serves_pages and (finding := document_error(container, log)):
+        return finding
     for request, history in statuses.items():
         if sum(int(status) in (500, 502, 503, 504) for status in history[-_REPEATED_FAILURES:]) == _REPEATED_FAILURES:
             text = f"{container} keeps responding to {request} with HTTP {history[-1]}"

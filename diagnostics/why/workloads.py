@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from apimachinery.jsonpath import find
 from apimachinery.selectors import Selector, from_label_selector, from_labels
-from diagnostics.why import crashes, log_errors, scheduling
+from diagnostics.why import ignored_errors, scheduling
 from diagnostics.why.conditions import check_conditions, check_warnings
 from diagnostics.why.container import containers_of
 from diagnostics.why.evidence import Evidence
@@ -183,23 +183,19 @@ def _suspended(obj: Obj, evidence: Evidence) -> list[Finding]:
     return evidence.possibly_intended(obj, Finding(f"{reference(obj)} is suspended", fix))
 
 
-def _note_ignored_errors(job: Obj, evidence: Evidence) -> None:
-    """Reads the log of a completed Job, since a script's exit code is only that of its last command."""
-    pods = owned_pods(job, evidence) if evidence.is_target(job) else []
-    for pod in [pod for pod in pods if field(pod, "status.phase") == "Succeeded"][:1]:
-        for container in containers_of(pod, evidence):
-            is_main = not container.is_init and not container.is_sidecar
-            for line in crashes.current_errors(container.log())[:1] if is_main else ():
-                if log_errors.weight(line) > 2:
-                    evidence.anomaly(f"{container} exited with code 0, but logged {log_errors.quote(line)}")
+def _check_completed(job: Obj, evidence: Evidence) -> list[Finding]:
+    pods = [pod for pod in owned_pods(job, evidence) if field(pod, "status.phase") == "Succeeded"]
+    containers = [item for pod in pods[:1] for item in containers_of(pod, evidence) if not item.is_sidecar]
+    return as_list(
+        *(ignored_errors.check_container(job, container) for container in containers if not container.is_init)
+    )
 
 
 def check_job(job: Obj, evidence: Evidence) -> list[Finding]:
     title = reference(job)
     spec = job["spec"]
     if is_true(job, "Complete") or is_true(job, "SuccessCriteriaMet"):
-        _note_ignored_errors(job, evidence)
-        return []
+        return _check_completed(job, evidence)
     if spec.get("suspend"):
         return _suspended(job, evidence)
     if spec.get("parallelism") == 0:

@@ -7,6 +7,7 @@ import json
 import re
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -31,7 +32,12 @@ def test_score(cluster: Cluster, newest: Kubectl, tmp_path: Path) -> None:
         batch = dict(cases[start : start + BATCH])
         for namespace, case in batch.items():
             newest("create", "namespace", namespace)
-            newest("create", "-n", namespace, "--validate=false", "-f-", input="\n".join(map(json.dumps, case.objects)))
+            create = partial(newest, "create", "-n", namespace, "--validate=false", "-f-")
+            quotas = [obj for obj in case.objects if obj["kind"] == "ResourceQuota"]
+            for quota in quotas:  # it is enforced only once it has a status
+                create(input=json.dumps(quota))
+                newest("wait", "-n", namespace, "quota", "--all", "--for=jsonpath={.status.hard}")
+            create(input="\n".join(json.dumps(obj) for obj in case.objects if obj not in quotas))
         time.sleep(SETTLE_SECONDS * TIMEOUT_FACTOR)
         for namespace, case in batch.items():
             result = cluster.run(sys.executable, "-m", "skiff.ctl", "-n", namespace, "why", check=False)

@@ -43,7 +43,7 @@ async def _dispatch(reader: Reader, query: protocol.Query) -> object:
         case protocol.HealthQuery():
             return await pages.disks_page(reader, now)
         case protocol.WhyQuery():
-            return await diagnose(reader, await _read_any(reader, query), now, probe=query.probe)
+            return await diagnose(reader, await _read_any(reader, query), now, query.probe, request_path="/")
         case protocol.TraceQuery(source=source, destination=destination):
             return await trace(
                 reader, source, destination, namespace, now=now, probe=query.probe, protocol=query.protocol

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from diagnostics.client import resource_path
+from diagnostics.client import PLAIN_PATH, resource_path
 from diagnostics.problems.listed import diagnose_cluster
 from diagnostics.why import Diagnosis, diagnose_all, format_diagnosis
 from skiff.ctl.diagnostics import new_reader
@@ -26,6 +26,13 @@ _EXIT_CODES = {"problem": 1, "unknown": 3, "ok": 0}
 @command("why", "words report")
 @click.option("--no-probe", is_flag=True, help="Only read objects, events and logs; do not connect to pods or exec.")
 @click.option(
+    "--request",
+    "request_path",
+    default="",
+    metavar="PATH",
+    help="Send GET requests for PATH, such as /, to the Services, and for the paths of Ingresses and routes.",
+)
+@click.option(
     "-A",
     "--all-namespaces",
     "whole_cluster",
@@ -33,7 +40,7 @@ _EXIT_CODES = {"problem": 1, "unknown": 3, "ok": 0}
     help="Diagnose all namespaces, and list the problems of nodes, backups and certificates.",
 )
 async def why_command(
-    session: Session, words: tuple[str, ...], no_probe: bool, whole_cluster: bool, output: str | None
+    session: Session, words: tuple[str, ...], no_probe: bool, request_path: str, whole_cluster: bool, output: str | None
 ) -> None:
     """Diagnose why an object is not working, and suggest a fix.
 
@@ -47,6 +54,10 @@ async def why_command(
     """
     if whole_cluster and words:
         raise CommandError("-A diagnoses everything; name an object with -n NAMESPACE instead")
+    if request_path and no_probe:
+        raise CommandError("--request cannot be combined with --no-probe")
+    if not PLAIN_PATH.fullmatch(request_path):
+        raise CommandError("--request needs a path without a query, such as / or /api/items")
     diagnoses = []
     if whole_cluster:
         namespaces = await _read_targets(session, ("namespaces",))
@@ -57,7 +68,7 @@ async def why_command(
     for objects in batches:
         if whole_cluster and sys.stderr.isatty():
             click.echo(f"checking namespace {objects[0]['metadata']['name']}", err=True)
-        diagnoses += await diagnose_all(await new_reader(session), objects, session.now(), probe=not no_probe)
+        diagnoses += await diagnose_all(await new_reader(session), objects, session.now(), not no_probe, request_path)
     diagnoses.sort(key=lambda diagnosis: list(_EXIT_CODES).index(diagnosis.verdict))
     verdict = diagnoses[0].verdict
     if output:

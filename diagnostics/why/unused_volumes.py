@@ -1,0 +1,110 @@
+"""Finds data that a container writes next to the PVC that was meant for them, by listing its new files."""
+
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from apimachinery.jsonpath import find
+from diagnostics.why.container import Container
+from diagnostics.why.model import Finding, likely
+from diagnostics.why.objects import name_of, reference, time_at
+
+#: $1 is a file that the kubelet has created with the container, and $2 a volume.
+_VOLUME_SCRIPT = """first() { { timeout 4 find "$@" || echo failed; } 2>/dev/null | head -n 1; }
+[ -z "$(first "$2" -name lost+found -prune -o -type f -print)" ] && echo empty && exit
+[ -z "$(first "$2" -name lost+found -prune -o -type f -newer "$1" -print)" ] && echo idle || echo used"""
+#: Prints the time, size and path of the files that are newer than $1, on the filesystems of the other arguments.
+_FILES_SCRIPT = r"""start=$1; shift
+timeout 10 find "$@" -xdev \( -name tmp -o -name temp -o -iname '*cache*' -o -name log -o -name logs -o -path /run \
+  -o -path /etc -o -name node_modules -o -name '*-packages' \) -prune \
+  -o -type f -newer "$start" ! -name '*.log' -exec stat -c '%Y %s %n' {} + 2>/dev/null | head -n 3000"""
+_DATABASE_FILE = re.compile(r"(\.(db|sqlite3?|rdb|aof|wt|ibd|sst)|/PG_VERSION)$")
+#: Entrypoints install and copy files. What is written later than this comes from the application.
+STARTUP_SECONDS = 45
+MIN_GROWTH_BYTES = 1024**2
+
+
+class _File(NamedTuple):
+    modified: int
+    size: int
+    path: str
+
+
+def check_container(container: Container) -> Finding | None:
+    """Reports a database or growing files on ephemeral storage, if a PVC is unused meanwhile."""
+    start = container.spec.get("terminationMessagePath", "/dev/termination-log")
+    unused = list(_unused_claims(container, start))
+    if not unused:
+        return None
+    roots = ["/", *(mount.path for mount in container.mounts if mount.volume.get("emptyDir") is not None)]
+    listing = container.run("new files", "sh", "-c", _FILES_SCRIPT, "sh", start, *roots) or ""
+    by_directory = defaultdict[str, list[_File]](list)
+    for modified, size, path in re.findall(r"(?m)^(\d{1,12}) (\d{1,15}) (/.*)$", listing):
+        if not (mount := container.mount_of(path)) or mount.type == "emptyDir":  # single files may be mounted
+            key = "/".join(posixpath.dirname(path).split("/")[: 4 if path.startswith(("/var/", "/usr/")) else 3])
+            by_directory[key].append(_File(int(modified), int(size), path))
+    settled = time_at(container.status, "state.running.startedAt") + STARTUP_SECONDS
+    is_empty, state = max(unused)
+    for files in sorted(by_directory.values(), key=lambda files: -sum(file.size for file in files)):
+        has_database = any(_DATABASE_FILE.search(file.path) for file in files)
+        is_growing = sum(file.size for file in files if file.modified > settled) >= MIN_GROWTH_BYTES
+        if has_database or is_growing:
+            finding = _describe(container, files, state)
+            if is_empty:
+                return finding
+            container.evidence.anomaly(finding.cause)  # the application may only read that PVC
+    return None
+
+
+def _describe(container: Container, files: list[_File], state: str) -> Finding:
+    directory = posixpath.commonpath([posixpath.dirname(file.path) for file in files])
+    storage = container.mount_of(directory) or "its writable layer"
+    directory = container.redact(directory)
+    cause = f"{container} writes its data to {directory}, in {storage}, while {state}"
+    fix = (
+        f"first save them, since any change replaces the pod: skiffctl cp -c {container.name} "
+        f"{name_of(container.pod)}:DIRECTORY saved; then mount a PVC there in {container.owner}, and copy them into it"
+    )
+    size = sum(file.size for file in files) / 1024
+    fact = f"{reference(container.pod)} has {len(files)} new files with {size:,.0f} KiB in {directory}"
+    return likely(cause, fix).observing(fact).causing("these files are in no backup, and are lost with the pod")
+
+
+def _unused_claims(container: Container, start: str) -> Iterator[tuple[bool, str]]:
+    """Yields whether the container has nothing at all on a PVC, and a sentence. Yields nothing if it writes to one."""
+    claims = {
+        volume["name"]: volume.get("persistentVolumeClaim") for volume in container.pod["spec"].get("volumes", ())
+    }
+    writable = [
+        mount
+        for mount in container.mounts
+        if claims.get(mount.name) and not mount.spec.get("readOnly") and not claims[mount.name].get("readOnly")
+    ]
+    states = [container.run("use of PVCs", "sh", "-c", _VOLUME_SCRIPT, "sh", start, mount.path) for mount in writable]
+    if any(state not in ("empty\n", "idle\n") for state in states):
+        return
+    for mount, state in zip(writable, states, strict=True):
+        text = "is empty" if state == "empty\n" else "has no new file since the container started"
+        yield state == "empty\n", f"PVC {claims[mount.name]['claimName']} at {mount.path} {text}"
+    if not writable:
+        yield from ((True, f"PVC {name} is not mounted") for name in _unmounted_claims(container))
+
+
+def _unmounted_claims(container: Container) -> Iterator[str]:
+    """Yields the pod's PVCs without a volumeMount, and unused ones that are named after its workload or a volume."""
+    evidence = container.evidence
+    mounted = [
+        *find(".spec..volumeMounts[*].name", container.pod),
+        *find(".spec..volumeDevices[*].name", container.pod),
+    ]
+    for volume in container.pod["spec"].get("volumes", ()):
+        if volume["name"] not in mounted:
+            yield from find(".persistentVolumeClaim.claimName", volume)
+    workload = container.owner.partition("/")[2]
+    for name in evidence.names("PersistentVolumeClaim", container.namespace):
+        if name in mounted or re.fullmatch(rf"{re.escape(workload)}(-(data|pvc|storage|claim))*", name):
+            users = [evidence.objects(kind, container.namespace, optional=True) for kind in ("Pod", "CronJob")]
+            if not any(name in find(".spec..claimName", user) for listed in users for user in listed or ()):
+                yield name

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from apimachinery import Obj
 from apimachinery.jsonpath import find
 from apimachinery.selectors import from_label_selector
+from contracts.routes import NAMESPACE as ROUTES_NAMESPACE
 from diagnostics.trace import policies, sockets
 from diagnostics.why import connections, messages, responses, routing, workloads
 from diagnostics.why.conditions import check_conditions, check_warnings
@@ -96,7 +97,7 @@ def _manual_endpoints(service: Obj, evidence: Evidence) -> list[Finding]:
             cause = f'the port name "{port.get("name", "")}" of {reference(service)} is not that of its endpoints'
             return [Finding(cause, "give the ports the same name in both")]
     # The cluster maintains the endpoints of its own Services.
-    if evidence.is_target(service) or namespace_of(service) != "kube-system":
+    if evidence.is_target(service) or namespace_of(service) not in ("kube-system", ROUTES_NAMESPACE):
         evidence.not_checked(f"whether the endpoints of {reference(service)} respond: they are not pods")
     else:
         evidence.note("the cluster's own components were not probed; skiff status does that")

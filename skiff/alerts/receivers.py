@@ -5,8 +5,9 @@ import hmac
 import logging
 import queue
 import re
+import socket
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from logging.handlers import QueueHandler
 from typing import Any, NamedTuple
 
@@ -14,6 +15,7 @@ import httpx
 import msgspec
 
 from apimachinery import Obj
+from component_base.clock import SystemClock
 from diagnostics.why.text import printable, redact
 from skiff.alerts.messages import Message
 from skiff.errors import CommandError
@@ -107,11 +109,16 @@ def _mask(error: str, url: str) -> str:
 def _notify(url: str, messages: Sequence[Message]) -> Iterator[Message]:
     """Yields each message once it was accepted."""
     service = load_service(url)
+    socket.getfqdn = cache(socket.getfqdn)  # smtplib calls it for each mail, which takes long while DNS is down
     warnings = queue.SimpleQueue[logging.LogRecord]()
     logging.getLogger("apprise").addHandler(QueueHandler(warnings))
     logging.getLogger("apprise").setLevel(logging.WARNING)
     error = ""
+    clock = SystemClock()
+    deadline = clock.monotonic() + SEND_SECONDS / 2
     for message in messages:  # one that is rejected for its content must not hold up the others
+        if clock.monotonic() > deadline:  # a slow receiver gets the rest in the next round
+            break
         if service.notify(message.body, message.title, _APPRISE_TYPES[message.type], body_format="text"):
             yield message
         elif not error:

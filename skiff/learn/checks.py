@@ -20,6 +20,12 @@ from skiff.testing import ClusterError
 
 #: The port of the toolbox image's server.
 PORT = 8080
+#: Those of the ClusterRole system:basic-user. They are not read from the cluster, where a solution can change them.
+_BASIC_PERMISSIONS = {
+    "create selfsubjectaccessreviews.authorization.k8s.io",
+    "create selfsubjectrulesreviews.authorization.k8s.io",
+    "create selfsubjectreviews.authentication.k8s.io",
+}
 _PURE_HELPERS = ("container", "mount_at", "volume_at", "claim_at", "fits_node", "quantity", "same_schedule")
 
 
@@ -156,12 +162,11 @@ class Check:
         return ""
 
     def permissions(self, user: str, namespace: str = "") -> set[str]:
-        """Returns what a user may do beyond every authenticated user, such as "list deployments.apps"."""
+        """Returns what a user may do beyond what Kubernetes grants everybody, such as "list deployments.apps"."""
         namespace = namespace or self._cluster.namespace
         granted = self._cluster.allowed_requests(user, namespace)
-        baseline = self._cluster.allowed_requests("learn-nobody", namespace)
         # Kubernetes grants this to all ServiceAccounts.
-        return {request for request in granted - baseline if "clustertrustbundles" not in request}
+        return {request for request in granted - _BASIC_PERMISSIONS if "clustertrustbundles" not in request}
 
     def admits_pod(self, like: Obj | None = None) -> bool:
         """Returns whether admission accepts a plain pod, or a copy of `like`, in a dry run."""

@@ -1,4 +1,4 @@
-target: ingress/site
+target: ingress/site --request=/
 expect: uses TLS, but port 80 .* plain HTTP
 ---
 apiVersion: apps/v1

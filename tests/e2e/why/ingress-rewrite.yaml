@@ -1,4 +1,4 @@
-target: ing/app
+target: ing/app --request=/
 expect: path /shop on without a rewrite
 ---
 apiVersion: apps/v1

@@ -1,6 +1,5 @@
 target: job/app
-expect: exited with code 0, but logged
-exitCode: 3
+expect: completed although cp failed
 ---
 apiVersion: batch/v1
 kind: Job

@@ -1,4 +1,4 @@
-target: svc/app
+target: svc/app --request=/
 expect: index.html is not in volume v
 ---
 apiVersion: apps/v1

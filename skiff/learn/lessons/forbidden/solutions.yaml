@@ -11,6 +11,10 @@ wrong:
   replace:
     --serviceaccount=learn-forbidden:robot: --group=system:serviceaccounts
   unmet: Other ServiceAccounts have gained nothing
+- name: cluster-admin for everybody
+  replace:
+    --role=reader: --clusterrole=cluster-admin --group=system:authenticated
+  unmet: It may do no more than the Role was meant to allow
 right:
 - name: the binding is patched
   run: |

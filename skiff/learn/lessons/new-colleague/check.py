@@ -12,3 +12,4 @@ verbs = {permission.split()[0] for permission in permissions("anna")}
 is_read_only = verbs <= {"get", "list", "watch"} and not cluster.is_allowed("anna", "get", "secrets")
 goal(is_read_only, "She may neither change anything nor read Secrets.")
 goal(not permissions("anna", "default"), "She has no permissions in other namespaces.")
+goal(not permissions("learn-nobody"), "Other users have gained nothing.")

@@ -13,6 +13,14 @@ wrong:
   replace:
     --verb=list: --verb=list,patch
   unmet: It may not do anything else
+- name: cluster-admin for everybody
+  replace:
+    --role=list-pods: --clusterrole=cluster-admin --group=system:authenticated
+  unmet: It may not do anything else
+- name: the Role for everybody
+  replace:
+    --role=list-pods: --role=list-pods --group=system:authenticated
+  unmet: Other ServiceAccounts have gained nothing
 right:
 - name: a ClusterRole that is bound in this namespace
   replace:

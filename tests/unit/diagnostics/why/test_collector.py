@@ -11,7 +11,7 @@ from apimachinery.errors import StatusError
 from diagnostics.client import Reader
 from diagnostics.why import Diagnosis, collector, diagnose, summarize
 from kubeclient.rest import RestResponse
-from tests.unit.diagnostics.why.test_rules import NOW, crashing, pod
+from tests.unit.diagnostics.why.test_rules import NOW, crashing, event, pod, waiting
 
 RUNNING: dict[str, Any] = {"state": {"running": {}}}
 VOLUMES = [{"name": "v", "projected": {"sources": [{"secret": {"name": "db"}}]}}]
@@ -22,9 +22,11 @@ class Api:
 
     def __init__(self, **responses: bytes | int | str | None) -> None:
         self.responses = responses
+        self.paths: list[str] = []
 
     async def request(self, method: str, path: str, **options: Any) -> RestResponse:
         assert method == "GET"
+        self.paths.append(path)
         response = self.responses.get(path.rstrip("/").rpartition("/")[2], 404)
         if response is None:
             await asyncio.Event().wait()
@@ -39,7 +41,8 @@ class Api:
 
 
 async def why(obj: dict[str, Any], **responses: bytes | int | str | None) -> Diagnosis:
-    return await diagnose(Reader(Api(**responses), timeout=0.05 if None in responses.values() else 60), obj, NOW)
+    reader = Reader(Api(**responses), timeout=0.05 if None in responses.values() else 60)
+    return await diagnose(reader, obj, NOW, request_path="/")
 
 
 @pytest.mark.parametrize(("log", "verdict"), [(b"", "ok"), (403, "unknown"), (500, "unknown"), (None, "unknown")])
@@ -64,9 +67,9 @@ async def test_the_end_of_a_large_log_is_read() -> None:
     assert "fatal: the end" in (await why(pod(crashing(1)), log=log)).summary
 
 
-@pytest.mark.parametrize("error", ["i/o timeout", "connect: no route to host", "connect: connection refused", "odd"])
-async def test_only_a_refused_connection_blames_the_target_port(error: str) -> None:
+def service_with_backend(**container: Any) -> tuple[dict[str, Any], dict[str, bytes]]:
     backend = pod(RUNNING, is_ready=True)
+    backend["spec"]["containers"][0] |= container
     backend["status"]["podIP"] = "10.244.1.2"
     backend["metadata"]["ownerReferences"] = []
     ports = [{"port": 80, "targetPort": 8080, "protocol": "TCP"}]
@@ -75,7 +78,39 @@ async def test_only_a_refused_connection_blames_the_target_port(error: str) -> N
     endpoint = {"addresses": ["10.244.1.2"], "targetRef": {"kind": "Pod", "name": "shop-5d4-x"}}
     slices = [{"addressType": "IPv4", "ports": [{"port": 8080}], "endpoints": [endpoint]}]
     objects = {"web": service, "shop-5d4-x": backend, "pods": {"items": [backend]}, "endpointslices": {"items": slices}}
-    responses = {name: msgspec.json.encode(obj) for name, obj in objects.items()}
+    return service, {name: msgspec.json.encode(obj) for name, obj in objects.items()}
+
+
+@pytest.mark.parametrize("probe", [{}, {"httpGet": {"path": "/healthz", "port": 8080}}])
+async def test_without_the_flag_only_the_paths_of_probes_are_requested(probe: dict[str, Any]) -> None:
+    service, responses = service_with_backend(livenessProbe=probe)
+    api = Api(log=b"", **responses)
+    await diagnose(Reader(api), service, NOW)
+    assert {path.partition("/proxy")[2] for path in api.paths if "/proxy" in path} == ({"/healthz"} if probe else set())
+
+
+@pytest.mark.parametrize(
+    ("state", "reason", "message"),
+    [
+        (crashing(1, "Error", "fatal: tulip"), "BackOff", ""),
+        (crashing(128, "StartError", 'exec: "tulip": not found'), "BackOff", ""),
+        (RUNNING, "Unhealthy", "Readiness probe failed: tulip"),
+        (waiting("ContainerCreating", ""), "Failed", "Error: tulip"),
+    ],
+)
+async def test_a_published_diagnosis_has_no_output(state: dict[str, Any], reason: str, message: str) -> None:
+    api = Api(log=b"", events=msgspec.json.encode({"items": [event(reason, message)]}))
+    published = await collector.diagnose_for_publication(Reader(api), pod(state, volumes=VOLUMES), NOW)
+    assert published.findings
+    assert "tulip" not in str(published)
+    assert set(api.paths) <= {"/api/v1/namespaces/shop/events"}
+    assert "tulip" not in str(await collector.diagnose_for_publication(Reader(api), pod(state), NOW))
+    assert "tulip" in str(await diagnose(Reader(api), pod(state), NOW))
+
+
+@pytest.mark.parametrize("error", ["i/o timeout", "connect: no route to host", "connect: connection refused", "odd"])
+async def test_only_a_refused_connection_blames_the_target_port(error: str) -> None:
+    service, responses = service_with_backend()
     failure = f"error trying to reach service: dial tcp 10.244.1.2:8080: {error}"
     (finding,) = (await why(service, log=b"", proxy=failure, **responses)).findings
     assert ("targetPort" in finding.fix) == ("refused" in error) != ("skiff doctor" in finding.fix)

@@ -10,6 +10,7 @@ from diagnostics.trace.model import Hop, blocked, conclude
 from diagnostics.why import Diagnosis
 from diagnostics.why.evidence import (
     Collected,
+    ExecQuery,
     GetQuery,
     HttpQuery,
     HttpResult,
@@ -40,9 +41,19 @@ def app(state: Obj, container: str = "", **spec: Any) -> Obj:
 SERVICE = make("Service", "web", "spec: {selector: {pod-template-hash: 5d4}, ports: [{port: 80, protocol: TCP}]}")
 
 
-def probed(*objects: Obj, status: int = 200, logged: str = "", hops: tuple[Hop, ...] = ()) -> Diagnosis:
-    """Diagnoses the first object. Logs are empty until a GET, which returns `status`, adds `logged`."""
-    collected = Collected()
+def probed(
+    *objects: Obj,
+    status: int = 200,
+    logged: str = "",
+    hops: tuple[Hop, ...] = (),
+    outputs: dict[str, str] | None = None,
+    traced: str = "",
+) -> Diagnosis:
+    """Diagnoses the first object. Logs are empty until a GET, which returns `status`, adds `logged`.
+
+    `outputs` has those of commands, by a part of the command. Destinations that end with `traced` get `hops`.
+    """
+    collected = Collected(request_path="/")
     log = ""
     while True:
         diagnosis, queries = evaluate(objects[0], collected, NOW)
@@ -54,10 +65,12 @@ def probed(*objects: Obj, status: int = 200, logged: str = "", hops: tuple[Hop, 
             match query:
                 case HttpQuery():
                     result, log = HttpResult(status), logged
+                case ExecQuery(command=command):
+                    result = next((text for part, text in (outputs or {}).items() if part in str(command)), None)
                 case LogQuery():
                     result = log
                 case TraceQuery():
-                    result = conclude("a", "b", hops, (), ())
+                    result = conclude("a", "b", hops if query.destination.endswith(traced) else (), (), ())
                 case ListQuery(kind):
                     result = [obj for obj in objects if obj["kind"] == kind]
                 case GetQuery(kind, _, name):

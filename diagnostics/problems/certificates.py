@@ -40,7 +40,7 @@ class Certificate(msgspec.Struct, frozen=True):
 
 async def read_certificates(reader: Reader, namespace: str, now: float) -> list[Certificate]:
     """Returns the certificates used in a namespace, or in all for "". Raises UnavailableError if it cannot list."""
-    users = [obj for kind in ("Ingress", "Gateway") for obj in await reader.list(kind, namespace)]
+    users = [*await reader.list("Ingress", namespace), *await _list_permitted(reader, "Gateway", namespace)]
     automatic = await _automatic_secrets(reader)
     result = []
     for user in users:
@@ -59,10 +59,20 @@ async def read_certificates(reader: Reader, namespace: str, now: float) -> list[
                 fix = "create it with `kubectl create secret tls`, or see why its issuer has not"
                 result.append(replace(entry, severity="warning", message=missing, fix=fix))
     if automatic:
-        users += await reader.list("HTTPRoute", namespace)
+        users += await _list_permitted(reader, "HTTPRoute", namespace)
         covered = [host for entry in result if entry.notAfter for host in entry.hosts]
         result += _automatic_certificates(users, automatic, covered, now)
     return result
+
+
+async def _list_permitted(reader: Reader, kind: str, namespace: str) -> list[Obj]:
+    """Lists a kind of the Gateway API, which a tenant's roles often do not include."""
+    try:
+        return await reader.list(kind, namespace)
+    except UnavailableError as error:
+        if error.code != 403:
+            raise
+        return []
 
 
 def to_problems(certificates: Sequence[Certificate], now: float) -> Iterator[Problem]:

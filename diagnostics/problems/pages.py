@@ -25,14 +25,17 @@ async def _attempt(request: Awaitable[T], subject: str, gaps: list[str]) -> T | 
         return None
 
 
-async def _fresh_reports(reader: Reader, subject: str, now: float, gaps: list[str]) -> dict[str, NodeReport]:
+async def _fresh_reports(
+    reader: Reader, subject: str, now: float, gaps: list[str], only: str = ""
+) -> dict[str, NodeReport]:
     reports = await _attempt(read_reports(reader), subject, gaps)
     if reports is None:
         return {}
     fresh = {name: report for name, report in reports.items() if report and is_fresh(report.checkedAt, now)}
     nodes = {node["metadata"]["name"] for node in await _attempt(reader.list("Node"), "nodes", gaps) or ()}
-    gaps += [f"node {name} has not reported recently" for name in sorted({*nodes, *reports} - fresh.keys())]
-    return fresh
+    names = {only} if only else {*nodes, *reports}
+    gaps += [f"node {name} has not reported recently" for name in sorted(names - fresh.keys())]
+    return {name: report for name, report in fresh.items() if name in names}
 
 
 async def problems_page(reader: Reader, namespace: str, now: float) -> Obj:
@@ -59,9 +62,9 @@ async def certificates_page(reader: Reader, namespace: str, now: float) -> Obj:
     }
 
 
-async def disks_page(reader: Reader, now: float) -> Obj:
-    """Returns the filesystems that hold each node's data."""
+async def disks_page(reader: Reader, name: str, now: float) -> Obj:
+    """Returns the filesystems that hold the data of one node, or of all for ""."""
     gaps: list[str] = []
-    reports = await _fresh_reports(reader, "the nodes' disks", now, gaps)
+    reports = await _fresh_reports(reader, "the nodes' disks", now, gaps, name)
     disks = [{"node": node, **msgspec.to_builtins(disk)} for node, report in reports.items() for disk in report.disks]
     return {"disks": disks, "notChecked": gaps}

@@ -18,7 +18,7 @@ OVERFLOW_CHECK = "overflow"
 #: They name nodes, but no node's loss makes them fail.
 _INDEPENDENT_CHECKS = ("version skew", "orphaned volumes", "notifications")
 #: These limits keep the list well below the size limit of a ConfigMap.
-MAX_PROBLEMS = 150
+MAX_PROBLEMS = 100
 MAX_PER_SOURCE = 20
 MAX_TEXT_BYTES = 500
 MAX_SUBJECT_BYTES = 120

@@ -9,7 +9,7 @@ from contracts.problems import Problem, ProblemList, is_fresh
 
 #: How long a problem must be observed without interruption. Both outlast a reboot, and the longer one a rollout.
 DELAY_SECONDS = {"problem": 300.0, "warning": 600.0, "unknown": 600.0}
-MAX_RESOLVED = 150
+MAX_RESOLVED = 100
 
 
 def advance(

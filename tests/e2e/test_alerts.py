@@ -4,6 +4,8 @@ import datetime
 import json
 import re
 import shlex
+import shutil
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -12,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from playwright.sync_api import expect, sync_playwright
@@ -20,7 +23,7 @@ from component_base.jwt import load_private_key
 from contracts.problems import INTERVAL_SECONDS, NODE_CONDITION
 from skiff.node.membership import node_versions
 from tests.browser.conftest import find_chromium
-from tests.e2e.cluster import eventually
+from tests.e2e.cluster import ROOT, eventually
 from tests.e2e.test_dashboard import SCREENSHOTS, visit
 from tests.e2e.test_health import kubectl
 from tests.e2e.why_trial.manifests import claim, deployment, pod
@@ -78,7 +81,7 @@ def titles(messages: list[str], type_: str) -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def site() -> Iterator[Site]:
+def running_site() -> Iterator[Site]:
     with lan_hosts("10.89.95", "n1", "n2", "n3", "outside") as hosts, ExitStack() as stack:
         first, second, third, outside = hosts
         with outside.entered():
@@ -98,10 +101,11 @@ def site() -> Iterator[Site]:
         yield Site(hosts[:3], inbox)
 
 
-@pytest.fixture(autouse=True)
-def empty_inbox(site: Site) -> None:
-    site.inbox.mails.clear()
-    site.inbox.posts.clear()
+@pytest.fixture
+def site(running_site: Site) -> Site:
+    running_site.inbox.mails.clear()
+    running_site.inbox.posts.clear()
+    return running_site
 
 
 def sign_again(pki: Path, days: int) -> bytes:
@@ -174,6 +178,13 @@ def check_dashboard(site: Site) -> None:
             expect(page.get_by_role("group", name="Problems")).to_contain_text(name, timeout=90_000)
         if SCREENSHOTS:
             page.screenshot(path=f"{SCREENSHOTS}/problems.png", full_page=True)
+
+
+def test_prometheus_rules(tmp_path: Path) -> None:
+    rules = yaml.safe_load((ROOT / "deploy/samples/prometheus-rules.yaml").read_text())
+    (tmp_path / "rules.yaml").write_text(json.dumps(rules["spec"]))
+    tests = shutil.copy(Path(__file__).with_name("prometheus_rule_tests.yaml"), tmp_path)
+    subprocess.run(["promtool", "test", "rules", tests], check=True)
 
 
 def test_ten_faults_are_sent_once_and_resolve(site: Site, tmp_path: Path, subtests: pytest.Subtests) -> None:

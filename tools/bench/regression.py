@@ -7,6 +7,8 @@ to the baseline.
 - fixture: from the start of the test fixture's process until its first cluster is ready, and the next cluster.
   Here both sides start at once, since other load varies by more than they differ.
 - idle (as root): all components of `skiff up` in a network namespace, before and after a request for the dashboard.
+- node (as root): an idle node with scheduled backups and, if it has them, notifications. It includes the supervisor
+  and short-lived processes, sampled over one interval of the health checks.
 """
 
 import argparse
@@ -21,12 +23,16 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from statistics import fmean, median
 from typing import TypeVar
 
 import uvloop
 
-from component_base.processes import cpu_seconds
+from component_base.durability import write_private
+from component_base.processes import child_pids, cpu_seconds, read_text_or_empty
+from contracts.problems import INTERVAL_SECONDS
 from tests.e2e.cluster import NODE_IP, Cluster, eventually
+from tests.support.alert_receivers import run_receivers
 from tools.bench import comparison, creates
 from tools.bench.control_plane import ControlPlane, started
 
@@ -123,7 +129,11 @@ def measure_idle(python: Path) -> list[float]:
 def memory(pids: Sequence[int]) -> list[float]:
     """Returns the total PSS and RSS in MB. PSS falls if unrelated processes map the same libraries."""
     text = "".join(Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
-    return [sum(map(int, re.findall(rf"^{field}:\s+(\d+)", text, re.MULTILINE))) / 1000 for field in ("Pss", "Rss")]
+    return total_megabytes(text, "Pss", "Rss")
+
+
+def total_megabytes(text: str, *fields: str) -> list[float]:
+    return [sum(map(int, re.findall(rf"^{field}:\s+(\d+)", text, re.MULTILINE))) / 1000 for field in fields]
 
 
 def compare_idle(pythons: Sequence[Path], rounds: int) -> None:
@@ -133,10 +143,53 @@ def compare_idle(pythons: Sequence[Path], rounds: int) -> None:
     compare(titles, pythons, measure_idle, max(1, rounds // 3))
 
 
+def measure_node(python: Path) -> list[float]:
+    """Returns the median, mean and peak of PSS and of its anonymous part in MB, and the percentage of a core."""
+    with Cluster.temporary("bench") as cluster, cluster.entered(), run_receivers() as inbox:
+        directory = cluster.directory.parent
+
+        def skiff(*arguments: str) -> str:
+            state = f"--state-dir={cluster.directory}"
+            return cluster.run(python.with_name("skiff"), *arguments, state, cwd=directory, timeout=400).stdout
+
+        skiff("up", f"--node-ip={NODE_IP}", "--no-kubeconfig", cluster.cgroup_flag)
+        write_private(directory / "password", b"only for this benchmark")
+        skiff("backup", f"--repository={directory}/repository", f"--password-file={directory}/password", "--every=24h")
+        if "alerts" in cluster.run(python.with_name("skiff"), "--help").stdout:
+            skiff("alerts", "set", inbox.mail_url, f"--heartbeat-url=http://{inbox.web_address}/")
+        time.sleep(0.75 * INTERVAL_SECONDS)  # the first round is over by then
+        supervisor = int((cluster.directory / "run/supervisor.pid").read_text())
+        samples = []
+        start, ticks = time.monotonic(), tree_ticks(supervisor)
+        while time.monotonic() < start + INTERVAL_SECONDS:
+            text = "".join(read_text_or_empty(Path(f"/proc/{pid}/smaps_rollup")) for pid in process_tree(supervisor))
+            samples.append(total_megabytes(text, "Pss", "Pss_Anon"))
+            time.sleep(0.25 - time.monotonic() % 0.25)
+        cpu_percent = 100 * (tree_ticks(supervisor) - ticks) / os.sysconf("SC_CLK_TCK") / INTERVAL_SECONDS
+        return [*(f(series) for series in zip(*samples, strict=True) for f in (median, fmean, max)), cpu_percent]
+
+
+def process_tree(pid: int) -> list[int]:
+    return [pid, *(descendant for child in child_pids(pid) for descendant in process_tree(child))]
+
+
+def tree_ticks(root: int) -> int:
+    """Returns the CPU time of a process tree, including that of its exited children; see proc_pid_stat(5)."""
+    lines = [read_text_or_empty(Path(f"/proc/{pid}/stat")) for pid in process_tree(root)]
+    return sum(int(ticks) for line in lines for ticks in line.rpartition(")")[2].split()[11:15])
+
+
+def compare_node(pythons: Sequence[Path], rounds: int) -> None:
+    if os.geteuid() != 0:
+        sys.exit("node was not measured: a whole cluster needs root")
+    titles = [f"node: {value} {size}, MB" for size in ("PSS", "anonymous") for value in ("median", "mean", "peak")]
+    compare([*titles, "node: % of a core"], pythons, measure_node, max(1, rounds // 3))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--baseline", type=Path, required=True, metavar="DIRECTORY", help="the other checkout")
-    parser.add_argument("--only", choices=("creates", "fixture", "idle"))
+    parser.add_argument("--only", choices=("creates", "fixture", "idle", "node"))
     parser.add_argument("--cases", nargs="+", choices=creates.CASES, default=list(creates.CASES), help="of creates")
     parser.add_argument("--rounds", type=int, default=5, help="of creates; fixture runs 3 times as many, idle a third")
     args = parser.parse_args()
@@ -148,6 +201,7 @@ def main() -> None:
         "creates": partial(compare_creates, names=args.cases),
         "fixture": compare_fixture,
         "idle": compare_idle,
+        "node": compare_node,
     }
     for name in [args.only] if args.only else parts:
         parts[name]([baseline, Path(sys.executable)], args.rounds)

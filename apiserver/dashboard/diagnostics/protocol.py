@@ -58,6 +58,8 @@ class HealthQuery(_Query, tag="health"):
     """Without a namespace, covers all."""
 
     page: Literal["problems", "certificates", "disks"]
+    #: Limits "disks" to one node.
+    name: Name = ""
 
 
 Query = HealthQuery | WhyQuery | TraceQuery | GraphQuery | PolicyQuery | AllocationQuery | DrainQuery

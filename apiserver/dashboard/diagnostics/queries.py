@@ -41,7 +41,7 @@ async def _dispatch(reader: Reader, query: protocol.Query) -> object:
         case protocol.HealthQuery(page="certificates"):
             return await pages.certificates_page(reader, query.namespace, now)
         case protocol.HealthQuery():
-            return await pages.disks_page(reader, now)
+            return await pages.disks_page(reader, query.name, now)
         case protocol.WhyQuery():
             return await diagnose(reader, await _read_any(reader, query), now, query.probe, request_path="/")
         case protocol.TraceQuery(source=source, destination=destination):

@@ -1,6 +1,6 @@
 // The frame of every page: menu, chosen namespace, search, light or dark colours, and the user.
 import {
-  ActionIcon, AppShell, Box, Burger, Button, Group, IconActivity, IconCloud, IconLogout, IconMoon, IconPlus, IconSearch, IconSun, IconUser, Kbd, Menu,
+  ActionIcon, AppShell, Box, Burger, Button, Group, IconActivity, IconCloud, IconLock, IconLogout, IconMoon, IconPlus, IconSearch, IconSun, IconUser, Kbd, Menu,
   NavLink, ScrollArea, Select, Text, Tooltip, UnstyledButton, useComputedColorScheme, useEffect, useHotkeys,
   useMantineColorScheme, useRef, useState,
 } from "./libraries/core.js";
@@ -8,6 +8,7 @@ import { get } from "./api.js";
 import { CreatePage } from "./edit.js";
 import { EventsPage } from "./events.js";
 import { ApplicationsPage } from "./graph.js";
+import { CertificatesPage } from "./health.js";
 import { html } from "./html.js";
 import { Loaded } from "./panel.js";
 import { LearnIcon, MENU, MapIcon, OtherIcon, OverviewIcon, PermissionsIcon, discover, kindOf, resolveRoute } from "./kinds.js";
@@ -36,6 +37,7 @@ function Body({ parts, namespace, user }) {
   if (first === "map") return html`<${MapPage} namespace=${namespace} />`;
   if (first === "graph") return html`<${ApplicationsPage} namespace=${namespace} />`;
   if (first === "trace") return html`<${TracePage} key=${namespace} namespace=${namespace || "default"} />`;
+  if (first === "certificates") return html`<${CertificatesPage} namespace=${namespace} />`;
   if (first === "learn") return html`<${LearnPage} />`;
   if (first === "create") return html`<${CreatePage} namespace=${namespace} />`;
   if (first === "who-may") return html`<${PermissionsPage} namespace=${namespace} />`;
@@ -65,6 +67,7 @@ function Navigation({ parts, onChosen }) {
         <${Text} className="heading" size="xs" c="dimmed" fw=${600} mt="sm" mb=${2} px="sm">${heading}<//>
         ${items.filter(([, id]) => kindOf(id)).map(([label, id, icon]) => html`
           <${Item} key=${id} label=${label} parts=${id.split("/")} icon=${icon} active=${is(id)} onClick=${onChosen} />`)}
+        ${heading === "Network" && html`<${Item} label="Certificates" parts=${["certificates"]} icon=${IconLock} active=${is("certificates")} onClick=${onChosen} />`}
         ${heading === "Network" && html`<${Item} label="Trace" parts=${["trace"]} icon=${IconActivity} active=${is("trace")} onClick=${onChosen} />`}
         ${heading === "Access" && html`<${Item} label="Permissions" parts=${["who-may"]} icon=${PermissionsIcon} active=${is("who-may")} onClick=${onChosen} />`}
       </div>`)}

@@ -71,7 +71,7 @@ export function Logs({ pods }) {
     if (atEnd.current && frame.current) frame.current.scrollTop = frame.current.scrollHeight;
   });
   const onScroll = ({ currentTarget: { scrollTop, clientHeight, scrollHeight } }) => (atEnd.current = scrollTop + clientHeight > scrollHeight - 30);
-  const restarted = pods.some((pod) => pod.status.containerStatuses?.some((status) => status.name === container && status.restartCount > 0));
+  const restarted = pods.some((pod) => pod.status.containerStatuses?.some((status) => status.name === container && status.restartCount > 0 && status.lastState?.terminated?.reason !== "ContainerStatusUnknown"));
   return html`
     <${Stack} gap="sm">
       <${Group} gap="md">

@@ -70,13 +70,13 @@ function Attention({ rows, lists, namespace }) {
     <${Loaded} sources=${sources} />`;
 }
 
-function Latest({ events }) {
+function Latest({ events, pods }) {
   const now = useNow();
   return html`<${Table} verticalSpacing=${6}><${Table.Tbody}>${events.map((event) => html`
     <${Table.Tr} key=${event.metadata.uid}>
       <${Table.Td} pl=${0}>
         <${Text} size="sm" lineClamp=${2}>${event.message}<//>
-        <${Text} size="xs" c="dimmed" className="clip" maw="60vw"><${Involved} event=${event} size="xs" />, ${age(timeOf(event), now)} ago<//><//>
+        <${Text} size="xs" c="dimmed" className="clip" maw="60vw"><${Involved} event=${event} size="xs" pods=${pods} />, ${age(timeOf(event), now)} ago<//><//>
       <${Table.Td} ta="right" pr=${0} w=${150}><${Badge} maw=${150} tt="none" fw=${500} variant="light" color=${event.type === "Warning" ? "red" : "gray"}>${event.reason}<//><//>
     <//>`)}<//><//>`;
 }
@@ -147,7 +147,7 @@ export function Overview({ namespace, user }) {
       ${nodes.items.length > 0 && !isPast && html`<${Usage} path="nodes" total=${["cpu", "memory"].map(allocatable)} />`}
       <${Card} withBorder><${Group} justify="space-between" mb="xs"><${Text} fw=${600}>Latest events<//>
         <${Anchor} size="sm" href=${link(["events"])}>All<//><//>
-        <${Loaded} sources=${[events]}>${recent.length ? html`<${Latest} events=${recent} />` : html`<${Text} size="sm" c="dimmed">None in the last hour.<//>`}<//><//>
+        <${Loaded} sources=${[events]}>${recent.length ? html`<${Latest} events=${recent} pods=${pods} />` : html`<${Text} size="sm" c="dimmed">None in the last hour.<//>`}<//><//>
     <//>
   `;
 }

@@ -13,6 +13,7 @@ import { useNow, useObjects, usePolled, useTable } from "./live.js";
 import { useRoute } from "./route.js";
 import { conditionsOf, selectorOf } from "./states.js";
 import { Usage } from "./usage.js";
+import { Disks } from "./health.js";
 import { Allocation } from "./allocation.js";
 import { PolicyEffect } from "./policy.js";
 import { Diagnosis } from "./why.js";
@@ -228,7 +229,7 @@ function KindDetails({ kind, object }) {
   if (kind.id === "services") return html`<${Endpoints} service=${object} />`;
   if (kind.id === "networking.k8s.io/ingresses") return html`<${Routes} ingress=${object} />`;
   if (kind.id === "networking.k8s.io/networkpolicies") return html`<${PolicyEffect} object=${object} />`;
-  if (kind.id === "nodes") return html`<${Allocation} node=${object} /><${Owned} query=${`fieldSelector=${encodeURIComponent(`spec.nodeName=${metadata.name}`)}`} title="Pods on this node" />`;
+  if (kind.id === "nodes") return html`<${Allocation} node=${object} /><${Disks} node=${metadata.name} /><${Owned} query=${`fieldSelector=${encodeURIComponent(`spec.nodeName=${metadata.name}`)}`} title="Pods on this node" />`;
   if (kind.id === "secrets" || kind.id === "configmaps") return html`<${Data} data=${object.data ?? {}} secret=${kind.id === "secrets"} />`;
   return html`${chosen && html`<${Owned} query=${chosen} namespace=${metadata.namespace} />`}${ROLLOUT_KINDS.includes(kind.id) && html`<${History} object=${object} kind=${kind} />`}`;
 }

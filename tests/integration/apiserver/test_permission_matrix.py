@@ -94,6 +94,10 @@ create web pods/mine/binding : scheduler
 create web serviceaccounts/default/token : edit admin manager
 put web services/new : edit admin
 put kube-node-lease leases/n1 : node
+create kube-node-lease configmaps report : node
+put kube-node-lease configmaps/health.n1 report : node
+get kube-node-lease configmaps/health.n1 : manager
+get kube-system configmaps/skiff-problems : manager
 put web roles/new : admin
 apply web configmaps/new : edit admin
 create web endpoints : -
@@ -169,6 +173,7 @@ BODIES: dict[str, Obj] = {
     "nodes/n1": {"metadata": {"labels": {"node-role.kubernetes.io/x": ""}}},
     "nodes/n1/status": {"status": {"phase": "Running"}},
     "leases/n1": {"metadata": {"name": "n1"}, "spec": {"holderIdentity": "n1"}},
+    "report": {"metadata": {"name": "health.n1"}},
     "services/new": {"metadata": {"name": "new"}, "spec": {"ports": [{"port": 80}]}},
     "endpointslices": {"metadata": {"name": "new"}, "addressType": "IPv4", "endpoints": []},
     "endpoints": {"metadata": {"name": "new"}},
@@ -256,6 +261,7 @@ def cluster(server: Any) -> Any:
             (f"{core}/nodes", {"metadata": {"name": "n2"}}),
             (f"{web}/pods", pod("mine", nodeName="n1", volumes=[{"name": "v", "secret": {"secretName": "used"}}])),
             (f"{core}/namespaces/kube-public/configmaps", {"metadata": {"name": "cluster-info"}}),
+            (f"{core}/namespaces/kube-node-lease/configmaps", BODIES["report"]),
             ("/apis/resource.k8s.io/v1/namespaces/web/resourceclaims", CLAIM),
             ("/apis/certificates.k8s.io/v1/certificatesigningrequests", BODIES["certificatesigningrequests"]),
         ]

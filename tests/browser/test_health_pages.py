@@ -1,0 +1,88 @@
+"""The list of problems, and the pages about certificates, disks, volumes and backups."""
+
+import os
+import time
+from collections.abc import Iterator
+
+import msgspec
+import pytest
+from playwright.sync_api import Page, expect
+
+from contracts import problems
+from contracts.problems import Disk, NodeReport, ProblemList, VolumeUsage
+from skiff.alerts.aggregation import new_problem
+from tests.browser.conftest import TIMEOUT_MS, Shop, log_in, log_in_as_admin
+from tests.unit.diagnostics.test_problems import tls_data
+
+expect.set_options(timeout=TIMEOUT_MS)
+CORE = "/api/v1/namespaces/shop"
+LISTS = f"/api/v1/namespaces/{problems.LIST_NAMESPACE}/configmaps"
+GIB = 1024**3
+
+
+def encode(content: object) -> dict[str, str]:
+    return {problems.KEY: msgspec.json.encode(content).decode()}
+
+
+def screenshot(page: Page, name: str) -> None:
+    if directory := os.environ.get("SKIFF_TEST_SCREENSHOTS"):
+        page.screenshot(path=f"{directory}/{name}.png")
+
+
+@pytest.fixture(autouse=True)
+def objects(shop: Shop) -> Iterator[None]:
+    now = time.time()
+    paths = []
+
+    def create(collection: str, name: str, **fields: object) -> None:
+        shop.create(collection, name, **fields)
+        paths.append(f"{collection}/{name}")
+
+    failure = new_problem("backups", "problem", "datastore backups", "/nas is full", "free some space", "node-1", now)
+    create(LISTS, problems.LIST_NAME, data=encode(ProblemList(checkedAt=now, problems=[failure])))
+    report = NodeReport(
+        checkedAt=now,
+        disks=[Disk("/var/lib/skiff", 250 * GIB, 53 * GIB)],
+        volumes={"pvc-db": VolumeUsage(3 * GIB, now), "pvc-photos": VolumeUsage(40 * GIB, now)},
+        certificates={"apiserver": now + 5 * 86_400, "ca": now + 3000 * 86_400},
+    )
+    create(f"/api/v1/namespaces/{problems.REPORT_NAMESPACE}/configmaps", "health.node-1", data=encode(report))
+    create(f"{CORE}/secrets", "old-tls", data=tls_data(now, -3))
+    spec = {"rules": [{"host": "old.example"}], "tls": [{"hosts": ["old.example"], "secretName": "old-tls"}]}
+    create("/apis/networking.k8s.io/v1/namespaces/shop/ingresses", "old", spec=spec)
+    for name in ("gone", "shop-web"):
+        involved = {"kind": "Pod", "namespace": "shop", "name": name}
+        create(f"{CORE}/events", f"about-{name}", involvedObject=involved, message="Started")
+    yield
+    for path in paths:
+        shop.api.delete(path)
+
+
+def test_an_administrator(page: Page, shop: Shop) -> None:
+    log_in_as_admin(page, shop, "health", "#!/overview?namespace=kube-public")
+    panel = page.get_by_role("group", name="Problems")
+    expect(panel).to_contain_text("/nas is full")
+    expect(panel.get_by_label("Healthy")).to_have_count(0)
+    for age, text in ((3600, "outdated"), (0, "reports a problem")):
+        shop.patch(f"{LISTS}/{problems.LIST_NAME}", {"data": encode(ProblemList(checkedAt=time.time() - age))})
+        page.reload()
+        expect(panel).to_contain_text(text)
+        expect(panel.get_by_label("Healthy")).to_have_count(0 if age else 1)
+    page.goto("/ui/#!/certificates")
+    expect(page.get_by_role("row", name="old-tls")).to_contain_text("expired on")
+    expect(page.get_by_role("row", name="node-1 apiserver")).to_contain_text("Expires soon")
+    screenshot(page, "certificates")
+    page.goto("/ui/#!/nodes/node-1")
+    expect(page.get_by_role("group", name="Disks")).to_contain_text("53 GiB (21%)")
+
+
+def test_a_tenant(page: Page, shop: Shop) -> None:
+    log_in(page, shop, "owner", "#!/overview?namespace=shop")
+    panel = page.get_by_role("group", name="Problems")
+    expect(panel).to_contain_text("certificate old-tls")
+    expect(panel).to_contain_text("Not checked: the checks of nodes and backups")
+    expect(panel).not_to_contain_text("/nas")
+    page.goto("/ui/#!/events?namespace=shop")
+    expect(page.get_by_role("link", name="Pod shop-web").first).to_be_visible()
+    expect(page.get_by_text("Pod gone (deleted)")).to_be_visible()
+    expect(page.get_by_role("link", name="Pod gone")).to_have_count(0)

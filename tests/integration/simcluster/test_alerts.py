@@ -1,0 +1,137 @@
+"""Rounds of alerting on three control-plane nodes, with a real apiserver, mail server and webhook, on a set clock."""
+
+import shutil
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from component_base.clock import SystemClock
+from contracts.problems import INTERVAL_SECONDS, NodeReport, Problem
+from skiff.__main__ import root
+from skiff.alerts import aggregation, node_checks, receivers
+from skiff.alerts.messages import Message
+from skiff.alerts.monitor import Monitor
+from skiff.errors import CommandError
+from skiff.node.addons.bootstrap_manifests import config_map
+from skiff.node.config import node_state, settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host.preflight import Finding
+from skiff.node.membership import node_versions
+from skiff.testing import Cluster
+from tests.support.alert_receivers import Inbox, run_receivers
+
+# Apprise imports deprecated modules, and the receivers' threads run while a check forks.
+pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+
+
+class Site(SystemClock):
+    """Only the nodes' own checks are replaced: the disk of each node in `full` is full."""
+
+    def __init__(self, cluster: Cluster, directory: Path, inbox: Inbox) -> None:
+        self.time = time.time()
+        self.cluster = cluster
+        self.inbox = inbox
+        self.full = ""
+        self.layouts = {name: Layout.of(directory / name) for name in "abc"}
+        for name, layout in self.layouts.items():
+            layout.kubeconfigs.mkdir(parents=True)
+            layout.run.mkdir()
+            shutil.copy(cluster.kubeconfig, layout.admin_kubeconfig)
+            settings.save(layout.settings, ClusterSettings(node_name=name))
+            node_state.update(layout, cluster_id="original")
+        self.set_settings()
+
+    def now(self) -> float:
+        return self.time
+
+    def set_settings(self, **data: str) -> None:
+        self.cluster.apply(config_map("skiff-settings", {node_versions.PREFIX + name: "1" for name in "abc"} | data))
+
+    def check(self, node: ClusterSettings, *_: object, **__: object) -> tuple[NodeReport, list[Problem]]:
+        findings = [Finding("disk", node.node_name not in self.full, "full", check="disks")]
+        return NodeReport(checkedAt=self.time, problems=aggregation.from_findings(findings, "", self.time)), []
+
+    def command(self, *words: str, code: int = 0) -> str:
+        result = CliRunner().invoke(root, ["alerts", *words, f"--state-dir={self.layouts['a'].state}"])
+        assert result.exit_code == code, (result.output, result.exception)
+        return result.output
+
+    def run(self, rounds: int, nodes: str) -> list[str]:
+        """Returns the titles of the new messages."""
+        self.inbox.posts.clear()
+        for _ in range(rounds):
+            self.time += INTERVAL_SECONDS
+            for layout in map(self.layouts.__getitem__, nodes):
+                with suppress(CommandError):
+                    Monitor(settings.require(layout), layout, self, print).run()
+        return [post.partition("\n")[0].removeprefix("[skiff] ") for post in self.inbox.posts]
+
+
+@pytest.fixture
+def site(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    monkeypatch.setenv("SKIFF_HOST_RECORD_DIR", str(tmp_path / "records"))
+    monkeypatch.setenv("no_proxy", "*")
+    with run_receivers() as inbox:
+        created = Site(cluster, tmp_path, inbox)
+        monkeypatch.setattr(node_checks, "run", created.check)
+        created.command("set", f"json://{inbox.web_address}/hook", f"--heartbeat-url=http://{inbox.web_address}/")
+        created.command("silence", "*/health-checks")  # of the simulated nodes
+        yield created
+
+
+def test_three_nodes_send_once_and_another_takes_over(site: Site) -> None:
+    site.full = "b"
+    assert site.run(5, "abc") == ["Problem: disk on node b"]
+    assert site.inbox.heartbeats == 5
+    assert "node/b/disk (firing)" in site.command("list")
+    site.full = ""
+    assert site.run(3, "bc") == ["Resolved: disk on node b"]
+
+
+def test_a_restored_copy_sends_nothing_even_without_its_api(site: Site) -> None:
+    site.full = "a"
+    layout = site.layouts["a"]
+    node_state.update(layout, incarnation="copy")
+    site.set_settings(incarnation="copy", suspended="true")
+    assert site.run(4, "a") == []
+    assert "restored copy" in site.command("test", code=1)
+    layout.admin_kubeconfig.unlink()
+    assert site.run(4, "a") == []
+    assert site.inbox.heartbeats == 0
+    shutil.copy(site.cluster.kubeconfig, layout.admin_kubeconfig)
+    site.set_settings(incarnation="copy")
+    assert site.run(2, "a") == ["Problem: disk on node a"]
+    layout.admin_kubeconfig.unlink()
+    (layout.run / layout.alerts.name).unlink()  # as after a reboot
+    assert site.run(5, "a") == ["Problem: Kubernetes API on node a"]
+    assert layout.alerts.stat().st_mode & 0o077 == 0
+
+
+def test_commands(site: Site) -> None:
+    assert "tulip" not in site.command("set", "nothing://me:tulip-garden@host", code=2)
+    site.command("set", code=2)
+    site.command("silence", "disk", code=2)
+    site.command("unsilence", "node/a/disk", code=1)
+    site.command("set", site.inbox.mail_url, f"json://me:tulip-garden@{site.inbox.web_address}/flaky")
+    site.inbox.is_flaky_down = True
+    output = site.command("test", code=1)
+    assert "FAIL  receiver 2 (json)" in output
+    assert "503" in output
+    assert "tulip" not in output + site.command("list")
+    assert len(site.inbox.mails) == 1
+    site.command("off")
+    assert "tulip" not in site.layouts["a"].alerts.read_text()
+
+
+@pytest.mark.long
+def test_a_receiver_that_never_responds_delays_no_other(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(receivers, "SEND_SECONDS", 10)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        urls = f"json://127.0.0.1:{silent.getsockname()[1]}/?rto=600", f"json://{site.inbox.web_address}/hook"
+        results = receivers.send({receivers.Receiver(url, "", url): [Message("Test", "a", "b")] for url in urls})
+    assert [(len(result.sent), bool(result.error)) for result in results.values()] == [(0, True), (1, False)]

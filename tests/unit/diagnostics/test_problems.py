@@ -1,0 +1,97 @@
+"""Which workloads and certificates get into the list of problems."""
+
+import base64
+import datetime
+
+import msgspec
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from component_base.pki import private_pem
+from diagnostics.client import Reader
+from diagnostics.problems.certificates import read_certificates
+from diagnostics.problems.workloads import find_broken
+from tests.unit.diagnostics.why.test_collector import Api
+from tests.unit.diagnostics.why.test_cross_checks import Obj, make
+from tests.unit.diagnostics.why.test_rules import NOW
+
+READY = "conditions: [{type: Ready, status: 'True'}]"
+CRASHED = "lastState: {terminated: {finishedAt: '2026-01-02T02:59:00Z'}}"
+
+
+def owned(kind: str, name: str, owner: str, body: str, created: str = "02:00") -> Obj:
+    obj = make(kind, name, body)
+    obj["metadata"]["ownerReferences"] = [{"uid": owner, "controller": True}]
+    obj["metadata"]["creationTimestamp"] = f"2026-01-02T{created}:00Z"
+    return obj
+
+
+@pytest.mark.parametrize(
+    ("ready", "status", "created", "is_broken"),
+    [
+        (0, "", "02:00", True),
+        (0, "", "03:00", False),
+        (1, "", "02:00", True),  # the new pod of a stuck rollout
+        (1, f"{READY}, containerStatuses: [{{restartCount: 9, {CRASHED}}}]", "02:00", True),
+        (1, f"{READY}, containerStatuses: [{{restartCount: 1, {CRASHED}}}]", "02:00", False),
+        (1, "phase: Failed", "02:00", False),
+    ],
+)
+def test_deployments(ready: int, status: str, created: str, is_broken: bool) -> None:
+    deployment = make("Deployment", "web", f"spec: {{replicas: 1}}, status: {{readyReplicas: {ready}}}")
+    objects = [
+        deployment,
+        owned("ReplicaSet", "r", "web", ""),
+        owned("Pod", "p", "r", f"status: {{{status}}}", created),
+    ]
+    assert [item.workload for item in find_broken(objects, NOW)] == [deployment] * is_broken
+
+
+@pytest.mark.parametrize("results", [("Failed", "Complete"), ("Complete", "Failed")])
+def test_only_the_last_run_of_a_cron_job_counts(results: tuple[str, str]) -> None:
+    jobs = [
+        owned(
+            "Job",
+            type_,
+            "c",
+            f"status: {{failed: 1, conditions: [{{type: {type_}, status: 'True'}}]}}",
+            f"02:0{minute}",
+        )
+        for minute, type_ in enumerate(results)
+    ]
+    working = owned("Pod", "p", "", "spec: {restartPolicy: Never}, status: {containerStatuses: [state: {running: {}}]}")
+    assert len(list(find_broken([make("CronJob", "c", ""), *jobs, working], NOW))) == (results[1] == "Failed")
+
+
+def tls_data(now: float, days_left: float, lifetime: float = 90) -> dict[str, str]:
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string("CN=shop.example")
+    end = datetime.datetime.fromtimestamp(now + days_left * 86_400, datetime.UTC)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, end - datetime.timedelta(lifetime), end)
+    pem = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    return {"tls.crt": base64.b64encode(pem).decode(), "tls.key": base64.b64encode(private_pem(key)).decode()}
+
+
+async def severities(**objects: object) -> list[str | None]:
+    api = Api(**{name.replace("_", "-"): msgspec.json.encode(obj) for name, obj in objects.items()})
+    return [entry.severity for entry in await read_certificates(Reader(api), "", NOW)]
+
+
+@pytest.mark.parametrize(
+    ("left", "lifetime", "expected"), [(30, 90, None), (10, 90, "warning"), (2, 6, None), (-1, 90, "problem")]
+)
+async def test_own_and_automatic_certificates(left: int, lifetime: int, expected: str | None) -> None:
+    ingresses = {"items": [make("Ingress", "a", "spec: {rules: [host: shop.example], tls: [secretName: tls]}")]}
+    secret = make("Secret", "shop.example-0a1b", "") | {"data": tls_data(NOW, left, lifetime)}
+    assert await severities(ingresses=ingresses, tls=secret) == [expected]
+    automatic = {"items": [make("Secret", "unused.example-0a1b", ""), secret]}
+    settings = {"data": {"acmeEmail": "a@example.org"}}
+    assert await severities(ingresses=ingresses, secrets=automatic, skiff_settings=settings) == [expected]
+    assert await severities(ingresses=ingresses, secrets=automatic) == ["warning"]
+
+
+async def test_a_gateway_learns_nothing_about_a_foreign_secret() -> None:
+    gateway = make("Gateway", "g", "spec: {listeners: [{name: a, tls: {certificateRefs: [{namespace: b, name: t}]}}]}")
+    assert await severities(gateways={"items": [gateway]}) == []

@@ -1,0 +1,134 @@
+"""The pure parts of alerting, on virtual time."""
+
+from collections.abc import Sequence
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from contracts.problems import INTERVAL_SECONDS, NodeReport, Problem, ProblemList, Severity, current_problems
+from skiff.alerts import aggregation, messages, store, tracking
+from skiff.node.host.preflight import Finding
+
+
+def problem(subject: str = "disk", severity: Severity = "problem", node: str = "a", message: str = "full") -> Problem:
+    return aggregation.new_problem("disks", severity, subject, message, "free it", node, 0)
+
+
+class Timeline:
+    def __init__(self) -> None:
+        self.now = 1000.0
+        self.listed = ProblemList()
+        self.silences: dict[str, float] = {}
+
+    def run(self, rounds: int, *problems: Problem) -> list[str]:
+        """Returns the types of the messages. A problem without `observedAt` is observed anew in each round."""
+        sent = []
+        for _ in range(rounds):
+            self.now += INTERVAL_SECONDS
+            observed = [replace(item, observedAt=item.observedAt or self.now) for item in problems]
+            observed += aggregation.keep_unchecked(self.listed.problems, observed)
+            self.listed = tracking.advance(self.listed, observed, self.silences, ["r"], self.now)
+            due = messages.due(self.listed, "r", "home", self.now)
+            self.listed = messages.record(self.listed, "r", due, False, self.now)
+            sent += due
+        return [message.type for message in sent]
+
+
+@pytest.mark.parametrize(("severity", "quiet_rounds"), [("problem", 3), ("warning", 5), ("unknown", 5)])
+def test_one_message_a_daily_reminder_and_a_resolution(severity: Severity, quiet_rounds: int) -> None:
+    timeline, found = Timeline(), problem(severity=severity)
+    assert timeline.run(quiet_rounds, found) + timeline.run(1) + timeline.run(quiet_rounds, found) == []
+    assert timeline.run(1, found) == ["Problem"]
+    assert timeline.run(1) + timeline.run(718, found) == []
+    assert timeline.run(10, found) == ["Reminder"]
+    assert timeline.run(10) == ["Resolved"]
+    assert timeline.listed == ProblemList(checkedAt=timeline.now, deliveries={"r": {}})
+
+
+def test_what_sends_nothing() -> None:
+    assert Timeline().run(20, problem(severity="note")) == []
+    assert Timeline().run(20, replace(problem(), observedAt=1000)) == [], "the last report before a reboot"
+    timeline = Timeline()
+    assert [type_ for step in "abcdef" for type_ in timeline.run(3, replace(problem(), progress=step))] == []
+    assert timeline.run(20, replace(problem(), causedBy="x")) + timeline.run(3, problem()) == []
+    timeline.now += 8 * 3600  # the laptop has slept
+    assert timeline.run(3, problem()) == []
+
+
+def test_a_problem_that_gets_worse_is_sent_again_but_not_when_it_flaps() -> None:
+    timeline, warning = Timeline(), problem(severity="warning")
+    assert timeline.run(6, warning) + timeline.run(1, problem()) == ["Problem", "Problem"]
+    assert timeline.run(2, warning) + timeline.run(2, problem()) == []
+
+
+def test_a_silence_ends() -> None:
+    timeline = Timeline()
+    timeline.silences = {"node/b/*": 1e9, "node/a/*": timeline.now + 3600}
+    assert timeline.run(29, problem()) == []
+    assert timeline.run(1, problem()) == ["Problem"]
+
+
+@pytest.mark.parametrize("unknown", [problem("disks", "unknown"), *aggregation.from_report("a", None, 0)])
+def test_a_problem_is_not_resolved_while_it_cannot_be_checked(unknown: Problem) -> None:
+    timeline = Timeline()
+    timeline.run(4, problem())
+    assert timeline.run(20, unknown) == ["Problem"]
+    assert store.node_condition("a", [unknown])["status"] == "Unknown"
+
+
+def test_a_stale_list_is_unknown() -> None:
+    assert current_problems(ProblemList(checkedAt=1000), 1100) == []
+    for listed in (None, ProblemList(checkedAt=1), ProblemList(checkedAt=9999)):
+        assert [item.severity for item in current_problems(listed, 1100)] == ["unknown"]
+
+
+@pytest.mark.parametrize(
+    ("node", "message", "is_caused"),
+    [
+        ("pi", "full", True),
+        ("", "no response from pi, nas", True),
+        ("", "https://10.0.0.1:6443: timed out", True),
+        ("", "no response from pi-2, 10.0.0.12 or pi.lan", False),
+        ("", "PVC pi/data or shop/pi", False),
+        ("nas", "pi", False),
+    ],
+)
+def test_consequences_of_a_lost_node(node: str, message: str, is_caused: bool) -> None:
+    (result,) = aggregation.attribute([problem(node=node, message=message)], {"x": ["x"], "lost": ["pi", "10.0.0.1"]})
+    assert (result.causedBy == "lost") == is_caused
+
+
+def test_a_worker_speaks_only_for_itself() -> None:
+    forged = replace(problem(node="other", message="\x1b[2J" + "x" * 9000), namespace="bank", firing=True)
+    (result,) = aggregation.merge(aggregation.from_report("w", NodeReport(checkedAt=5, problems=[forged]), 5))
+    assert (result.id, result.namespace, result.firing) == ("node/w/disk", "", False)
+    assert result.message.isprintable()
+    assert len(result.message.encode()) <= aggregation.MAX_TEXT_BYTES
+
+
+def test_tenants_cannot_flood_the_list_or_the_inbox() -> None:
+    def flood(prefix: str) -> Sequence[Problem]:
+        long = replace(problem(node="", message='"' * 900), fix='"' * 900)
+        names = [f"{prefix}{number:0250}" for number in range(400)]
+        found = [replace(long, id=f"namespace/{name}", namespace=name[-1], subject=name, name=name) for name in names]
+        return aggregation.limit(aggregation.merge([*found, problem(severity="warning")]), (), 0)
+
+    timeline = Timeline()
+    assert len(timeline.run(4, *flood("a"))) == messages.MAX_MESSAGES
+    assert {"node/a/disk", "cluster/more-problems"} <= {item.id for item in timeline.listed.problems}
+    timeline.run(1, *flood("b"))
+    all_receivers = dict.fromkeys("abcde", timeline.listed.deliveries["r"])
+    assert len(msgspec.json.encode(replace(timeline.listed, deliveries=all_receivers))) < 1024**2
+
+
+def test_output_of_commands_is_not_published() -> None:
+    findings = [
+        Finding("backups", False, "the pre-hook failed: exit code 1: tulip", check="backups"),
+        Finding("backups", False, "rest:https://me:tulip@nas/ has no PVC shop/db", check="backups"),
+        Finding("manifests", False, "tulip", public_detail="a.yaml: failed"),
+    ]
+    problems = aggregation.from_findings(findings, "a", 0)
+    assert "tulip" not in str(problems)
+    assert "shop/db" in str(problems)
+    assert "shop/db" not in str(store.node_condition("a", problems))

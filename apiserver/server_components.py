@@ -139,17 +139,8 @@ class ServerComponents:
             compactor.PATH: self._serve_revision_timeline,
             **zpages.handlers(values, clock),
         }
-        directory = Path(values["log-dir"])
-        non_resource = NonResourceHandler(
-            discovery,
-            openapi,
-            self._health,
-            token_endpoints.documents,
-            directory,
-            self._worker,
-            debug_handlers,
-            self._problem_metrics,
-        )
+        sources = discovery, openapi, self._health, token_endpoints.documents, Path(values["log-dir"])
+        non_resource = NonResourceHandler(*sources, self._worker, debug_handlers, self._problem_metrics)
 
         # The server, which limits and checks every request first
         reads = self._worker_share("max-requests-inflight")

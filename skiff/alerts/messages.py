@@ -12,7 +12,7 @@ from diagnostics.why.text import join
 from skiff.alerts.aggregation import rank
 
 REMINDER_SECONDS = 86_400.0
-#: Of each type, in one check. The last message stands for all remaining problems.
+#: The limit for each type of message in one round. The last message stands for all remaining problems.
 MAX_MESSAGES = 10
 MAX_DESCRIBED = 5
 

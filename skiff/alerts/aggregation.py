@@ -46,12 +46,12 @@ def new_problem(check: str, severity: Severity, subject: str, message: str, fix:
 
 
 def from_findings(findings: Iterable[Finding], node: str, now: float) -> list[Problem]:
-    """Converts the findings of `skiff status` that are not fine."""
-    return merge(
+    """Converts the findings of `skiff status` that are not fine. The result needs `merge`."""
+    return [
         new_problem(item.check, _severity(item), item.subject, _public_text(item), item.hint, node, now)
         for item in findings
         if not item.ok
-    )
+    ]
 
 
 def _public_text(finding: Finding) -> str:
@@ -73,9 +73,14 @@ def _clip(text: str, limit: int = MAX_TEXT_BYTES) -> str:
 
 
 def merge(problems: Iterable[Problem]) -> list[Problem]:
-    """Makes one problem of those with the same ID, and makes its text safe to print. The worst come first."""
+    """Makes one problem of those with the same ID, and makes its text safe to print.
+
+    The worst come first. A lost node explains the result only if it explains each part.
+    """
     groups = defaultdict[str, list[Problem]](list)
-    for problem in sorted(problems, key=lambda problem: rank(problem.severity)):
+    for problem in sorted(
+        problems, key=lambda item: (item.severity == "note", bool(item.causedBy), rank(item.severity))
+    ):
         groups[problem.id].append(problem)
     merged = []
     for group in groups.values():
@@ -117,7 +122,7 @@ def attribute(problems: Iterable[Problem], lost: Mapping[str, Sequence[str]]) ->
         is_cluster_wide = not problem.node and not problem.namespace and problem.check not in _INDEPENDENT_CHECKS
         for cause, names in lost.items():
             mention = rf"(?<![\w./-])(?:https://\[?)?({'|'.join(map(re.escape, names))})(?![\w/-]|\.\w)"
-            is_mentioned = is_cluster_wide and re.search(mention, f"{problem.subject} {problem.message}")
+            is_mentioned = is_cluster_wide and re.search(mention, f"{problem.subject} {problem.message} {problem.fix}")
             if problem.id != cause and (problem.node == names[0] or is_mentioned):
                 problem = replace(problem, causedBy=cause)
         yield problem

@@ -81,11 +81,13 @@ def _describe(type_: MessageType, problem: Problem, listed: ProblemList) -> str:
     since = timestamps.format(problem.since)
     if type_ == "Resolved":
         return f"No longer found: {problem.title}: {problem.message}\nFirst seen: {since}\nID: {problem.id}"
-    affected = [other.title for other in listed.problems if other.causedBy == problem.id and other.severity != "note"]
+    affected = [other for other in listed.problems if other.causedBy == problem.id and other.severity != "note"]
+    serious = [other for other in affected if other.severity == "problem"]  # such as stranded volumes
     fields = {
         problem.title: problem.message,
-        "Also affected": join(affected, 10),
+        "Also affected": join((other.title for other in affected), 10),
         "What to do": problem.fix,
+        **{other.title: f"{other.message}; {other.fix}" for other in serious[:MAX_DESCRIBED]},
         "First seen": since,
         "To silence it": f"skiff alerts silence {problem.id}",
     }

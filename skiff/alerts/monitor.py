@@ -61,7 +61,7 @@ class Monitor:
                 self._update_list(stored, shared, state.settings)
         except CommandError as error:
             failure = error
-        observed = [self._outage(failure, [*shared, *report.problems])] if failure else []
+        observed = [self._outage(failure, [*shared, *report.problems])] if failure and state.settings.receivers else []
         state.outage = self._track_outage(state, observed)
         local_state.save(self.layout, state)
         if failure:
@@ -94,7 +94,7 @@ class Monitor:
         lost = aggregation.lost_nodes(members.nodes, now)
         shared = [item for item in shared if not (item.check == "nodes" and item.message.startswith("NotReady"))]
         applications = self._check_applications({item.node: item.id for item in lost})
-        observed = aggregation.merge([*lost, *reported, *shared, *applications])
+        observed = [*lost, *reported, *shared, *applications]
         observed += aggregation.keep_unchecked(previous.problems, observed)
         names = {item.id: [item.node, *filter(is_unicast, addresses[item.node])] for item in lost}
         for item in shared:  # only etcd notices the loss of a control-plane node that has no Node
@@ -102,7 +102,7 @@ class Monitor:
                 if name in re.split("[ ,;]", item.message):
                     names[item.id] = [name]
         known = {item.id for item in previous.problems}
-        return aggregation.limit(aggregation.attribute(observed, names), known, now)
+        return aggregation.limit(aggregation.merge(aggregation.attribute(observed, names)), known, now)
 
     def _check_applications(self, lost_nodes: Mapping[str, str]) -> list[Problem]:
         now = self.clock.now()

@@ -8,13 +8,13 @@ from functools import partial
 import msgspec
 
 from component_base.clock import Clock
+from component_base.durability import atomic_write
 from contracts.problems import Disk, NodeReport, Problem
 from skiff.alerts import aggregation
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.health import isolation, registry, volume_usage
 from skiff.node.host import storage_checks
 from skiff.node.host.preflight import Finding
-from skiff.node.supervisor import status
 from skiff.pki import certificates
 
 CHECK_SECONDS = 60.0
@@ -42,7 +42,7 @@ def run(node: ClusterSettings, layout: Layout, clock: Clock, with_cluster: bool)
     disks, expiries = isolation.run_jobs(jobs, INVENTORY_SECONDS)
     report = NodeReport(
         checkedAt=now,
-        problems=aggregation.from_findings(own, node.node_name, now)[: aggregation.MAX_PROBLEMS],
+        problems=aggregation.merge(aggregation.from_findings(own, node.node_name, now))[: aggregation.MAX_PROBLEMS],
         disks=disks.items,
         volumes=volumes,
         certificates=dict(expiries.items),
@@ -65,8 +65,8 @@ def _run_due(checks: list[registry.Check], layout: Layout, clock: Clock) -> list
         remarks = [finding for finding in findings if finding.check == check.subject and not finding.ok]
         if check.period and all(finding.status == "warning" and finding.is_note for finding in remarks):
             passed[check.subject] = now, remarks
-    with suppress(OSError):
-        status.write_json(path, passed)
+    with suppress(OSError), atomic_write(path, 0o600, durable=False) as file:
+        file.write(msgspec.json.encode(passed))
     return findings
 
 

@@ -1,7 +1,6 @@
 """`skiff alerts`: the cluster's problems, and notifications about them."""
 
 import base64
-import os
 import re
 from fnmatch import fnmatchcase
 from functools import partial
@@ -31,7 +30,7 @@ from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.health.components import inactive_reason
-from skiff.node.supervisor import status
+from skiff.node.supervisor import launch
 from skiff.pki import config_maps
 
 MAX_SILENCE_SECONDS = 10 * 365 * 86_400.0
@@ -231,8 +230,7 @@ def check(scheduled: bool, state_dir: Path) -> None:
     layout = Layout.of(state_dir)
     if inactive := inactive_reason(layout):
         fail(f"{inactive.detail}; {inactive.hint}")
-    command = status.command_line(os.getpid())
-    if scheduled and len(status.find(lambda argv: argv == command)) > MAX_BLOCKED_PROCESSES:
+    if scheduled and len(launch.find_health_checks(layout)) > MAX_BLOCKED_PROCESSES:
         fail("earlier health checks are still blocked on a disk, so no more are started; see `dmesg`")
     on_wait = partial(warn, "waiting for the running checks")
     with file_lock(layout.locks / "alerts.lock", wait=not scheduled, on_wait=on_wait) as acquired:

@@ -218,6 +218,20 @@ async def stop_supervisor(layout: Layout) -> None:
     """Has the supervisor stop all components, and waits until it has exited."""
     for pid in find_supervisors(layout):
         await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
+    for pid in find_health_checks(layout):  # those of a killed or replaced supervisor would write files later
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+
+
+def health_check_command(layout: Layout) -> list[str]:
+    arguments = "alerts", "check", "--scheduled", f"--state-dir={layout.state}"
+    return list(subprocesses.supervised_python_command("skiff", *arguments))
+
+
+def find_health_checks(layout: Layout) -> list[int]:
+    """Returns the processes of the periodic health checks, including forked ones."""
+    expected = health_check_command(layout)[1:]
+    return status.find(lambda argv: argv[1:] == expected)
 
 
 def find_supervisors(layout: Layout) -> list[int]:

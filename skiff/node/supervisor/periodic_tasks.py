@@ -26,7 +26,7 @@ from skiff.node import workflow
 from skiff.node.config import backup_schedule, node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import fallback_address, interfaces, service_routes
-from skiff.node.supervisor import addon_watch, credential_watch, status
+from skiff.node.supervisor import addon_watch, credential_watch, launch, status
 from skiff.node.supervisor.control_plane_discovery import ControlPlaneDiscovery
 
 log = logging.getLogger(__name__)
@@ -79,10 +79,8 @@ async def renew_daily(layout: Layout, clock: Clock) -> None:
 
 
 async def check_health(layout: Layout, clock: Clock) -> None:
-    """Publishes this node's health regularly. Unlike other commands, a check ends when the node shuts down."""
-    command = subprocesses.supervised_python_command(
-        "skiff", "alerts", "check", "--scheduled", f"--state-dir={layout.state}"
-    )
+    """Publishes this node's health regularly. A round that hangs is killed."""
+    command = launch.health_check_command(layout)
     await clock.sleep(problems.INTERVAL_SECONDS / 2)
     while True:
         due = clock.monotonic() + problems.INTERVAL_SECONDS

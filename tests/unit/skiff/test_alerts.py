@@ -99,6 +99,11 @@ def test_consequences_of_a_lost_node(node: str, message: str, is_caused: bool) -
     assert (result.causedBy == "lost") == is_caused
 
 
+def test_a_lost_node_does_not_hide_the_failed_backup_of_another() -> None:
+    parts = [problem("backups", node="", message=f"node {name} failed") for name in ("pi", "nas")]
+    assert [item.causedBy for item in aggregation.merge(aggregation.attribute(parts, {"lost": ["pi"]}))] == [""]
+
+
 def test_a_worker_speaks_only_for_itself() -> None:
     forged = replace(problem(node="other", message="\x1b[2J" + "x" * 9000), namespace="bank", firing=True)
     (result,) = aggregation.merge(aggregation.from_report("w", NodeReport(checkedAt=5, problems=[forged]), 5))
@@ -128,7 +133,7 @@ def test_output_of_commands_is_not_published() -> None:
         Finding("backups", False, "rest:https://me:tulip@nas/ has no PVC shop/db", check="backups"),
         Finding("manifests", False, "tulip", public_detail="a.yaml: failed"),
     ]
-    problems = aggregation.from_findings(findings, "a", 0)
+    problems = aggregation.merge(aggregation.from_findings(findings, "a", 0))
     assert "tulip" not in str(problems)
     assert "shop/db" in str(problems)
     assert "shop/db" not in str(store.node_condition("a", problems))

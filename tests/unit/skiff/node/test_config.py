@@ -317,6 +317,7 @@ def test_nodes_write_no_endpoint_slices() -> None:
         rule
         for body in objects
         if body["kind"].endswith("Binding") and nobodys & {each["name"] for each in body["subjects"]}
+        if body["metadata"].get("namespace") != "kube-node-lease"  # their own reports; see the permission matrix
         for rule in roles.get(body["roleRef"]["name"], ())
         if "certificates.k8s.io" not in rule["apiGroups"]
     ]

@@ -124,7 +124,7 @@ def inject_faults(site: Site, directory: Path, repairs: ExitStack) -> None:
     site.deploy("crash", "n1", f"echo error: {CANARY} | tee /dev/termination-log; exit 3")
     repairs.callback(site.deploy, "crash", "n1", "sleep 1d")
     site.kubectl("create -f-", claim("photos"))
-    site.deploy("photos", "n2", "dd if=/dev/zero of=/data/big bs=1M count=57; sleep 1d")
+    site.deploy("photos", "n2", "mkdir /data/once && dd if=/dev/zero of=/data/big bs=1M count=57; sleep 1d")
     repairs.callback(site.kubectl, "exec deploy/photos -- rm /data/big")
     site.kubectl("create namespace far")
     site.deploy("far", "n3", "sleep 1d", "far", replicas=3)

@@ -25,6 +25,10 @@ REMOVE = "remove"
 #: No pod has used the directory: remove it only if it is empty.
 DISCARD = "discard"
 REQUESTS = frozenset({MAKE, REMOVE, DISCARD})
+#: `retire GENERATION NODE` and `drop COPY…` move obsolete copies to the trash. The kubelet then removes the annotation.
+RETIRE, DROP = "retire", "drop"
+ALL_COPIES = "*"
+COPY_REQUEST = re.compile(rf"{RETIRE} [0-9]{{1,9}} [-a-z0-9.]{{1,253}}|{DROP} .+")
 
 GONE = "gone"
 _MADE = "made "

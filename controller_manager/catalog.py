@@ -20,6 +20,7 @@ from controller_manager.addons.gateway.controller import GatewayController
 from controller_manager.addons.ingress.controller import IngressController
 from controller_manager.addons.load_balancer.controller import LoadBalancerController
 from controller_manager.addons.local_path.provisioner import LocalPathProvisioner
+from controller_manager.addons.storage_operations.controller import StorageOperationsController
 from controller_manager.admission_policies.controller import PolicyStatusController
 from controller_manager.bootstrap_tokens import OFF_BY_DEFAULT, BootstrapSigner, TokenCleaner
 from controller_manager.certificates.approval import SIGNERS, ApprovalController
@@ -355,6 +356,7 @@ CONTROLLER_DESCRIPTORS: dict[str, ControllerDescriptor] = {
     "node-folder-provisioner-controller": ControllerDescriptor(
         _with_informers(LocalPathProvisioner), service_account="node-folder-provisioner", event_source=PROVISIONER
     ),
+    "storage-operations-controller": ControllerDescriptor(_with_informers(StorageOperationsController), 1),
     "persistentvolume-protection-controller": ControllerDescriptor(
         _with_informers(storage_protection.PvProtectionController), 1, service_account="pv-protection-controller"
     ),
@@ -421,7 +423,7 @@ class ControllerManager:
         self._informers = InformerFactory(client, clock, self._recorders[0])
         self.runners: list[ControllerRunner] = []
         #: Controllers that start and stop watches as API resources are added and removed.
-        self._dynamic_controllers: list[GarbageCollector | GatewayController] = []
+        self._dynamic_controllers: list[GarbageCollector | GatewayController | StorageOperationsController] = []
         for name in enabled_controllers(values["controllers"]):
             descriptor = CONTROLLER_DESCRIPTORS[name]
             controller_client = (
@@ -433,7 +435,7 @@ class ControllerManager:
             )
             if controller is None:
                 continue
-            if isinstance(controller, GarbageCollector | GatewayController):
+            if isinstance(controller, GarbageCollector | GatewayController | StorageOperationsController):
                 self._dynamic_controllers.append(controller)
             workers = descriptor.workers if isinstance(descriptor.workers, int) else int(values[descriptor.workers])
             self._recorders.append(recorder)

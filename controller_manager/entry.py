@@ -42,6 +42,12 @@ EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
         ("list", "", "serviceaccounts"),
         ("patch", "", "secrets serviceaccounts"),
     ),
+    "storage-operations-controller": (
+        ("create", "", "events"),
+        ("patch", "", "persistentvolumes nodes nodes/status events"),
+        ("create", "storage.skiff.dev", "clusterbackups volumetransfers"),
+        ("delete", "storage.skiff.dev", "clusterbackups volumetransfers"),
+    ),
     "node-folder-provisioner": (
         ("create", "", "persistentvolumes events"),
         ("delete", "", "persistentvolumes"),

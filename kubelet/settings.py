@@ -79,6 +79,7 @@ class KubeletSettings:
     image_service_endpoint: str = flag_field("", "CRI socket of the image service (default: the runtime's)")
     root: Path = Path("/var/lib/kubelet")
     volumes_dir: Path | None = flag_field(None, "directory of `standard` volumes (default: node-folders in --root-dir)")
+    storage_agent_command: str = flag_field("", "command that serves each connection to /storage on its standard input")
     deleted_volume_retention: float = flag_field(86_400.0, "how long the data of deleted `standard` volumes are kept")
     cluster_dns: tuple[str, ...] = flag_field((), "DNS servers of the pods")
     cluster_domain: str = flag_field("cluster.local", "domain of the cluster's services")

@@ -9,6 +9,7 @@
 from collections.abc import Callable
 
 from apimachinery import Obj, timestamps
+from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from controller_manager.views import Node, Pod, index_pod_by_node, is_condition_true
 from kubeclient.controller_runner import Controller
 from kubeclient.informer import InformerFactory
@@ -20,7 +21,6 @@ from kubeclient.views import disruption_target_patch
 QUARANTINE_SECONDS = 40.0
 #: How long a pod without a node may be marked as deleted.
 UNSCHEDULED_TERMINATING_SECONDS = 20.0
-OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 
 
 class PodGcController(Controller):

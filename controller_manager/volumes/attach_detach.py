@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 
 from apimachinery import Obj, timestamps
 from contracts import volumes
+from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from controller_manager.storage_protection import pvc_keys
 from controller_manager.views import Node, Pod, is_condition_true
 from kubeclient.controller_runner import Controller
@@ -18,7 +19,6 @@ from kubeclient.informer import InformerFactory
 from kubeclient.reconcile_plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, Plan, merge_status, min_delay
 
 NODES = "/api/v1/nodes"
-OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 #: Marks nodes whose kubelets leave attaching to this controller.
 CONTROLLER_MANAGED_ANNOTATION = "volumes.kubernetes.io/controller-managed-attach-detach"
 #: The delay from a volume's last pod to its forced detach from an unready or deleted node, which may still write.

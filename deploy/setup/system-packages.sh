@@ -7,7 +7,7 @@ set -euo pipefail
 
 wanted=${1:-all} apt_flags=
 declare -A package_of=(
-  [containerd]=containerd [runc]=runc [nft]=nftables [iptables]=iptables [ip]=iproute2
+  [containerd]=containerd [runc]=runc [nft]=nftables [iptables]=iptables [ip]=iproute2 [rsync]=rsync
   [busybox]=busybox-static [mount]=mount [nsenter]=util-linux [haproxy]=haproxy [zstd]=zstd [wg]=wireguard-tools
 )
 # For nodes behind NAT, if the kernel has no WireGuard.

@@ -1,15 +1,20 @@
 """Explains why a PersistentVolumeClaim is not bound or not usable."""
 
 from apimachinery import Obj
+from apimachinery.conditions import is_condition_true
 from apimachinery.jsonpath import find
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import from_label_selector
+from contracts.local_path_volumes import PROVISIONER
+from contracts.volume_records import VolumeRecord, describe_hold, how_to_rescue
+from contracts.volumes import PROVISIONED_BY
 from diagnostics.why import messages, scheduling
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Finding, as_list, likely, symptom
 from diagnostics.why.objects import field, labels_of, name_of, namespace_of, reference
 from diagnostics.why.text import join
 
+_HOSTS = ".spec.nodeAffinity..[?(@.key=='kubernetes.io/hostname')].values[*]"
 _RECREATE = "correct the PersistentVolume, or create the PVC again to match it"
 
 
@@ -18,7 +23,10 @@ def check_claim(claim: Obj, evidence: Evidence) -> list[Finding]:
     if name := claim["spec"].get("volumeName"):
         finding = messages.check_reference("PersistentVolume", "", name, claim, evidence)
         if volume := evidence.get("PersistentVolume", "", name):
-            finding = _missing_node(claim, volume, evidence) if phase == "Bound" else _unfit(claim, [volume], evidence)
+            if phase == "Bound":
+                finding = _stranded(claim, volume, evidence) or _missing_node(claim, volume, evidence)
+            else:
+                finding = _unfit(claim, [volume], evidence)
         if finding or phase == "Bound":
             return as_list(finding) or _stuck_resize(claim, evidence)
     return [finding.observing(f"{reference(claim)} is {phase}") for finding in _unbound(claim, evidence)]
@@ -35,11 +43,32 @@ def _stuck_resize(claim: Obj, evidence: Evidence) -> list[Finding]:
     return [finding.observing(*(event["message"] for event in evidence.events(claim)[:2]))]
 
 
+def _stranded(claim: Obj, volume: Obj, evidence: Evidence) -> Finding | None:
+    """Explains why no pod can start on a `standard` volume."""
+    annotations, key = field(volume, "metadata.annotations", {}), f"{namespace_of(claim)}/{name_of(claim)}"
+    hosts = find(_HOSTS, volume)
+    if annotations.get(PROVISIONED_BY) != PROVISIONER or not hosts:
+        return None
+    record, node = VolumeRecord.parse(annotations), evidence.get("Node", "", hosts[0])
+    if record.hold:
+        return Finding(f"the volume of {reference(claim)} is on hold", describe_hold(record, key))
+    if record.stopped:
+        return Finding(f"the volume of {reference(claim)} is being transferred", "see `kubectl get volumetransfers`")
+    cause = f"the volume of {reference(claim)} is on node {hosts[0]}, which is"
+    if evidence.objects("Node") and not (node and is_condition_true(node, "Ready")):
+        return Finding(f"{cause} not {'Ready' if node else 'in the cluster'}", how_to_rescue(key, hosts[0], False))
+    pods = [pod for pod in evidence.objects("Pod", namespace_of(claim)) if not pod["spec"].get("nodeName")]
+    is_awaited = any(name_of(claim) in find(".spec.volumes[*].persistentVolumeClaim.claimName", pod) for pod in pods)
+    if node and is_awaited and field(node, "spec.unschedulable"):
+        return Finding(f"{cause} cordoned", f"uncordon the node, or {how_to_rescue(key, hosts[0], True)}")
+    return None
+
+
 def _missing_node(claim: Obj, volume: Obj, evidence: Evidence) -> Finding | None:
     terms = field(volume, "spec.nodeAffinity.required.nodeSelectorTerms")
     if not terms or not (nodes := evidence.objects("Node")) or scheduling.matching_nodes({}, terms, nodes):
         return None
-    if hosts := find(".spec.nodeAffinity..[?(@.key=='kubernetes.io/hostname')].values[*]", volume):
+    if hosts := find(_HOSTS, volume):
         cause = (
             f"the nodeAffinity of the volume of {reference(claim)} names node {hosts[0]}, which is not in the cluster"
         )

@@ -125,18 +125,26 @@ PARTS = {
 _validate_spec_fields = TypeValidator("core.v1.PersistentVolumeSpec", PARTS)
 
 
+def _is_standard(volume: Obj) -> bool:
+    """Returns whether skiff's own provisioner has created a volume, which can then move to another node."""
+    annotations = (volume.get("metadata") or {}).get("annotations") or {}
+    return annotations.get("pv.kubernetes.io/provisioned-by") == "skiff.dev/node-folder"
+
+
 def validate_update(new: Obj, old: Obj) -> Errors:
     spec, old_spec = new.get("spec") or {}, old.get("spec") or {}
     source = {kind: copy.deepcopy(spec[kind]) for kind in SOURCES if spec.get(kind) is not None}
     old_source = {kind: old_spec[kind] for kind in SOURCES if old_spec.get(kind) is not None}
     if "csi" in source and "csi" in old_source and old_source["csi"].get("controllerExpandSecretRef") is None:
         source["csi"].pop("controllerExpandSecretRef", None)
-    if not semantic_equal(source, old_source):
+    # Upstream allows a new affinity for all volumes with the feature gate MutablePVNodeAffinity (KEP-5381).
+    is_movable = "local" in source and "local" in old_source and _is_standard(old)
+    if not is_movable and not semantic_equal(source, old_source):
         detail = f"spec.persistentvolumesource is immutable after creation\n{format_diff(old_source, source)}"
         yield forbidden(SPEC.child("persistentvolumesource"), detail)
     yield from validate_immutable(spec.get("volumeMode"), old_spec.get("volumeMode"), Path("volumeMode"))
     affinity = spec.get("nodeAffinity")
-    old_affinity = old_spec.get("nodeAffinity")
+    old_affinity = None if is_movable else old_spec.get("nodeAffinity")
     if old_affinity is not None and not semantic_equal(
         affinity, deprecated_node_labels.replace_deprecated_labels(old_affinity, affinity)
     ):

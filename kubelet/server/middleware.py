@@ -1,5 +1,6 @@
 """Health checks, authentication and authorization in plain ASGI. FastAPI is imported on the first API request."""
 
+import shlex
 from typing import Any
 
 from component_base import sli_metrics
@@ -17,6 +18,7 @@ _SUBRESOURCES = {
     "checkpoint": "checkpoint",
     "statusz": "statusz",
     "flagz": "flagz",
+    "storage": "storage",  # not in upstream; the apiserver lacks it, so nodes/proxy does not lead there
 }
 #: Fine-grained subresources, for which permission on nodes/proxy is sufficient, too.
 _FINE_GRAINED = {
@@ -85,6 +87,11 @@ class LazyApiApp:
             await self._health(scope, receive, send)
             return
         path = scope["path"]
+        if path == "/storage":
+            from kubelet.server import storage_agent
+
+            await storage_agent.serve(shlex.split(self._agent.settings.storage_agent_command), scope, send)
+            return
         if path.endswith("/") and not path.startswith("/logs/"):
             # Upstream's kubelet ignores a slash at the end, except in a directory of logs.
             scope = {**scope, "path": path.rstrip("/") or "/"}

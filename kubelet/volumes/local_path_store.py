@@ -2,9 +2,10 @@
 
     pvc-UID/                        the data of a volume
     .claims/pvc-UID                 the PVC that last used it, as JSON
-    .trash/TIME.REASON.pvc-UID/     a deleted volume, or the data that a restore replaced
+    .trash/TIME.REASON.pvc-UID/     a deleted volume, or data that another copy has replaced
+    .skiff-copies/pvc-UID/          its generation and replicas; see `volume_copies.py`
 
-A volume is found by its name, not by the immutable path in its PersistentVolume, so the directory can be moved.
+A volume is found by its name, not by the path in its PersistentVolume, so the directory can be moved.
 All methods block, and raise OSError.
 """
 
@@ -24,10 +25,13 @@ from contracts.volumes import PROVISIONED_BY
 
 #: The directory's name below the kubelet's root, unless --volumes-dir is given.
 DEFAULT_DIRECTORY = "node-folders"
-DELETED, REPLACED = "deleted", "replaced"
+DELETED, REPLACED, MIGRATED = "deleted", "replaced", "migrated"
+#: It may have writes that the current copy lacks, so only its owner purges it.
+DIVERGED = "diverged"
+COPIES = ".skiff-copies"
 #: The trash is emptied early while less than this fraction of the filesystem is free; the default eviction threshold.
 MIN_FREE_FRACTION = 0.10
-_TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED})\.({VOLUME_NAME.pattern})")
+_TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED}|{MIGRATED}|{DIVERGED})\.({VOLUME_NAME.pattern})")
 
 
 def is_local_path_volume(volume: Obj) -> bool:
@@ -74,6 +78,7 @@ class LocalPathVolumeStore:
         self.directory = directory
         self.claims = directory / ".claims"
         self.trash = directory / ".trash"
+        self.copies = directory / COPIES
 
     def names(self) -> list[str]:
         """Returns the sorted names of the locally provisioned volumes on this node, excluding deleted ones."""
@@ -156,8 +161,10 @@ class LocalPathVolumeStore:
             purged.append(entry)
         remaining = {*self.names(), *(entry.volume for entry in self.trashed())} if purged else set()
         for entry in purged:
-            if entry.volume not in remaining:
+            if entry.volume not in remaining and not any((self.copies / entry.volume).glob("*/")):
                 (self.claims / entry.volume).unlink(missing_ok=True)
+                if entry.reason == DELETED:
+                    remove_tree(self.copies / entry.volume)
         return purged
 
     def _remove(self, path: Path) -> None:

@@ -17,11 +17,14 @@ from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.safe_paths import remove_tree
 from component_base.tasks import wait_for_first
 from contracts import local_path_volumes, stored_volumes
-from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REQUESTS
+from contracts.local_path_volumes import ALL_COPIES, COPY_REQUEST, DISCARD, DROP, GONE, MAKE, PREFIX, REQUESTS
+from contracts.volume_records import REPORTS_ANNOTATION
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient, node_path
-from kubelet.volumes.local_path_store import LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes import volume_copies
+from kubelet.volumes.local_path_store import DIVERGED, LocalPathVolumeStore, TrashedVolume
 from kubelet.volumes.mounts import MountOperations, unmount_all
+from kubelet.volumes.volume_copies import VolumeCopies
 
 log = logging.getLogger(__name__)
 #: Seconds until the next try if a pod still uses a directory, or a response could not be sent.
@@ -54,7 +57,7 @@ class LocalProvisioner:
         self._in_progress: set[str] = set()
         self._wake = asyncio.Event()
         self._removal_lock = asyncio.Lock()
-        #: The Node's annotation with the stored volumes, if it has one; None without a Node.
+        #: The Node's annotations with the stored volumes, if it has them; None without a Node.
         self._published: dict[str, str | None] | None = None
         self._published_changed = asyncio.Event()
 
@@ -66,11 +69,13 @@ class LocalProvisioner:
         self._requests = {
             name: value
             for name, value in local_path_volumes.parse_annotations(annotations).items()
-            if value in REQUESTS
+            if value in REQUESTS or COPY_REQUEST.fullmatch(value)
         }
         if self._requests:
             self._wake.set()
-        published = {stored_volumes.ANNOTATION: annotations.get(stored_volumes.ANNOTATION)} if node else None
+        published = (
+            {key: annotations.get(key) for key in (stored_volumes.ANNOTATION, REPORTS_ANNOTATION)} if node else None
+        )
         if published != self._published:
             self._published = published
             self._published_changed.set()
@@ -89,13 +94,14 @@ class LocalProvisioner:
                 await self._clock.sleep(RETRY)  # another kubelet with this node's name would undo it at once
 
     async def _list_volumes(self) -> dict[str, str]:
-        """Returns the annotation with the stored volumes; none if the disk cannot be read."""
+        """Returns the annotations with the stored volumes and their copies; none if the disk cannot be read."""
         try:
             claims = await run_isolated(self.volumes_dir, self._volumes.newest_claims, stored_volumes.MAX_VOLUMES)
+            reports = await run_isolated(self.volumes_dir, volume_copies.encode_reports, self._volumes)
         except OSError as error:
             log.warning("cannot list the volumes: %s", error)
             return {}
-        return {stored_volumes.ANNOTATION: stored_volumes.encode(claims)}
+        return {stored_volumes.ANNOTATION: stored_volumes.encode(claims), REPORTS_ANNOTATION: reports}
 
     async def run(self) -> None:
         """Handles volume creation and deletion requests until cancelled."""
@@ -132,9 +138,13 @@ class LocalProvisioner:
         return is_same and await self._purge(lambda _: True)
 
     async def _purge(self, should_purge: Callable[[TrashedVolume], bool]) -> bool:
+        def is_expendable(entry: TrashedVolume) -> bool:
+            return entry.reason != DIVERGED and should_purge(entry)
+
         try:
             async with self._removal_lock:
-                purged = await run_isolated(self, self._volumes.purge, should_purge)
+                purged = await run_isolated(self, self._volumes.purge, is_expendable)
+                await run_isolated(self, volume_copies.remove_abandoned_work, self._volumes)
         except OSError as error:
             log.warning("cannot remove deleted volumes: %s", error)
             return False
@@ -146,13 +156,16 @@ class LocalProvisioner:
         """Retries until the request is handled and the response is written, or the request changes."""
         path = self.volumes_dir / name
         while self._requests.get(name) == request:
-            if request == MAKE:
+            response: str | None
+            if COPY_REQUEST.fullmatch(request):
+                response = None if await run_isolated(self, self._trash_copies, name, request) else ""
+            elif request == MAKE:
                 response = await run_isolated(self.volumes_dir, _create_volume_dir, path)
             else:
                 async with self._removal_lock:  # removing much data keeps the disk busy
                     response = await run_isolated(self, self._remove, path, request == DISCARD)
             try:
-                if response:
+                if response != "":
                     # In one write, so that the provisioner never acts on the response with an older list.
                     patch = {"metadata": {"annotations": {PREFIX + name: response, **await self._list_volumes()}}}
                     await self._api.patch(node_path(self._node), patch)
@@ -164,6 +177,21 @@ class LocalProvisioner:
         if self._requests.get(name, request) != request:
             self._wake.set()
 
+    def _trash_copies(self, name: str, request: str) -> bool:
+        """Handles a COPY_REQUEST. Returns False if it must be retried. Blocks."""
+        verb, *arguments = request.split()
+        copies = VolumeCopies(self._volumes, name)
+        try:
+            if verb == DROP:
+                return copies.drop(arguments, self._clock.now())
+            if self._in_use(str(copies.live)):
+                return False
+            copies.retire(int(arguments[0]), arguments[1], DIVERGED, self._clock.now())
+        except OSError as error:
+            log.warning("cannot move a copy of volume %s to the trash: %s", name, error)
+            return False
+        return True
+
     def _remove(self, path: Path, only_empty: bool) -> str:
         """Returns the response; "" while the directory is in use. Blocks."""
         if self._in_use(str(path)):
@@ -173,6 +201,8 @@ class LocalProvisioner:
                 path.rmdir()
                 return GONE
             unmount_all(self._mounter, path)
+            if (copies := VolumeCopies(self._volumes, path.name)).copies():
+                copies.drop([ALL_COPIES], self._clock.now())
             self._delete(path)
         except FileNotFoundError:
             return GONE

@@ -10,7 +10,11 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.integers import parse_unsigned
+from component_base.clock import SystemClock
 from component_base.isolated_io import run_isolated_with_timeout
+from contracts import volume_records
+from contracts.local_path_volumes import VOLUME_NAME
+from contracts.volume_records import VolumeRecord
 from kinds.podspec.node_matching import NodeSelector, node_matches
 from kubeclient.paths import path_segment
 from kubelet.api import ApiServerClient
@@ -21,6 +25,7 @@ from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from kubelet.volumes.projected_files import AttachLimitError, VolumeError, VolumeNotAttachedError
+from kubelet.volumes.volume_copies import VolumeCopies
 
 PVC_PROTECTION_FINALIZER = "kubernetes.io/pvc-protection"
 HOST_PATH, NFS = "kubernetes.io/host-path", "kubernetes.io/nfs"
@@ -80,15 +85,17 @@ async def mount_claimed_volumes(
     csi: CsiMounter,
     disks: VolumeMounter,
     standard: LocalPathVolumeStore | None = None,
+    is_running: bool = False,
 ) -> dict[str, ClaimedVolume]:
     """Resolves and mounts a pod's PVC, NFS and CSI volumes concurrently, and returns them by name.
 
+    A running pod keeps a `standard` volume that is on hold, also through a restart of the kubelet.
     Raises VolumeError or StatusError, but only after all other volumes are mounted.
     """
 
     async def mount_volume(volume: Volume) -> ClaimedVolume:
         try:
-            return await _resolve_and_mount(api, pod, volume, node, csi, disks, standard)
+            return await _resolve_and_mount(api, pod, volume, node, csi, disks, standard, is_running)
         except OSError as error:  # such as a full disk
             raise VolumeError(f'MountVolume.SetUp failed for volume "{volume.name}" : {error}') from error
 
@@ -112,6 +119,7 @@ async def _resolve_and_mount(
     csi: CsiMounter,
     disks: VolumeMounter,
     standard: LocalPathVolumeStore | None,
+    is_running: bool,
 ) -> ClaimedVolume:
     if volume.csi is not None:
         return await _mount_csi(csi, pod, source_from_inline_volume(pod, volume))
@@ -120,11 +128,31 @@ async def _resolve_and_mount(
     pv = await _get_pv(api, await _get_bound_pvc(api, pod, volume), node)
     _check_volume_mode(pod, volume.name, pv["spec"])
     if standard is not None and is_local_path_volume(pv):
+        if not (is_running and await disks.is_mounted(str(disks.target(pod.uid, pv["metadata"]["name"])))):
+            await run_isolated_with_timeout(str(standard.directory), _check_is_current, pv, standard, node.name)
         pv = await run_isolated_with_timeout(str(standard.directory), _with_current_path, pv, standard)
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
     mounted = await _mount_pv(pod, pv["metadata"]["name"], pv["spec"], read_only, csi, disks)
     group = parse_unsigned((pv["metadata"].get("annotations") or {}).get(GID_ANNOTATION, ""))
     return replace(mounted, group=group) if group is not None and group < 1 << 32 else mounted
+
+
+def _check_is_current(volume: Obj, standard: LocalPathVolumeStore, node: str) -> None:
+    """Raises VolumeError unless this node has the generation in a `standard` volume's record. Blocks."""
+    name, claim = volume["metadata"]["name"], str(ClaimRecord.from_pv(volume))
+    if not VOLUME_NAME.fullmatch(name):
+        return
+    record = VolumeRecord.parse(volume["metadata"].get("annotations"))
+    if record.stopped:
+        raise VolumeError(f"PVC {claim} is being transferred; see `kubectl get volumetransfers`")
+    if record.hold:
+        raise VolumeError(f"PVC {claim} is on hold: {volume_records.describe_hold(record, claim)}")
+    copies = VolumeCopies(standard, name)
+    proof = volume_records.generation_proof(volume["metadata"].get("uid", ""), node, record.generation)
+    copies.promote(record, proof, SystemClock().now())
+    standard.locate(name)
+    if mismatch := copies.mismatch(record):
+        raise VolumeError(f"PVC {claim} is on hold: {mismatch}; {volume_records.how_to_choose(claim)}")
 
 
 def _with_current_path(volume: Obj, standard: LocalPathVolumeStore) -> Obj:

@@ -110,8 +110,8 @@ class VolumeManager:
         """Returns a pod's resolved PVC, CSI and NFS volumes, by volume name."""
         return self._claimed.get(uid, {})
 
-    async def set_up(self, pod: Pod, pod_ips: tuple[str, ...]) -> None:
-        """Mounts a pod's volumes and refreshes their contents.
+    async def set_up(self, pod: Pod, pod_ips: tuple[str, ...], is_running: bool = False) -> None:
+        """Mounts a pod's volumes and refreshes their contents. `is_running` says whether its sandbox is ready.
 
         Raises VolumeError, but updates the other volumes first: tokens must not expire because a ConfigMap is missing.
         """
@@ -122,7 +122,7 @@ class VolumeManager:
         except TimeoutError as error:
             raise VolumeError("timed out waiting for the pod's ConfigMaps and Secrets") from error
         try:
-            await self._ensure_claimed_mounted(pod, used_volumes)
+            await self._ensure_claimed_mounted(pod, used_volumes, is_running)
         except VolumeError as error:
             errors.append(error)
         payloads: dict[str, dict[str, FileProjection]] = {}
@@ -218,7 +218,7 @@ class VolumeManager:
                 metrics.VOLUME_SECONDS.labels(plugin, "volume_mount", status, "false").observe(now() - start)
         return paths
 
-    async def _ensure_claimed_mounted(self, pod: Pod, used: Sequence[Volume]) -> None:
+    async def _ensure_claimed_mounted(self, pod: Pod, used: Sequence[Volume], is_running: bool) -> None:
         """Mounts PVC, CSI and NFS volumes; again only for a CSI republish, a lost mount or an ephemeral container."""
         claims = {volume.name for volume in used if is_pvc_csi_or_nfs_volume(pod, volume)}
         intact = {
@@ -227,7 +227,7 @@ class VolumeManager:
         if pod.uid not in self._claimed or self._csi.needs_republish(pod.uid) or claims - intact:
             try:
                 self._claimed[pod.uid] = await mount_claimed_volumes(
-                    self._api, pod, self._node(), self._csi, self._disks, self._standard
+                    self._api, pod, self._node(), self._csi, self._disks, self._standard, is_running
                 )
                 if self._claimed[pod.uid]:
                     self.volumes_changed.set()

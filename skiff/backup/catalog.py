@@ -14,6 +14,7 @@ from typing import Annotated, Any
 import msgspec
 
 from contracts.local_path_volumes import VOLUME_NAME
+from contracts.volume_records import Generation
 from kinds.parts import ages
 from skiff.errors import CommandError
 
@@ -59,6 +60,8 @@ class VolumeBackup(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     defect: Annotated[str, msgspec.Meta(pattern=r"\A[-a-z]*\Z")] = ""
     #: The same for volumes that were captured together; "" for a single one.
     group: str = ""
+    #: See `contracts/volume_records.py`.
+    generation: Generation = 0
     pause_seconds: float = 0.0
     #: Without and with the holes of sparse files; 0 if unknown.
     allocated_bytes: _Bytes = 0

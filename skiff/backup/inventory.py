@@ -41,10 +41,6 @@ async def list_active_node_pods(node: str, client: RestClient) -> list[Obj]:
     return [pod for pod in pods if pod["status"].get("phase") not in ("Succeeded", "Failed")]
 
 
-async def node_names(client: RestClient) -> set[str]:
-    return {node["metadata"]["name"] for node in (await client.get("/api/v1/nodes"))["items"]}
-
-
 def pod_pvc_keys(pod: Obj) -> list[str]:
     """Returns the pod's PVCs as NAMESPACE/NAME."""
     namespace = pod["metadata"]["namespace"]

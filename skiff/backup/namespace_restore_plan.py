@@ -1,7 +1,9 @@
 """Decides which objects of a backup are created to restore a namespace, in which order and in which form. Pure."""
 
 import copy
+import posixpath
 import re
+import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -9,8 +11,11 @@ import msgspec
 
 from apimachinery import Obj
 from contracts.third_party_ingress_annotations import restricts_access
+from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
 from kubeclient.paths import path_segment
-from skiff.backup import workload_state
+from kubelet.volumes.local_path_store import is_local_path_volume
+from skiff.backup import inventory, workload_state
+from skiff.errors import CommandError
 
 CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
 #: Cluster-scoped resources of which a namespace may need some objects.
@@ -161,6 +166,10 @@ def manifest_for_restore(saved: SavedObject) -> Obj:
     match saved.resource:
         case "persistentvolumes":
             _drop(spec.get("claimRef"), ("uid", "resourceVersion"))
+            if RECORD_ANNOTATION in (annotations := metadata.get("annotations") or {}):
+                record = VolumeRecord.parse(annotations)
+                annotations |= VolumeRecord(record.generation, history=record.history).annotations()
+                spec["nodeAffinity"] = inventory.node_affinity_for(inventory.volume_node_name(body))
         case "pods":
             _drop(spec, ("nodeName", "priority", "ephemeralContainers"))
         case "jobs.batch" if not spec.get("manualSelector"):
@@ -170,6 +179,51 @@ def manifest_for_restore(saved: SavedObject) -> Obj:
         case "secrets" if body.get("type") == "kubernetes.io/service-account-token":
             body.pop("data", None)  # the token names the ServiceAccount's old UID
     return body
+
+
+def select_claim(objects: Sequence[SavedObject], name: str) -> list[SavedObject]:
+    """Reduces the result of `select` to the namespace, one PVC and its volume. Raises CommandError."""
+    claim = next((saved for saved in objects if (saved.resource, saved.name) == (CLAIMS, name)), None)
+    wanted = VOLUMES, claim.body["spec"].get("volumeName") if claim else None
+    volume = next((saved for saved in objects if (saved.resource, saved.name) == wanted), None)
+    if claim is None or volume is None or not is_local_path_volume(volume.body):
+        raise CommandError(f"this backup has no PVC {objects[0].name}/{name} with a `standard` volume")
+    claim.body["metadata"].pop("ownerReferences", None)
+    return [objects[0], volume, claim]
+
+
+def renamed(saved: SavedObject, old: str, new: str, claim: str = "") -> SavedObject:
+    """Returns an object of namespace `old` for namespace `new`. A PVC is also renamed to `claim`, if that is given.
+
+    A volume gets another name, which is the same when the restore is repeated. Raises CommandError.
+    """
+
+    def volume_name(name: str) -> str:
+        return f"pvc-{uuid.uuid5(uuid.NAMESPACE_URL, f'{name}/{new}/{claim}')}"
+
+    body = msgspec.json.decode(msgspec.json.encode(saved.body))
+    metadata, spec = body["metadata"], body.get("spec") or {}
+    if metadata.get("namespace"):
+        metadata["namespace"] = new
+    match saved.resource:
+        case "namespaces":
+            metadata["name"] = metadata.setdefault("labels", {})["kubernetes.io/metadata.name"] = new
+        case "persistentvolumes":
+            if not is_local_path_volume(body) or not spec.get("claimRef"):
+                raise CommandError(f"--as: both copies would write to {saved}, which is not a bound `standard` volume")
+            metadata["name"] = volume_name(saved.name)
+            spec["claimRef"] |= {"namespace": new, "name": claim or spec["claimRef"]["name"]}
+            spec["local"] = {"path": posixpath.join(posixpath.dirname(spec["local"]["path"]), metadata["name"])}
+        case "persistentvolumeclaims" if spec.get("volumeName"):
+            metadata["name"], spec["volumeName"] = claim or saved.name, volume_name(spec["volumeName"])
+        case "services" if spec.get("clusterIP") != "None":
+            _drop(spec, ("clusterIP", "clusterIPs", "externalIPs", "loadBalancerIP", "healthCheckNodePort"))
+            for port in spec.get("ports") or ():
+                port.pop("nodePort", None)
+        case "rolebindings.rbac.authorization.k8s.io":
+            for subject in body.get("subjects") or ():
+                subject |= {"namespace": new} if subject.get("namespace") == old else {}
+    return SavedObject(saved.resource, body, tuple(renamed(dependent, old, new) for dependent in saved.dependents))
 
 
 def without_rejected_ips_and_ports(service: Obj, error: str) -> Obj:

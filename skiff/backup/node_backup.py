@@ -15,6 +15,7 @@ from component_base.rpc import RpcError
 from contracts.incarnation import RESUME_COMMAND
 from kinds.parts import ages
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import (
     catalog,
     datastore,
@@ -47,6 +48,11 @@ class BackupRun:
 
     A failure with one pod, volume or image does not stop the run, but is added to `problems`.
     """
+
+    #: What `run` has written.
+    backup: NodeBackup
+    #: A ClusterBackup accounts for the other nodes' volumes itself.
+    checks_other_nodes = True
 
     def __init__(self, config: ClusterSettings, layout: Layout, restic: Restic, report: Callable[[str], None]) -> None:
         worker_passwords.check_owner(restic.access.password, config.role, config.node_name)
@@ -95,7 +101,13 @@ class BackupRun:
         bound = inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods))
         claims = self._local_volumes(bound)
         self._check_coverage([pv for pv in bound if pv["metadata"]["name"] not in claims], catalog.parse(snapshots))
+        generations = {name: self._generation(name) for name in claims}
         stored = self._store_volumes(claims, pods, [snapshot["id"] for snapshot in snapshots] if is_intact else [])
+        for name, volume in stored.items():
+            stored[name] = replace(volume, generation=generations[name])
+            if self._generation(name) != generations[name]:
+                stored[name] = VolumeBackup()
+                self.problems.append(f"PVC {claims[name]} was replaced by another copy during the backup")
         self._export_images(staging / IMAGES)
         backup = NodeBackup(
             node=config.node_name,
@@ -112,6 +124,7 @@ class BackupRun:
         if error:
             self._restic.forget([identifier])
             raise CommandError(f"the backup failed: {error}")
+        self.backup = replace(backup, id=identifier)
         self._find_damaged_backups(identifier, is_intact and self._has_all_snapshots(snapshots))
         return identifier
 
@@ -223,6 +236,12 @@ class BackupRun:
                 self._progress(f"this node's copy of PVC {claim} is not backed up: the volume is on node {node}")
         return claims
 
+    def _generation(self, name: str) -> int:
+        try:
+            return VolumeCopies(self._volumes, name).state().generation
+        except OSError:  # its data are still worth saving
+            return 0
+
     def _check_coverage(self, others: Sequence[Obj], backups: Sequence[NodeBackup]) -> None:
         """Accounts for each PersistentVolume that this backup does not contain."""
         now = SystemClock().now()
@@ -232,6 +251,8 @@ class BackupRun:
             title = f"PVC {ClaimRecord.from_pv(volume)}"
             if not is_local_path_volume(volume):
                 self._progress(f"warning: {title} is not backed up: it is not a `standard` volume")
+                continue
+            if not self.checks_other_nodes:
                 continue
             node = inventory.volume_node_name(volume)
             if (

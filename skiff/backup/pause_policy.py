@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from apimachinery import Obj
 from component_base.durations import parse_duration
+from contracts import volume_groups
 from contracts.pod_pause import MAX_SECONDS
 from skiff.backup import hooks, inventory
 
@@ -13,13 +14,8 @@ ADVICE = f"See the pod annotations {hooks.PREFIX}{MAX_PAUSE} and {hooks.PRE} in 
 
 def groups(claims: Mapping[str, str], pods: Sequence[Obj]) -> list[list[str]]:
     """Partitions volumes so that all those of one pod are in one group. `claims` has NAMESPACE/PVC by volume name."""
-    partition = [[name] for name in claims]
-    for pod in pods:
-        written = _written_claims(pod)
-        if joined := [group for group in partition if any(claims[name] in written for name in group)]:
-            partition = [group for group in partition if group not in joined]
-            partition.append(sorted(name for group in joined for name in group))
-    return sorted(partition)
+    links = ([name for name in claims if claims[name] in written] for written in map(_written_claims, pods))
+    return volume_groups.partition(claims, links)
 
 
 def writers(claims: Collection[str], pods: Sequence[Obj]) -> list[Obj]:
@@ -35,6 +31,11 @@ def max_pause(pods: Sequence[Obj]) -> float:
     """Returns the seconds for which all the pods may be paused; 0 if one must not be. Raises ValueError."""
     if any(hooks.applies(pod, hook) for pod in pods for hook in (hooks.PRE, hooks.POST)):
         return 0.0
+    return annotated_max_pause(pods)
+
+
+def annotated_max_pause(pods: Sequence[Obj]) -> float:
+    """Like `max_pause`, whether or not the pods have hooks."""
     return min(map(_max_pause_of, pods), default=MAX_SECONDS)
 
 

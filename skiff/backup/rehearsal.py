@@ -6,12 +6,64 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from skiff.backup import datastore, file_move_journal, restore, volume_data
+from apimachinery import timestamps
+from component_base.clock import SystemClock
+from skiff.backup import (
+    attempts,
+    catalog,
+    datastore,
+    file_move_journal,
+    repository_check,
+    restore,
+    schedules,
+    volume_data,
+    worker_passwords,
+)
 from skiff.backup.archive import STORE
 from skiff.backup.capture.changes import SpaceBudget
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
-from skiff.backup.restic import Restic
+from skiff.backup.node_backup import cluster_id_of
+from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.errors import CommandError
+from skiff.node.config import settings
+from skiff.node.config.settings import Layout
+from skiff.node.host import storage_checks
+
+
+def verify(
+    layout: Layout, access: RepositoryAccess | None, snapshot: str, parent: Path | None, report: Callable[[str], None]
+) -> tuple[NodeBackup, attempts.Attempt]:
+    """Rehearses a restore below `parent`, and records the result. Raises CommandError, OSError.
+
+    The defaults are the schedule's repository, this node's newest backup, and the volumes' disk.
+    """
+    config = settings.require(layout)
+    if access is None:
+        if (planned := schedules.load(layout)) is None:
+            raise CommandError("--verify: this node has no schedule; pass --repository")
+        access = planned.access
+    if parent is None:
+        parent = next(filter(Path.is_dir, (storage_checks.volumes_directory(layout), layout.state)))
+    with schedules.backup_lock(layout, report):
+        # Without a cache, which would hide damage.
+        restic = Restic(access, None, report, may_rebuild_index=False)
+        backups = catalog.parse(restic.snapshots())
+        worker_passwords.check_contents(access.password, backups)
+        own = [b for b in backups if (b.node, b.cluster_id) == (config.node_name, cluster_id_of(layout))]
+        chosen = (
+            catalog.find_backup_by_id(backups, snapshot) if snapshot else catalog.newest(own[-1:], config.node_name)
+        )
+        report(f"backup {chosen.id[:8]} of node {chosen.node}, from {timestamps.format(chosen.time)}")
+        problems, skipped = rehearse(restic, chosen, parent.resolve() / volume_data.SCRATCH, report)
+        with attempts.record(layout, "verification") as attempt:
+            attempt.problems += [f"snapshot {unreadable} is unreadable" for unreadable in restic.unreadable_snapshots]
+            attempt.problems += problems
+            attempt.warnings += skipped
+            if attempt.problems:
+                repository_check.request_full_check(layout, access, SystemClock().now())
+            flaws = {claim: chosen.volume(name).flaw for name, claim in chosen.volumes.items()}
+            attempt.warnings += [f"PVC {claim} is marked {flaw}" for claim, flaw in flaws.items() if flaw]
+    return chosen, attempt
 
 
 def rehearse(

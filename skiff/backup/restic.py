@@ -78,7 +78,9 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
     environment: Mapping[str, str] = {}
 
     @classmethod
-    def from_flags(cls, location: str, password_file: Path | None) -> "RepositoryAccess":
+    def from_flags(
+        cls, location: str, password_file: Path | None, variables: Mapping[str, str] = os.environ
+    ) -> "RepositoryAccess":
         """Returns a restic repository's location and credentials, from command-line flags and environment variables.
 
         A worker node's password selects that worker's own repository below `location`. Raises CommandError or OSError.
@@ -86,7 +88,7 @@ class RepositoryAccess(msgspec.Struct, frozen=True):
         password = read_password(password_file)
         if location.startswith("s3://"):
             raise CommandError("--repository: include the S3 endpoint, like s3:https://HOST/BUCKET")
-        environment = {name: value for name, value in os.environ.items() if _BACKEND_VARIABLE.fullmatch(name)}
+        environment = {name: value for name, value in variables.items() if _BACKEND_VARIABLE.fullmatch(name)}
         if _BACKEND.match(location):
             return cls(worker_passwords.location_for(location, password), password, environment)
         if re.match(r"\w+:", location):

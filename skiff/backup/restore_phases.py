@@ -5,12 +5,10 @@ Every list verifies, confirms and downloads before it changes anything.
 
 import asyncio
 import os
-from collections.abc import Sequence
-from contextlib import ExitStack
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Protocol
 
 import msgspec
 
@@ -18,7 +16,10 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.processes import read_text_or_empty
 from component_base.rpc import RpcError
+from contracts.volume_records import VolumeRecord
 from etcd_raft.entry import is_snapshot
+from kubeclient.paths import path_segment
+from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from skiff.backup import (
     catalog,
@@ -27,14 +28,17 @@ from skiff.backup import (
     images,
     inventory,
     namespace_restore,
+    namespace_restore_plan,
     restore,
+    schedules,
     volume_data,
     worker_passwords,
 )
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.backup.file_move_journal import FileMoveJournal, Move
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
-from skiff.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.backup.restic import Restic, ResticError
+from skiff.backup.restore_context import RestoreConfirmations, RestoreContext, RestoreOptions, SavedVolume
 from skiff.errors import CommandError
 from skiff.manifests.lock import lock_manifests
 from skiff.node import workflow
@@ -49,70 +53,13 @@ from skiff.pki import incarnation
 COMMAND = "skiff restore"
 
 
-class RestoreConfirmations(Protocol):
-    """Asks the user to confirm the destructive steps of `skiff restore`. Each method may exit the command."""
-
-    def replace_datastore(self, description: str) -> None: ...
-
-    def overwrite_volumes(self, claims: Sequence[str]) -> bool: ...
-
-
-@dataclass(frozen=True, kw_only=True)
-class RestoreOptions:
-    """The flags of `skiff restore`. The backup is in either `file` or `repository`."""
-
-    file: Path | None = None
-    repository: RepositoryAccess | None = None
-    snapshot: str = ""
-    namespace: str = ""
-    volumes_only: bool = False
-    #: NAMESPACE/PVC.
-    skip_volumes: Sequence[str] = ()
-    #: None without --overwrite-volumes or --keep-volumes.
-    overwrite: bool | None = field(default=None, repr=False)
-    node_ip: str = ""
-    volumes_dir: Path | None = None
-    restore_keys: bool = False
-    accept_namespace_labels: bool = False
-
-
-@dataclass
-class RestoreContext:
-    """The state shared by the phases of `skiff restore`: the node's paths, the flags, and the results of earlier
-    phases.
-    """
-
-    layout: Layout
-    options: RestoreOptions
-    confirm: RestoreConfirmations
-    report: Reporter
-    cleanup: ExitStack = field(default_factory=ExitStack)
-    restic: Restic | None = None
-    #: A backup file has no volumes.
-    source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
-    #: The worker that wrote the repository, unless it is this node. It may have forged all of it.
-    other_worker: str = ""
-    #: All backups in the repository.
-    backups: Sequence[NodeBackup] = ()
-    backup: restore.UnpackedBackup = field(init=False)
-    plan: restore.RestorePlan | None = None
-    objects: Sequence[SavedObject] = ()
-    volumes: Sequence[str] = ()
-    #: The PVCs whose present data will be replaced.
-    overwritten: list[str] = field(default_factory=list)
-    #: The volumes that return from the trash, where they have newer data than the backup.
-    undeleted: Sequence[str] = ()
-    moves: list[Move] = field(default_factory=list)
-    problems: list[str] = field(default_factory=list)
-
-    @property
-    def volumes_directory(self) -> Path:
-        if self.plan is not None:
-            return Path(self.plan.config.volumes_dir or self.layout.default_volumes)
-        return storage_checks.volumes_directory(self.layout)
-
-
-def run(layout: Layout, options: RestoreOptions, confirm: RestoreConfirmations, report: Reporter) -> list[str]:
+def run(
+    layout: Layout,
+    options: RestoreOptions,
+    confirm: RestoreConfirmations,
+    report: Reporter,
+    restore_in_cluster: Callable[[RestoreContext], None],
+) -> list[str]:
     """Completes an interrupted restore, then runs the requested one. Returns what could not be restored."""
     storage_checks.check_mounts(layout)
     storage_checks.check_not_deleting(layout)
@@ -145,7 +92,7 @@ def run(layout: Layout, options: RestoreOptions, confirm: RestoreConfirmations, 
         settings.require(layout)
         phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
     node_file_removal.record_preexisting(layout)
-    context = RestoreContext(layout, options, confirm, report)
+    context = RestoreContext(layout, options, confirm, report, restore_in_cluster)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))
         workflow.run(phases, context)
@@ -253,6 +200,48 @@ def _read_objects(context: RestoreContext) -> None:
             raise CommandError("this host is a worker; restore objects on a control-plane node")
         context.objects = namespace_restore.read(context.backup, context.options.namespace)
         namespace_restore.keep_default_pod_security(context.objects[0], context.backup.config, config)
+        inventory.call_api(config, context.layout, partial(_select_targets, context))
+
+
+async def _select_targets(context: RestoreContext, client: RestClient) -> None:
+    """Applies --pvc and --as, and sets aside the volumes that involve another node or name."""
+    options, saved = context.options, context.objects
+    if options.claim:
+        saved = context.objects = namespace_restore_plan.select_claim(saved, options.claim)
+    if options.new_name:
+        new = options.new_name.split("/")
+        context.objects = [namespace_restore_plan.renamed(obj, options.namespace, *new) for obj in saved]
+    volumes = [
+        SavedVolume(source, target)
+        for source, target in zip(saved, context.objects, strict=True)
+        if source.resource == VOLUMES and is_local_path_volume(source.body)
+    ]
+    if options.claim and (claim := await client.find(context.objects[-1].path)) and claim["spec"].get("volumeName"):
+        # The PVC stays the same object, even if it was created again with another volume.
+        live = await client.find(f"/api/v1/{VOLUMES}/{path_segment(claim['spec']['volumeName'])}")
+        if (
+            live
+            and is_local_path_volume(live)
+            and live["spec"].get("claimRef", {}).get("uid") == claim["metadata"]["uid"]
+        ):
+            volumes, context.objects = [SavedVolume(volumes[0].source, SavedObject(VOLUMES, live))], []
+    elif options.claim and await client.find(context.objects[0].path):
+        context.objects = context.objects[1:]
+    is_plain = not (options.claim or options.new_name or options.destination)
+    context.cluster_volumes = [v for v in volumes if not (is_plain and await _is_local(context, v.source, client))]
+
+
+async def _is_local(context: RestoreContext, saved: SavedObject, client: RestClient) -> bool:
+    """Returns whether this node's backup has a volume that has never had another copy, or another cluster's has."""
+    own, node = settings.require(context.layout).node_name, inventory.volume_node_name(saved.body)
+    live = await client.find(saved.path)
+    records = [VolumeRecord.parse(body["metadata"].get("annotations")) for body in (saved.body, live) if body]
+    has_copies = (LocalPathVolumeStore(context.volumes_directory).copies / saved.name).exists()
+    if has_copies or any(record.generation or record.hold for record in records):
+        return False
+    if live and inventory.volume_node_name(live) != own:
+        return False
+    return context.source.node in ("", node) and (node == own or not context.is_same_cluster)
 
 
 def _pause_manifests(context: RestoreContext) -> None:
@@ -277,13 +266,12 @@ def _choose_volumes(context: RestoreContext) -> None:
     is_same_cluster = context.plan is not None or source.cluster_id == node_state.load(context.layout).cluster_id
     if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
-    if unknown := set(options.skip_volumes).difference(source.volumes.values()):
+    in_cluster = {v.source.name: str(ClaimRecord.from_pv(v.target.body)) for v in context.cluster_volumes}
+    if unknown := set(options.skip_volumes).difference(source.volumes.values(), in_cluster.values()):
         raise CommandError(f"--skip-volume: the backup has no PVC {min(unknown)}; pass NAMESPACE/NAME")
-    # Earlier versions also backed up stale copies of other nodes' volumes.
-    elsewhere = {
-        saved.name for saved in _local_path_pvs(context) if inventory.volume_node_name(saved.body) != source.node
-    }
-    names = [name for name in names if name not in elsewhere and source.volumes[name] not in options.skip_volumes]
+    if options.claim or options.new_name:
+        names = []
+    names = [name for name in names if name not in in_cluster and source.volumes[name] not in options.skip_volumes]
     context.undeleted = [] if context.other_worker else _newer_in_trash(context, names)
     names = [name for name in names if name not in context.undeleted]
     for flaw in filter(None, (_describe_flaw(context, name) for name in names)):
@@ -310,7 +298,9 @@ def _choose_volumes(context: RestoreContext) -> None:
 
 
 def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
-    return [saved for saved in context.objects if saved.resource == VOLUMES and is_local_path_volume(saved.body)]
+    others = {volume.target.name for volume in context.cluster_volumes}
+    volumes = (saved for saved in context.objects if saved.resource == VOLUMES and saved.name not in others)
+    return [saved for saved in volumes if is_local_path_volume(saved.body)]
 
 
 def _newer_in_trash(context: RestoreContext, names: Sequence[str]) -> list[str]:
@@ -387,6 +377,11 @@ def _download_volume(context: RestoreContext, restic: Restic, name: str, staging
     return moves
 
 
+def _restore_in_cluster(context: RestoreContext) -> None:
+    if context.cluster_volumes:
+        context.restore_in_cluster(context)
+
+
 def _stop_node(context: RestoreContext) -> None:
     if node_state.has_run(context.layout) and (context.plan or context.overwritten):
         teardown.stop_node(context.layout, context.report)
@@ -442,27 +437,18 @@ def _import_images(context: RestoreContext) -> None:
 def _create_objects(context: RestoreContext) -> None:
     config = settings.require(context.layout)
     volumes = LocalPathVolumeStore(context.volumes_directory)
-    other_nodes = set[str]()
-    if _local_path_pvs(context) and context.backup.summary.cluster_id == node_state.load(context.layout).cluster_id:
-        other_nodes = inventory.call_api(config, context.layout, inventory.node_names) - {config.node_name}
     for saved in _local_path_pvs(context):
         title = f"PVC {ClaimRecord.from_pv(saved.body)}"
         node = inventory.volume_node_name(saved.body)
-        # While the volume's own node exists, a copy here is stale. Otherwise its cluster or directory may differ.
-        if node not in other_nodes and (path := volumes.locate(saved.name)):
+        if path := volumes.locate(saved.name):  # its cluster or directory may differ
             if node != config.node_name:
                 context.report(f"{title} was on node {node}, and now uses this node's copy")
             saved.body["spec"] |= {
                 "local": {"path": str(path)},
                 "nodeAffinity": inventory.node_affinity_for(config.node_name),
             }
-        elif node == config.node_name:
-            context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
         else:
-            context.problems.append(
-                f"{title} is on node {node}. Unless `skiff volumes list` there still shows it, run `skiff restore "
-                f"--repository ... --namespace {context.options.namespace} --volumes-only` there"
-            )
+            context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
     accept = context.options.accept_namespace_labels
     create = partial(namespace_restore.create, context.objects, SystemClock(), context.report, accept_labels=accept)
     context.problems += inventory.call_api(config, context.layout, create)
@@ -479,7 +465,10 @@ def _report(context: RestoreContext) -> None:
             "on each node that has lost volumes, run `skiff restore --repository ... --volumes-only`"
         )
     context.report("volumes that are newer than the backup keep their data; see `skiff volumes list` on each node")
-    if context.options.repository and not context.layout.backup_repository.exists():
+    if (access := context.options.repository) and not context.layout.backup_repository.exists():
+        if context.source.interval:  # the restored ClusterBackupSchedule has all but the credentials
+            schedules.save_restored(context.layout, access, context.source.interval)
+            return
         context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
 
 
@@ -504,6 +493,7 @@ NAMESPACE_PHASES = (
     _CHECK_CONFLICTS,
     _CHOOSE_VOLUMES,
     _CHECK_UNUSED,
+    Phase("cluster-volumes", _restore_in_cluster),
     _DOWNLOAD,
     _CHECK_UNUSED,  # again, since the download may have taken hours
     _CHECK_CONFLICTS,

@@ -23,6 +23,8 @@ from skiff.node.supervisor import launch, status
 #: A backup is overdue after this multiple of its interval.
 OVERDUE_FACTOR = 1.5
 GRACE_SECONDS = 1800.0
+#: Marks the credentials that a restore has left for the restored schedule. They are never published.
+RESTORED_REVISION = 1
 
 
 class RepositorySchedule(backup_schedule.BackupTiming, frozen=True, kw_only=True):
@@ -37,6 +39,9 @@ class RepositorySchedule(backup_schedule.BackupTiming, frozen=True, kw_only=True
     keep_daily: int = 0
     keep_weekly: int = 0
     keep_monthly: int = 0
+    share_storage_credentials: bool = False
+    #: Whether the owner wants this node to have its own schedule. That of an earlier version becomes the cluster's.
+    is_chosen: bool = False
     #: What went wrong in the last attempt, if an earlier version made it.
     problems: tuple[str, ...] = ()
 
@@ -59,6 +64,11 @@ def load(layout: Layout) -> RepositorySchedule | None:
 
 def save(layout: Layout, repository_schedule: RepositorySchedule) -> None:
     write_private(layout.backup_repository, msgspec.json.encode(repository_schedule))
+
+
+def save_restored(layout: Layout, access: RepositoryAccess, interval: float) -> None:
+    """Keeps the credentials of a restore. Nothing expires until the cluster's schedule has supplied its retention."""
+    save(layout, RepositorySchedule(access=access, every_seconds=interval, revision=RESTORED_REVISION, keep=1 << 30))
 
 
 @contextmanager
@@ -120,7 +130,9 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
             is_note=True,
         )
     yield from _verification_findings(layout, now)
-    if planned := load(layout):
+    for problem in attempts.last(layout, "configuration").problems:
+        yield Finding("volume backups", False, problem, "after fixing this, run `skiff up`")
+    if (planned := load(layout)) and (planned.revision != RESTORED_REVISION or planned.last):
         attempt = attempts.last(layout, "repository")
         if attempt.was_suspended:
             yield from attempt_findings("volume backups", attempt, planned.every_seconds)

@@ -10,15 +10,20 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from apimachinery import Obj, timestamps
 from apiserver.encryption.offline import OfflineCodec
 from component_base.rpc import RpcError
-from contracts import bootstrap_tokens, revocations, stored_volumes
+from contracts import bootstrap_tokens, local_path_volumes, revocations, stored_volumes
 from contracts.incarnation import ID_KEY, RESUME_COMMAND, SUSPENDED_NOTICE
 from contracts.pod_network import PEER_PREFIX
 from contracts.revocations import Revocation, RevocationList
+from contracts.storage_operations import GROUP, Phase
+from contracts.volume_records import REPORTS_ANNOTATION, Hold, VolumeRecord
 from etcd_raft.entry import edit_snapshot, snapshot_items
-from skiff.backup import isolation
+from kubelet.volumes.local_path_store import is_local_path_volume
+from skiff.backup import inventory, isolation
 from skiff.errors import CommandError
 from skiff.node.addons.bootstrap_manifests import config_map
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -29,6 +34,8 @@ READ_TIMEOUT_SECONDS = 10.0
 _TOKENS = f"/registry/secrets/kube-system/{bootstrap_tokens.PREFIX}"
 _SHARED_KEYS = f"/registry/secrets/kube-system/{shared_keys.PREFIX}"
 _NODES = "/registry/minions/"
+_VOLUMES = "/registry/persistentvolumes/"
+_OPERATIONS = f"/registry/{GROUP}/clusterbackups/", f"/registry/{GROUP}/volumetransfers/"
 _NODE_USER = "system:node:"
 _REVOCATIONS = f"/registry/configmaps/{revocations.NAMESPACE}/{revocations.NAME}"
 
@@ -69,6 +76,8 @@ async def rewrite(snapshot: Path, target: RestoreTarget, now: float) -> list[str
             await editor.merge_revocations()
             await editor.isolate()
             await editor.forget_stored_volumes()
+            await editor.end_storage_operations()
+            await editor.hold_volumes()
             await editor.reencrypt()
         values = editor.values
         edit_snapshot(
@@ -88,6 +97,7 @@ class _Editor:
         self._codec = codec
         self._target = target
         self._now = now
+        self._is_isolated = False
 
     def drop_join_tokens(self) -> None:
         """Deletes the join tokens that are not known to exist still, however they may have been deleted."""
@@ -144,13 +154,52 @@ class _Editor:
             node = await self._read(key)
             if stored_volumes.ANNOTATION in (annotations := node["metadata"].get("annotations") or {}):
                 annotations[stored_volumes.ANNOTATION] = stored_volumes.UNKNOWN
+                if REPORTS_ANNOTATION in annotations:
+                    annotations[REPORTS_ANNOTATION] = "{}"
+                for name, request in list(annotations.items()):  # the controller decides again
+                    if name.startswith(local_path_volumes.PREFIX) and local_path_volumes.COPY_REQUEST.fullmatch(
+                        request
+                    ):
+                        del annotations[name]
                 self._write(key, node)
+
+    async def end_storage_operations(self) -> None:
+        """Deletes the backups and transfers that were in progress, so that none runs again."""
+        for key in self._keys(*_OPERATIONS):
+            if not Phase(((await self._read(key)).get("status") or {}).get("phase", Phase.PENDING)).is_final:
+                del self.values[key]
+
+    async def hold_volumes(self) -> None:
+        """Unlocks the volumes, and holds them until the nodes have reported: one may have moved since the backup."""
+        has_other_nodes = len(self._keys(_NODES)) > 1
+        has_held = False
+        for key in self._keys(_VOLUMES):
+            volume = await self._read(key)
+            if not is_local_path_volume(volume):
+                continue
+            node, annotations = inventory.volume_node_name(volume), volume["metadata"]["annotations"]
+            saved = VolumeRecord.parse(annotations)
+            record = replace(saved, transfer="", stopped=False)
+            # A new host has the backup's data, and a rehearsal never hears from the other nodes.
+            is_from_backup = self._is_isolated and node == self._target.config.node_name
+            if has_other_nodes and not is_from_backup and not record.hold:
+                record, has_held = replace(record, hold=Hold.UNVERIFIED, message="the datastore was restored"), True
+            if record != saved:
+                annotations |= record.annotations()
+                volume["spec"]["nodeAffinity"] = inventory.node_affinity_for(node)
+                self._write(key, volume)
+        if has_held:
+            self.messages.append(
+                "a volume may have moved since the backup, so pods with volumes start only once all nodes are back "
+                "or removed; see `skiff volumes status`"
+            )
 
     async def isolate(self) -> None:
         """Detaches the snapshot from its nodes, if it is of another incarnation than the restoring node."""
         settings = await self._read(isolation.SETTINGS_KEY)
         if (settings.get("data") or {}).get(ID_KEY, "") == self._target.incarnation:
             return
+        self._is_isolated = True
         for key in self._keys(*isolation.DELETED_PREFIXES):
             del self.values[key]
         objects = {key: await self._read(key) for key in self._keys(*isolation.EDITED_PREFIXES)}

@@ -7,11 +7,15 @@ from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
 
+import msgspec
+from msgspec.structs import replace
+
 from component_base import mount_table
 from component_base.clock import SystemClock
-from component_base.durability import make_directories, rename
+from component_base.durability import make_directories, rename, write_private
 from component_base.logs import escape_control_chars
-from kubelet.volumes.local_path_store import REPLACED, ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import COPIES, REPLACED, ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal
 from skiff.backup.capture import changes
 from skiff.backup.capture.scan import CaptureError
@@ -48,7 +52,7 @@ def check_dedicated_volumes_dir(directory: Path) -> None:
     """Raises CommandError if a directory holds more than skiff's volumes: it is made private, and later emptied."""
     is_ours = any((directory / name).exists() for name in (storage_checks.VOLUMES_MARKER, ".claims"))
     for path in directory.glob("*"):
-        if path.name not in (*_IGNORED, ".claims", ".trash") and not (is_ours and path.name.startswith("pvc-")):
+        if path.name not in (*_IGNORED, ".claims", ".trash", COPIES) and not (is_ours and path.name.startswith("pvc-")):
             raise CommandError(f"--volumes-dir: {directory} has other files ({path.name}); use a new subdirectory")
 
 
@@ -88,7 +92,20 @@ def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tu
     elif not volumes.claim(name).name:
         namespace, _, claim = backup.volumes[name].partition("/")
         volumes.record_claim(name, ClaimRecord(namespace, claim))
+    moves += _stage_generation(VolumeCopies(volumes, name), backup.volume(name).generation, staging)
     return moves, describe_unreadable(unreadable) if unreadable else ""
+
+
+def _stage_generation(copies: VolumeCopies, generation: int, staging: Path) -> list[Move]:
+    """Returns the moves that give a restored volume its generation. It stays known if another node has a later one."""
+    state = copies.state()
+    if state.generation == generation:
+        return []
+    make_directories(copies.directory.parent, 0o700)
+    new = staging / f"{copies.volume}.state"
+    write_private(new, msgspec.json.encode(replace(state, generation=generation, origin="", proof="")))
+    old = [(copies.state_file, staging / f"{copies.volume}.old-state")] if copies.state_file.exists() else []
+    return [*old, (new, copies.state_file)]
 
 
 def extract(restic: Restic, volume: VolumeBackup, name: str, staging: Path, room: int) -> dict[str, str]:
@@ -198,7 +215,7 @@ def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Mo
 
 def _contents(directory: Path) -> list[Path]:
     volumes = LocalPathVolumeStore(directory)
-    paths = [*(directory / name for name in volumes.names()), volumes.claims, volumes.trash]
+    paths = [*(directory / name for name in volumes.names()), volumes.claims, volumes.trash, volumes.copies]
     return [path for path in paths if path.exists()]
 
 

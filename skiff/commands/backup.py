@@ -5,7 +5,9 @@ import os
 import shutil
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import click
 import msgspec
@@ -13,8 +15,10 @@ import msgspec
 from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
+from component_base.durations import format_duration
 from component_base.safe_paths import disk_usage
 from contracts.incarnation import RESUME_COMMAND
+from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS, BackupSpec
 from skiff.backup import (
     archive,
     attempts,
@@ -25,15 +29,15 @@ from skiff.backup import (
     rehearsal,
     repository_check,
     retention,
+    scheduled_run,
     schedules,
     suspension,
     worker_passwords,
 )
-from skiff.backup.node_backup import BackupRun, cluster_id_of
+from skiff.backup.node_backup import BackupRun
 from skiff.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
 from skiff.backup.retention import RetentionPolicy
 from skiff.backup.schedules import RepositorySchedule, backup_lock
-from skiff.backup.volume_data import SCRATCH
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
@@ -41,12 +45,11 @@ from skiff.errors import CommandError
 from skiff.node import workflow
 from skiff.node.config import backup_schedule, settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import storage_checks
 from skiff.node.host.file_permissions import untrusted_writer
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
+from skiff.storage import cluster, cluster_backup, schedule
 
-MIN_INTERVAL_SECONDS = 300.0
 REPOSITORY = click.option(
     "--repository",
     default="",
@@ -85,9 +88,16 @@ def _keep_option(name: str, periods: str) -> Callable[[Callable[..., None]], Cal
 @click.option(
     "--verify", is_flag=True, help="Restore a backup to scratch space as a test; FILE names a directory for it."
 )
-@click.option("--snapshot", default="", metavar="ID", help="The backup to --verify. Default: this node's newest.")
+@click.option("--snapshot", default="", metavar="ID", help="The backup to --verify. Default: the newest.")
 @click.option("--list", "lists", is_flag=True, help="List the scheduled backup files, or the backups in --repository.")
-@click.option("--now", is_flag=True, help="Run this node's scheduled backup to its repository immediately.")
+@click.option("--now", is_flag=True, help="Run the scheduled backup to the repository immediately.")
+@click.option("--this-node", is_flag=True, help="With --every: a schedule of this node's own. Implied on workers.")
+@click.option(
+    "--share-storage-credentials/--no-share-storage-credentials",
+    "share",
+    default=True,
+    help="With --every: whether workers get this node's credentials for S3 and the like. Default: yes.",
+)
 @click.option("--worker-password", "worker", metavar="NODE", help="Print this worker's repository password.")
 @click.option("--scheduled", is_flag=True, hidden=True, help="Write a scheduled backup file (internal).")
 def backup(
@@ -102,13 +112,15 @@ def backup(
     now: bool,
     worker: str | None,
     scheduled: bool,
-    **keep: int,
+    this_node: bool,
+    share: bool,
+    **keep: Any,
 ) -> None:
     """Back up the running cluster.
 
     FILE gets the datastore, keys and settings, unencrypted, but no volumes. A repository also gets this node's volumes
-    and locally built images, incrementally and encrypted; run the command on every node that has volumes.
-    Never copy the main password to a worker: --worker-password prints one that opens only that worker's backups.
+    and locally built images, incrementally and encrypted. With --every, a control-plane node schedules all nodes,
+    also those that join later. Never copy the main password to a worker: each gets one for its own backups.
 
     Pods that write to their volumes are paused for a moment, so that the backup is crash-consistent.
     Exit code 3 means that a backup was written, but is incomplete or inconsistent; the output says why.
@@ -135,15 +147,17 @@ def backup(
         elif worker is not None:
             click.echo(worker_passwords.derive(read_password(password_file), worker))
         elif now:
-            exit_if_incomplete("backup", _run_repository_schedule(layout, report))
+            _run_repository_schedule(layout, report)
         elif repository and every == "never":
-            with backup_lock(layout, report):
-                layout.backup_repository.unlink(missing_ok=True)
-            click.echo("Scheduled backups to the repository are off; existing backups stay.")
+            _unschedule_repository(layout, this_node, report)
         elif repository and lists:
             _list_repository(layout, Restic(RepositoryAccess.from_flags(repository, password_file), None, report))
+        elif repository and every:
+            access, seconds = RepositoryAccess.from_flags(repository, password_file), _parse_interval(every)
+            planned = RepositorySchedule(access=access, every_seconds=seconds, share_storage_credentials=share, **keep)
+            _schedule_repository(layout, planned, this_node, report)
         elif repository:
-            _use_repository(layout, RepositoryAccess.from_flags(repository, password_file), every, policy, report)
+            _back_up_once(layout, RepositoryAccess.from_flags(repository, password_file), report)
         elif lists:
             _list_files(layout)
         elif every:
@@ -203,7 +217,7 @@ def _run_file_schedule(layout: Layout, config: ClusterSettings, report: Reporter
 
 def _parse_interval(every: str) -> float:
     seconds = parse_duration_flag("--every", every, 2)
-    if seconds < MIN_INTERVAL_SECONDS:
+    if seconds < MIN_BACKUP_INTERVAL_SECONDS:
         fail("--every: the minimum interval is 5m", 2)
     return seconds
 
@@ -236,89 +250,67 @@ def _reload_schedules(layout: Layout) -> None:
         asyncio.run(launch.replace_supervisor(layout, SystemClock()))
 
 
-def _use_repository(
-    layout: Layout, access: RepositoryAccess, every: str, policy: RetentionPolicy, report: Reporter
-) -> None:
-    config = settings.require(layout)
+def _back_up_once(layout: Layout, access: RepositoryAccess, report: Reporter) -> None:
     restic = Restic(access, layout.backup_cache / "restic", report)
-    worker_passwords.check_owner(access.password, config.role, config.node_name)
-    interval = _parse_interval(every) if every else 0.0
-    if Path(access.location).is_relative_to(storage_checks.volumes_directory(layout)):
-        fail("--repository: it must not be inside the volumes directory", 2)
+    schedule.check_location(layout, access.location)
     with backup_lock(layout, report):
-        if not interval:
-            run = BackupRun(config, layout, restic, report)
-            report(f"backup {run.run()[:8]} is in {access}")
-            return exit_if_incomplete("backup", run.problems)
-        if suspension.is_suspended(config, layout):
-            raise CommandError(f"this cluster is a restored copy; run {RESUME_COMMAND} before you schedule backups")
-        snapshots = repository_check.open_repository(layout, restic, create=True)
-        worker_passwords.check_contents(access.password, catalog.parse(snapshots))
-        schedules.save(
-            layout, RepositorySchedule(access=access, every_seconds=interval, **msgspec.structs.asdict(policy))
-        )
-        attempts.forget(layout, "repository")
-    report(f"scheduled every {every}; the last {policy.keep} are kept; the first one runs now")
+        run = BackupRun(settings.require(layout), layout, restic, report)
+        report(f"backup {run.run()[:8]} is in {access}")
+    exit_if_incomplete("backup", run.problems)
+
+
+def _schedule_repository(layout: Layout, planned: RepositorySchedule, this_node: bool, report: Reporter) -> None:
+    is_own = this_node or settings.require(layout).role == "worker"
+    schedule.store(layout, planned, is_own, report)
+    scope, every = "this node is" if is_own else "all nodes are", format_duration(planned.every_seconds)
+    report(f"{scope} scheduled every {every}; the last {planned.keep} are kept; the first backup runs now")
     try:
-        exit_if_incomplete("backup", _run_repository_schedule(layout, report))
+        _run_repository_schedule(layout, report)
     finally:
-        with workflow.lock(layout, report):
-            _reload_schedules(layout)
+        if is_own:
+            with workflow.lock(layout, report):
+                _reload_schedules(layout)
 
 
-def _run_repository_schedule(layout: Layout, report: Reporter) -> list[str]:
-    """Backs up and rotates, and records the outcome for `skiff status`. Returns what the backup lacks."""
-    config = settings.require(layout)
+def _unschedule_repository(layout: Layout, this_node: bool, report: Reporter) -> None:
+    if not this_node and settings.require(layout).role != "worker":
+        cluster.run(layout, report, cluster_backup.turn_off)
+        click.echo("Scheduled backups to the repository are off; existing backups stay.")
+    else:
+        click.echo("This node's own schedule is off; it follows the cluster's, if there is one. Existing backups stay.")
     with backup_lock(layout, report):
-        planned = schedules.load(layout)
-        if planned is None:
-            fail("--now: this node has no schedule; create one with --repository and --every")
-        with attempts.record(layout, "repository") as attempt:
-            if suspension.is_suspended(config, layout):
-                attempt.was_suspended = True
-                raise CommandError(f"scheduled backups are suspended until {RESUME_COMMAND}")
-            run = BackupRun(config, layout, Restic(planned.access, layout.backup_cache / "restic", report), report)
-            attempt.problems, attempt.warnings = run.problems, run.warnings
-            report(f"backup {run.run(planned.every_seconds)[:8]} is in {planned.access}")
-            schedules.save(layout, msgspec.structs.replace(planned, last=SystemClock().now(), problems=()))
-            run.rotate(planned.retention)
-    return run.problems
+        layout.backup_repository.unlink(missing_ok=True)
+
+
+def _has_cluster_schedule(layout: Layout) -> bool:
+    stored = schedules.load(layout)
+    return stored is not None and not stored.is_own and settings.require(layout).role != "worker"
+
+
+def _run_repository_schedule(layout: Layout, report: Reporter) -> None:
+    if _has_cluster_schedule(layout):
+        _run_on_all_nodes(layout, BackupSpec(), report)
+    else:
+        exit_if_incomplete("backup", scheduled_run.back_up(layout, report).problems)
+
+
+def _run_on_all_nodes(layout: Layout, spec: BackupSpec, report: Reporter) -> None:
+    problems = cluster.run(layout, report, partial(cluster_backup.start, spec=spec))
+    exit_if_incomplete("backup or its verification" if spec.verify else "backup", problems)
 
 
 def _verify(
     layout: Layout, access: RepositoryAccess | None, snapshot: str, parent: Path | None, report: Reporter
 ) -> None:
-    config = settings.require(layout)
     if parent is not None and not parent.is_dir():
         fail(f"--verify: {parent} is not a directory; only backups in a repository can be verified", 2)
     if parent is not None and untrusted_writer(parent.absolute()):
         fail("--verify needs a directory that only root can change, such as one from `mktemp -d`", 2)
-    if access is None:
-        if (planned := schedules.load(layout)) is None:
-            fail("--verify: this node has no schedule; pass --repository", 2)
-        access = planned.access
-    if parent is None:
-        parent = next(filter(Path.is_dir, (storage_checks.volumes_directory(layout), layout.state)))
-    with backup_lock(layout, report):
-        # Without a cache, which would hide damage.
-        restic = Restic(access, None, report, may_rebuild_index=False)
-        backups = catalog.parse(restic.snapshots())
-        worker_passwords.check_contents(access.password, backups)
-        own = [b for b in backups if (b.node, b.cluster_id) == (config.node_name, cluster_id_of(layout))]
-        chosen = (
-            catalog.find_backup_by_id(backups, snapshot) if snapshot else catalog.newest(own[-1:], config.node_name)
-        )
-        report(f"backup {chosen.id[:8]} of node {chosen.node}, from {timestamps.format(chosen.time)}")
-        problems, skipped = rehearsal.rehearse(restic, chosen, parent.resolve() / SCRATCH, report)
-        with attempts.record(layout, "verification") as attempt:
-            attempt.problems += [f"snapshot {unreadable} is unreadable" for unreadable in restic.unreadable_snapshots]
-            attempt.problems += problems
-            attempt.warnings += skipped
-            if attempt.problems:
-                repository_check.request_full_check(layout, access, SystemClock().now())
-            flaws = {claim: chosen.volume(name).flaw for name, claim in chosen.volumes.items()}
-            attempt.warnings += [f"PVC {claim} is marked {flaw}" for claim, flaw in flaws.items() if flaw]
-    exit_if_incomplete("backup or its verification", attempt.problems + attempt.warnings)
+    if access is None and not (snapshot or parent) and _has_cluster_schedule(layout):
+        _run_on_all_nodes(layout, BackupSpec(verify=True), report)
+    else:
+        _, attempt = rehearsal.verify(layout, access, snapshot, parent, report)
+        exit_if_incomplete("backup or its verification", attempt.problems + attempt.warnings)
     report("everything in the backup was restored and matches its checksums")
 
 

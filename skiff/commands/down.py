@@ -1,12 +1,15 @@
 """`skiff down` (alias `fail`) and `skiff delete`: stop this node, or delete it with its data."""
 
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import click
 
 from component_base.clock import SystemClock
+from kubelet.volumes import volume_copies
+from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, confirm_deletion
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
@@ -88,6 +91,8 @@ def deletion_summary(layout: Layout) -> list[str]:
     if volumes and not keeps_volumes:
         count = "1 volume" if len(volumes) == 1 else f"{len(volumes)} volumes"
         lines.append(f"volume data: {count}{_format_size(volumes[0].parent)} in {volumes[0].parent}")
+    if not keeps_volumes:
+        lines += _describe_claims(node, layout)
     trash = storage_checks.volumes_directory(layout) / ".trash"
     if any(trash.glob("*")) and not keeps_volumes:
         lines.append(f"deleted volumes that could still be recovered, in {trash}")
@@ -102,6 +107,16 @@ def deletion_summary(layout: Layout) -> list[str]:
     if systemd.is_installed(layout):
         lines.append(f"the systemd unit ({systemd.UNIT})")
     return lines
+
+
+def _describe_claims(node: settings.ClusterSettings | None, layout: Layout) -> Iterator[str]:
+    store = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+    if claims := sorted(str(claim) for name in store.names() if (claim := store.claim(name)).name):
+        yield f"  those of PVC {', '.join(claims)}"
+        if node is not None and (node.role == "worker" or len(etcd_members.known_urls(node, layout)) > 1):
+            yield f"  to keep them, first run `skiff volumes migrate --from {node.node_name}` on a control-plane node"
+    if replicas := [str(store.claim(copies.volume)) for copies in volume_copies.list_all(store) if copies.replicas()]:
+        yield f"the replicas of PVC {', '.join(replicas)}"
 
 
 def _describe_node(node: settings.ClusterSettings | None, layout: Layout) -> str:

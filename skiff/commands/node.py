@@ -9,7 +9,10 @@ import click
 from apimachinery.conditions import is_condition_true
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
+from contracts.volume_records import how_to_rescue
 from kubeclient.rest import RestClient
+from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from skiff.backup import inventory
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.down import YES
 from skiff.commands.token import call_api, require_control_plane
@@ -108,6 +111,10 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
             click.echo(f"warning: removed the finalizers {', '.join(finalizers)}; their cleanup may be incomplete")
         if node_object:
             click.echo(f"node {name} is deleted; its pods go to other nodes")
+        for volume in filter(is_local_path_volume, await inventory.bound_volumes(config, [], client)):
+            if inventory.volume_node_name(volume) == name:
+                claim = str(ClaimRecord.from_pv(volume))
+                click.echo(f"warning: the pods of PVC {claim} stay Pending; {how_to_rescue(claim, name, False)}")
         click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
         if unconfirmed:
             raise CommandError(f"{unconfirmed} with --force")

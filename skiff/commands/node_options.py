@@ -100,3 +100,11 @@ MANIFESTS_DIR = click.option(
     help="Directory of manifests and HelmCharts that this control-plane node keeps applied. "
     "Default: /etc/skiff/manifests, or `manifests` in another --state-dir.",
 )
+BACKUP = click.option(
+    "--backup",
+    multiple=True,
+    metavar="KEY=VALUE",
+    callback=lambda _context, _option, values: dict(v.partition("=")[::2] for v in values if v) if values else None,
+    help="Back up all nodes to a restic repository; may be repeated. Keys: repository, password-file, "
+    "environment-file, every, keep, keep-daily, keep-weekly, keep-monthly, share-storage-credentials.",
+)

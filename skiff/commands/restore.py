@@ -8,9 +8,12 @@ from typing import Any
 
 import click
 
+from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from skiff.backup import restore_phases as phases
+from skiff.backup import schedules
 from skiff.backup.restic import RepositoryAccess
+from skiff.backup.restore_context import RestoreOptions
 from skiff.backup.schedules import backup_lock
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
@@ -21,6 +24,7 @@ from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.host import preflight
 from skiff.node.membership import cluster_identity
 from skiff.node.supervisor import launch
+from skiff.storage import claim_restore
 
 
 @dataclass(frozen=True)
@@ -40,7 +44,7 @@ class RestorePrompts:
     def overwrite_volumes(self, claims: Sequence[str]) -> bool:
         if self.overwrite is not None:
             return self.overwrite
-        click.echo("\n  ".join(["These volumes exist on this node:", *claims]))
+        click.echo("\n  ".join(["These volumes have data:", *claims]))
         return confirm_or_exit("Overwrite them with the backup's data?", "--overwrite-volumes or --keep-volumes")
 
 
@@ -56,13 +60,34 @@ def confirm_or_exit(question: str, flags: str) -> bool:
         fail(f"nothing was changed, since this needs confirmation; pass {flags}")
 
 
-@click.command(short_help="Restore the cluster, volumes or a namespace.")
+def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
+    """Converts --pvc and --as in `flags` to fields of `RestoreOptions`, and returns the namespace."""
+    pvc, new_name = flags.pop("pvc"), flags["new_name"]
+    if pvc is not None and namespace:
+        fail("pass either --namespace or --pvc", 2)
+    needs_objects = pvc is not None or new_name is not None or flags["destination"]
+    if needs_objects and (flags["volumes_only"] or not (namespace or pvc)):
+        fail("--as and --to need --namespace or --pvc, and none of them goes with --volumes-only", 2)
+    for flag, value in (("--pvc", pvc), ("--as", new_name)):
+        first, slash, second = (value or "").partition("/")
+        if value is not None and (dns1123_label(first) or (dns1123_subdomain(second) if pvc else slash)):
+            fail(f"{flag}: {value!r} is not a valid {'NAMESPACE/PVC' if pvc else 'namespace'}", 2)
+    flags["new_name"] = "" if new_name in (None, pvc or namespace) else new_name
+    if pvc:
+        namespace, _, flags["claim"] = pvc.partition("/")
+    return namespace
+
+
+@click.command(short_help="Restore the cluster, a namespace or a PVC.")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True), required=False)
 @STATE_DIR
 @REPOSITORY
 @PASSWORD_FILE
 @click.option("--snapshot", default="", metavar="ID", help="Repository backup to restore. Default: the newest.")
 @click.option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
+@click.option("--pvc", metavar="NAMESPACE/PVC", help="Restore only this PVC into the running cluster.")
+@click.option("--as", "new_name", metavar="NAME", help="Restore the namespace, or the NAMESPACE/PVC, under this name.")
+@click.option("--to", "destination", default="", metavar="NODE", help="Restore their volumes onto this node.")
 @click.option(
     "--accept-namespace-labels",
     is_flag=True,
@@ -73,7 +98,7 @@ def confirm_or_exit(question: str, flags: str) -> bool:
     "--overwrite-volumes/--keep-volumes",
     "overwrite",
     default=None,
-    help="What to do with volumes that exist on this node and in the backup. Default: prompt.",
+    help="What to do with volumes that have data and are in the backup. Default: prompt.",
 )
 @click.option(
     "--skip-volume",
@@ -110,6 +135,7 @@ def restore(
     FILE is from `skiff backup`, or from `etcdctl snapshot save` on this cluster.
     The current datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
     command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
+    With --namespace or --pvc, the repository defaults to that of the schedule.
     On a new host, the cluster leaves the original's nodes alone until `skiff join --server` on each adopts it.
     """
     layout = Layout.of(state_dir)
@@ -122,19 +148,24 @@ def restore(
         return
     if namespace == "":  # an unset shell variable must not restore the whole cluster
         fail("--namespace: the name is empty", 2)
+    namespace = _parse_names(namespace, flags)
     if flags["accept_namespace_labels"] and not namespace:
         fail("--accept-namespace-labels needs --namespace", 2)
     if flags["file"] and repository:
         fail("pass either a file or --repository", 2)
-    if not repository and (flags["snapshot"] or flags["volumes_only"] or overwrite):
+    scheduled = schedules.load(layout) if namespace and not (repository or flags["file"]) else None
+    if not (repository or scheduled) and (flags["snapshot"] or flags["volumes_only"] or overwrite):
         fail("--snapshot, --volumes-only and --overwrite-volumes need --repository; a file has no volumes", 2)
     if (namespace or flags["volumes_only"]) and (flags["node_ip"] or flags["volumes_dir"] or flags["restore_keys"]):
         fail("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
     try:
         access = RepositoryAccess.from_flags(repository, password_file) if repository else None
-        options = phases.RestoreOptions(repository=access, namespace=namespace or "", overwrite=overwrite, **flags)
+        access = scheduled.access if scheduled else access
+        options = RestoreOptions(repository=access, namespace=namespace or "", overwrite=overwrite, **flags)
         with backup_lock(layout, report) if layout.run.exists() else nullcontext(), workflow.lock(layout, report):
-            problems = phases.run(layout, options, RestorePrompts(yes, overwrite), report)
+            problems = phases.run(
+                layout, options, RestorePrompts(yes, overwrite), report, claim_restore.restore_volumes
+            )
     except OSError as error:
         fail(f"cannot restore to {layout.state}: {error}")
     if not problems:

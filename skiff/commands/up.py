@@ -26,7 +26,15 @@ from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, Con
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.ingress_options import ACME_CA_FILE, ACME_EMAIL, ACME_SERVER, TRUSTED_PROXIES
 from skiff.commands.network_options import BEHIND_NAT, NETWORK_BACKEND, NODE_EXTERNAL_IP, POD_MTU
-from skiff.commands.node_options import MANIFESTS_DIR, NODE_LABEL, NODE_TAINT, TOKEN_FILE, parse_seconds, read_token
+from skiff.commands.node_options import (
+    BACKUP,
+    MANIFESTS_DIR,
+    NODE_LABEL,
+    NODE_TAINT,
+    TOKEN_FILE,
+    parse_seconds,
+    read_token,
+)
 from skiff.errors import CommandError
 from skiff.manifests.documents import unreadable_files
 from skiff.manifests.files import directory_of
@@ -110,6 +118,7 @@ PODS = click.option(
 )
 @click.option("--accept-control-plane", is_flag=True, help="Let additional control-plane nodes join with --token.")
 @MANIFESTS_DIR
+@BACKUP
 @click.option("--service-cidr", help="Service CIDR, or two for dual-stack. Default: 10.96.0.0/16.")
 @click.option("--pod-cidr", help="Pod CIDR, or two for dual-stack. Default: 10.244.0.0/16.")
 @NETWORK_BACKEND

@@ -77,4 +77,5 @@ async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, prog
     protections.record(layout)
     if node.role == "control-plane":
         await post_start.record_version(node, layout)
+        await post_start.publish_backup_schedule(node, layout, progress.report)
     await cluster_identity.record(node, layout)

@@ -14,18 +14,23 @@ from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from component_base.safe_paths import disk_usage
 from contracts.local_path_volumes import PROVISIONER
+from contracts.volume_records import VolumeRecord, how_to_choose
 from contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubeclient.kubeconfig import KubeConfigError
 from kubeclient.rest import MERGE_PATCH, RestClient
+from kubelet.volumes import volume_copies
 from kubelet.volumes.local_path_store import (
     DELETED,
+    DIVERGED,
     ClaimRecord,
     LocalPathVolumeStore,
     TrashedVolume,
     is_local_path_volume,
 )
+from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, inventory, volume_data
 from skiff.backup.schedules import backup_lock
+from skiff.commands import volume_transfers
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
@@ -42,9 +47,9 @@ LIST_TIMEOUT_SECONDS = 10.0
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 
 
-@click.group(short_help="List, undelete, purge and move this node's volumes.")
+@click.group(short_help="Migrate, fail over, list, undelete and move volumes.", commands=volume_transfers.COMMANDS)
 def volumes() -> None:
-    """Manage the data of this node's `standard` volumes."""
+    """Manage the data of `standard` volumes. `list`, `undelete`, `purge` and `move` concern only this node."""
 
 
 def _open(layout: Layout) -> LocalPathVolumeStore:
@@ -79,7 +84,7 @@ def _volume_states(layout: Layout) -> tuple[dict[str, str], str]:
 @volumes.command("list")
 @STATE_DIR
 def list_volumes(state_dir: Path) -> None:
-    """List volumes, including deleted ones.
+    """List volumes, including deleted ones and replicas.
 
     A `bound` volume belongs to its PVC, and an `orphaned` one has no PersistentVolume. `present` means that this node
     cannot tell: the apiserver is down, or this is a worker and no pod uses the volume.
@@ -89,6 +94,8 @@ def list_volumes(state_dir: Path) -> None:
     states, default = _volume_states(layout)
     entries = [(name, states.get(name, default), local.directory / name) for name in local.names()]
     entries += [(old.volume, f"{old.reason} {timestamps.format(old.time)}", old.path) for old in local.trashed()]
+    for copies in volume_copies.list_all(local):
+        entries += [(copies.volume, f"{c.kind} {timestamps.format(c.time)}", copies.path(c)) for c in copies.copies()]
     rows = [
         (str(local.claim(name)), state, f"{disk_usage(path)[0] / 1e6:.1f} MB", str(path))
         for name, state, path in entries
@@ -100,9 +107,12 @@ def list_volumes(state_dir: Path) -> None:
 @STATE_DIR
 @YES
 def purge(state_dir: Path, yes: bool) -> None:
-    """Permanently remove deleted volumes now."""
+    """Permanently remove deleted, replaced, migrated and diverged volumes now."""
     local = _open(Layout.of(state_dir))
     entries = local.trashed()
+    for entry in entries:
+        if entry.reason == DIVERGED:
+            click.echo(f"{entry.path} may have writes that PVC {local.claim(entry.volume)} lacks.")
     if entries and not yes and not confirm_or_exit(f"Permanently remove {len(entries)} deleted volumes?", "--yes"):
         fail("nothing was removed")
     click.echo(f"Volumes removed: {len(local.purge(entries.__contains__))}")
@@ -128,6 +138,8 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
     if entry is not None and (entry.reason != DELETED or volume in local.names()):
         volume = f"pvc-{uuid.uuid4()}"
     objects = _manifests(local.directory / volume, claim, config.node_name)
+    if generation := VolumeCopies(local, volume).state().generation:
+        objects[VOLUMES]["metadata"]["annotations"] |= VolumeRecord(generation).annotations()
 
     def recover() -> None:
         local.record_claim(volume, claim)
@@ -149,6 +161,8 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
             str(ClaimRecord.from_pv(live)) != str(claim) or live["status"].get("phase") in ("Released", "Failed")
         ):
             raise CommandError(f"PersistentVolume {volume} still exists; see `kubectl describe pv {volume}`")
+        if live and (node := inventory.volume_node_name(live)) != config.node_name:
+            raise CommandError(f"PVC {claim} is on node {node}; {how_to_choose(str(claim))}")
         recover()
         with tolerate(409):
             await client.create("/api/v1/namespaces", restrictions.placeholder_namespace(namespace))

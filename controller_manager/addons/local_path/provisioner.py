@@ -9,7 +9,18 @@ from collections.abc import Callable, Mapping
 
 from apimachinery import Obj, timestamps
 from contracts import local_path_volumes, stored_volumes, volumes
-from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
+from contracts.local_path_volumes import (
+    ALL_COPIES,
+    COPY_REQUEST,
+    DISCARD,
+    DROP,
+    GONE,
+    MAKE,
+    PREFIX,
+    PROVISIONER,
+    REMOVE,
+)
+from contracts.volume_records import PARAMETERS, Hold, VolumeRecord, parse_reports
 from controller_manager.storage_protection import set_finalizer
 from controller_manager.views import Node
 from controller_manager.volumes.binding import RELEASED_PHASES, claim_reference, volume_reference
@@ -172,19 +183,34 @@ class LocalPathProvisioner(Controller):
                 [*cleanup, *set_finalizer(volume.metadata, volume.path, FINALIZER, deletes_data)],
                 *self._expand(volume),
             ]
+        record = VolumeRecord.parse(volume.metadata.annotations)
+        if not deleted and (record.transfer or record.hold not in (Hold.NONE, Hold.EMPTY)):
+            return []  # it is not known yet which node has the data
         if state == GONE:
             return [
+                self._drop_copies(name, node_name, record),
                 set_finalizer(volume.metadata, volume.path, FINALIZER, False),
                 [Delete(volume.path, volume.metadata.uid)],
             ]
         if self._nodes.get(node_name) is None:
             if deleted:  # deleted by somebody who knows that the node is gone
-                return [set_finalizer(volume.metadata, volume.path, FINALIZER, False)]
+                return [
+                    self._drop_copies(name, node_name, record),
+                    set_finalizer(volume.metadata, volume.path, FINALIZER, False),
+                ]
             message = (
                 f'node "{node_name}" not found; the directory is removed when it returns, or delete the PV manually'
             )
             return [[Event(volume_reference(volume), "Warning", "VolumeFailedDelete", message)]]
         return [] if state == REMOVE else [[request_node_volume_operation(node_name, name, REMOVE)]]
+
+    def _drop_copies(self, name: str, node_name: str, record: VolumeRecord) -> list[Action]:
+        """Has the other nodes move their replicas of a deleted volume to the trash."""
+        holders = {record.replica.node} if record.replica else set()
+        for holder, node in self._nodes.items():
+            if (report := parse_reports(node.metadata.annotations).get(name)) and report.copies:
+                holders.add(holder)
+        return [request_node_volume_operation(node, name, f"{DROP} {ALL_COPIES}") for node in holders - {node_name}]
 
     def _expand(self, volume: volumes.PersistentVolume) -> list[list[Action]]:
         """Writes the PVC's requested size to the PV and the PVC. A directory has no size to change."""
@@ -247,7 +273,9 @@ def _clean_up_other_nodes(volume: str, states: Mapping[str, str], node_name: str
     """Cancels the requests on nodes that are no longer selected, and removes their obsolete responses."""
     stale = {node: state for node, state in states.items() if node != node_name and state not in (REMOVE, DISCARD)}
     return [
-        request_node_volume_operation(node, volume, None if state == GONE else DISCARD) for node, state in stale.items()
+        request_node_volume_operation(node, volume, None if state == GONE else DISCARD)
+        for node, state in stale.items()
+        if not COPY_REQUEST.fullmatch(state)
     ]
 
 
@@ -256,8 +284,8 @@ def _rejection_reason(claim: volumes.PersistentVolumeClaim, storage_class: volum
     spec = claim.spec
     if not storage_class.waits_for_consumer:
         return "the StorageClass needs volumeBindingMode: WaitForFirstConsumer, as the node has to be known"
-    if storage_class.parameters:
-        return f"StorageClass parameters are not supported: {', '.join(sorted(storage_class.parameters))}"
+    if unknown := sorted(storage_class.parameters.keys() - PARAMETERS):
+        return f"StorageClass parameters are not supported: {', '.join(unknown)}"
     if storage_class.mountOptions:
         return "StorageClass mountOptions are not supported: the volume is a directory"
     if spec.volumeMode != "Filesystem":

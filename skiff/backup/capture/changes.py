@@ -56,6 +56,9 @@ class StagedChanges:
     `copied` has the entries that the earlier copy is known to contain. `directory` must not exist yet.
     """
 
+    #: What the volume contained, after `finish`.
+    captured: Scan
+
     def __init__(self, volume: Path, copied: Mapping[str, Entry], directory: Path, budget: SpaceBudget) -> None:
         self.volume = volume
         self.directory = directory
@@ -70,7 +73,7 @@ class StagedChanges:
     def update(self, current: Scan, check_time: Callable[[], None]) -> bool:
         """Copies the changed entries that are not staged yet. Returns False if one has changed since the scan."""
         current.check_capturable()
-        needed = {_inode_key(entry): (path, entry) for path, entry in self._changed(current).items()}
+        needed = {_inode_key(entry): (path, entry) for path, entry in changed_entries(current, self._copied).items()}
         for key, staged in list(self._inodes.items()):
             if key not in needed or staged.entry != needed[key][1] or current.window.covers(needed[key][1]):
                 self._budget.remaining += self._inodes.pop(key).used_bytes
@@ -84,7 +87,7 @@ class StagedChanges:
 
     def finish(self, current: Scan) -> None:
         """Writes FILES and PATHS for the scan of the last `update`, which must have returned True."""
-        changed = self._changed(current)
+        changed = changed_entries(current, self._copied)
         # The tree is written by path. A scan that raced with a writer could make that follow one of its links.
         for path, entry in changed.items():
             has_parent = stat.S_ISDIR(changed[path.rpartition("/")[0]].mode)
@@ -105,17 +108,7 @@ class StagedChanges:
         for path, entry in reversed(changed.items()):
             _set_metadata(self.directory / FILES / path, self._inodes[_inode_key(entry)])
         write_private(self.directory / PATHS, b"\0".join(sorted(map(os.fsencode, current.entries))))
-
-    def _changed(self, current: Scan) -> dict[str, Entry]:
-        """Returns the changed entries with their other hard links and their parents, parents first."""
-        entries = current.entries
-        inodes = {e.inode for path, e in entries.items() if self._copied.get(path) != e or current.window.covers(e)}
-        paths = {""}
-        for path in (path for path, entry in entries.items() if entry.inode in inodes):
-            while path not in paths:
-                paths.add(path)
-                path = path.rpartition("/")[0]
-        return {path: entries[path] for path in sorted(paths)}
+        self.captured = current
 
     def _stage(self, path: str, entry: Entry, is_racy: bool, check_time: Callable[[], None]) -> bool:
         # O_PATH, since a pod may have replaced the file by a FIFO or a device.
@@ -175,6 +168,18 @@ class StagedChanges:
                     sent = os.sendfile(writer.fileno(), reader.fileno(), offset, min(end - offset, _CHUNK_BYTES))
                     offset = offset + sent if sent else size  # truncated meanwhile
             writer.truncate(size)
+
+
+def changed_entries(current: Scan, copied: Mapping[str, Entry]) -> dict[str, Entry]:
+    """Returns the changed entries with their other hard links and their parents, parents first."""
+    entries = current.entries
+    inodes = {e.inode for path, e in entries.items() if copied.get(path) != e or current.window.covers(e)}
+    paths = {""}
+    for path in (path for path, entry in entries.items() if entry.inode in inodes):
+        while path not in paths:
+            paths.add(path)
+            path = path.rpartition("/")[0]
+    return {path: entries[path] for path in sorted(paths)}
 
 
 def _inode_key(entry: Entry) -> str:

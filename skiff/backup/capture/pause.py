@@ -1,6 +1,7 @@
 """Pauses the pods that write to a group of volumes, just long enough to stage the last changes."""
 
-from collections.abc import Callable, Iterator, Sequence
+import os
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -71,11 +72,20 @@ class Writers:
             yield [Path(cgroup) for cgroup in response.cgroups]
 
 
+def mapped_by_any_process() -> frozenset[int]:
+    """Like `Writers.mapped_inodes`, for all processes of the host."""
+    return _mapped_by(map(int, filter(str.isdigit, os.listdir("/proc"))), PermissionError)
+
+
 def _mapped_inodes(cgroups: Sequence[Path]) -> frozenset[int]:
+    return _mapped_by(pid for cgroup in cgroups for pid in cgroup_freezer.pids(cgroup))
+
+
+def _mapped_by(pids: Iterable[int], *tolerated: type[OSError]) -> frozenset[int]:
     """Ignores the device, which btrfs reports differently here and in stat(2). See proc_pid_maps(5)."""
     inodes: set[int] = set()
-    for pid in (pid for cgroup in cgroups for pid in cgroup_freezer.pids(cgroup)):
-        with suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/maps", "rb") as maps:
+    for pid in pids:
+        with suppress(FileNotFoundError, ProcessLookupError, *tolerated), open(f"/proc/{pid}/maps", "rb") as maps:
             shared = (line.split() for line in maps if b"s " in line and not line.endswith(b" (deleted)\n"))
             inodes.update(int(fields[4]) for fields in shared if fields[1][1::2] == b"ws")
     return frozenset(inodes)

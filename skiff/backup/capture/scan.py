@@ -39,10 +39,12 @@ class Entry(NamedTuple):
     device: int
     size: int
     ctime_ns: int
+    #: In seconds. A copy has it too, unlike the ctime.
+    mtime: int = 0
 
     @classmethod
     def from_stat(cls, info: os.stat_result) -> "Entry":
-        return cls(info.st_mode, info.st_ino, info.st_dev, info.st_size, info.st_ctime_ns)
+        return cls(info.st_mode, info.st_ino, info.st_dev, info.st_size, info.st_ctime_ns, info.st_mtime_ns // 10**9)
 
 
 class RacyWindow(msgspec.Struct, frozen=True):

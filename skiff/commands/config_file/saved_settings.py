@@ -24,6 +24,7 @@ FIRST_NODE_KEYS = (
     "token-ttl",
     "accept-control-plane",
     "disable",
+    "backup",
 )
 #: Settings that keep their value when their key is removed, since the default would lose data or connectivity.
 KEPT_FIELDS = (*IMMUTABLE_FIELDS, "volumes_dir", "etcd_servers", "etcd_certificates", "network_backend", "behind_nat")

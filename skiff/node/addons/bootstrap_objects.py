@@ -18,7 +18,7 @@ from contracts.volumes import CLASSES, StorageClass, default_storage_class
 from controller_manager import entry
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.errors import CommandError
-from skiff.node.addons import bootstrap_manifests, dns_service, gateway_api
+from skiff.node.addons import bootstrap_manifests, dns_service, gateway_api, storage_crds
 from skiff.node.config.settings import ClusterSettings
 
 POLL_INTERVAL_SECONDS = 0.2
@@ -68,6 +68,11 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
             if name == bootstrap_manifests.CLUSTER_SETTINGS:
                 body["data"][BACKEND_KEY] = settings.network_backend or await _default_backend(client)
                 body["data"][addons.DISABLED_KEY] = ",".join(settings.disabled_addons)
+            created += await _create_if_missing(client, collection, body)
+    for collection, body in storage_crds.objects():  # one by one, since a list of all CRDs can be large
+        if await client.find(path := f"{collection}/{body['metadata']['name']}"):
+            await patch_if_changed(client, path, body)
+        else:
             created += await _create_if_missing(client, collection, body)
     await _remove_disabled(client, settings)
     created += await _add_classes(client, settings.disabled_addons)

@@ -3,16 +3,23 @@
 The times come from the files themselves, so they are also known after the host was off.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Annotated
 
 import msgspec
+
+from component_base.durations import parse_duration
+from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS
+from skiff.errors import CommandError
 
 #: The schedule of a control-plane node on which none was configured.
 DEFAULT_SECONDS, DEFAULT_KEEP = 12 * 3600.0, 7
 #: Seconds after the supervisor's start during which backups would compete with starting pods.
 DEFAULT_DELAY = 600.0
+_Count = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class BackupSchedule(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +67,32 @@ def interrupted_backup_dirs(schedule: BackupSchedule) -> list[Path]:
     return list(Path(schedule.folder).glob(f".{_filename_prefix(schedule)}????????T??????Z.tar.*"))
 
 
+class ConfiguredSchedule(msgspec.Struct, frozen=True, rename="kebab", forbid_unknown_fields=True):
+    """The keys of `skiff up --backup`. Its paths are absolute, since they are read again at each start."""
+
+    repository: Annotated[str, msgspec.Meta(pattern=r"^(/|\w+:)")]
+    password_file: Annotated[str, msgspec.Meta(pattern="^/")]
+    #: Has the storage credentials as lines of NAME=VALUE.
+    environment_file: Annotated[str, msgspec.Meta(pattern="^/")] = ""
+    every: str = "24h"
+    keep: Annotated[int, msgspec.Meta(ge=1)] = DEFAULT_KEEP
+    keep_daily: _Count = 0
+    keep_weekly: _Count = 0
+    keep_monthly: _Count = 0
+    share_storage_credentials: bool = True
+
+    @classmethod
+    def parse(cls, values: Mapping[str, str]) -> "ConfiguredSchedule":
+        """Raises CommandError."""
+        try:
+            configured = msgspec.convert(values, cls, strict=False)
+            if parse_duration(configured.every) < MIN_BACKUP_INTERVAL_SECONDS:
+                raise ValueError("`every` must be at least 5m")
+        except (msgspec.ValidationError, ValueError) as error:
+            raise CommandError(f"--backup: {error}; see docs/backup.md") from error
+        return configured
+
+
 class BackupTiming(msgspec.Struct, frozen=True, kw_only=True):
     """The interval and last run time of scheduled restic backups, from which the supervisor computes when the next one
     is due.
@@ -68,6 +101,12 @@ class BackupTiming(msgspec.Struct, frozen=True, kw_only=True):
     every_seconds: float
     #: The time of the last backup, in seconds since the epoch.
     last: float = 0.0
+    #: The `credentialsRevision` of the cluster's schedule; 0 for a node's own schedule.
+    revision: int = 0
+
+    @property
+    def is_own(self) -> bool:
+        return not self.revision
 
 
 def read_timing(path: Path) -> BackupTiming | None:
@@ -83,9 +122,9 @@ def read_timing(path: Path) -> BackupTiming | None:
 
 def next_repository_time(path: Path, now: float) -> float:
     """Returns the Unix time at which the next restic backup is due according to the schedule file `path`, or infinity
-    if there is no readable schedule.
+    if there is no readable schedule of this node's own.
     """
     timing = read_timing(path)
-    if timing is None:
+    if timing is None or not timing.is_own:
         return float("inf")
     return timing.last + timing.every_seconds if timing.last <= now else 0.0

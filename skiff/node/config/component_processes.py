@@ -5,13 +5,14 @@ ready; readiness checks match upstream's probes.
 """
 
 import pwd
+import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from component_base.hosts import join_host_port
 from component_base.processes import read_text_or_empty
-from component_base.subprocesses import supervised_python_command
+from component_base.subprocesses import python_command, supervised_python_command
 from contracts import addons
 from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.node.config import profiles, standard_paths
@@ -334,6 +335,7 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
             # The Lease is renewed every 20 s, so twice per 50 s node monitor grace period. This halves the disk writes
             # of an idle single-node cluster.
             flags.append("--node-lease-duration-seconds=80")
+    flags.append(f"--storage-agent-command={shlex.join(storage_agent_command(layout))}")
     if settings.volumes_dir or layout.kubelet_root != layout.kubelet:
         flags.append(f"--volumes-dir={settings.volumes_dir or layout.default_volumes}")
     if _uses_standard_static_pods(settings, layout):
@@ -346,6 +348,10 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         flags.append(f"--node-labels={labels}")
     probe = Probe(url="http://127.0.0.1:10248/healthz")
     return _component_process("kubelet", flags, probe, needs=(runtime, *_apiserver_dependency(settings)))
+
+
+def storage_agent_command(layout: Layout) -> tuple[str, ...]:
+    return python_command("skiff.storage.agent", str(layout.state))
 
 
 def _uses_standard_static_pods(settings: ClusterSettings, layout: Layout) -> bool:

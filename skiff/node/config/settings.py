@@ -25,7 +25,7 @@ from contracts.pod_network import MIN_IPV6_MTU, WIREGUARD_DEVICE
 from kinds.networking.service_ranges import Network
 from skiff.errors import CommandError
 from skiff.node.config import standard_paths
-from skiff.node.config.backup_schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule
+from skiff.node.config.backup_schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule, ConfiguredSchedule
 
 DEFAULT_STATE = Path("/var/lib/skiff")
 #: The kernel limits unix socket paths to 107 bytes, and the longest name below `run` takes 60.
@@ -313,6 +313,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     metrics: Literal["host", "pods"] = "host"  # who can scrape the scheduler, controller manager and kube-proxy
     extra_config: Mapping[str, str] = {}  # additional flags of components: `COMPONENT.FLAG` -> value
     backups: BackupSchedule | None = None  # this node's backup schedule
+    backup: Mapping[str, str] = {}  # the schedule of backups to a repository that this node publishes
     import_pending: bool = False  # only etcd and the apiserver run until `skiff import --source-stopped`
     default_backups: bool = True  # whether the default schedule applies without `backups`
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
@@ -469,6 +470,8 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
         LoadBalancerIPPool(settings.load_balancer_pool)
     except ValueError as error:
         raise CommandError(f"--load-balancer-pool: {error}") from error
+    if settings.backup:
+        ConfiguredSchedule.parse(settings.backup)
     if "kubelet.volumes-dir" in settings.extra_config:  # backups would not find the volumes
         raise CommandError("--extra-config: use `skiff volumes move` instead of kubelet.volumes-dir")
     if settings.manifests_dir and settings.role == "worker":

@@ -19,6 +19,7 @@ from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.connectivity import diagnosis
 from skiff.node.health import (
     api,
+    cluster_storage,
     components,
     datastore,
     disks,
@@ -76,6 +77,8 @@ CHECKS = [
     Check("revocations", version_skew.check_revocations, scope="cluster"),
     Check("restored copy", api.check_suspension, scope="cluster"),
     Check(orphaned_volumes.SUBJECT, orphaned_volumes.check, scope="cluster"),
+    Check(cluster_storage.SUBJECT, cluster_storage.check, scope="cluster"),
+    Check("diverged volumes", cluster_storage.check_diverged_copies, offline=True),
     Check("configuration", lambda node, _layout, _clock: check_config_file(node), offline=True),
     Check("manifests", check_manifests),
     Check("CNI and standard paths", lambda node, layout, _clock: interoperability.inspect(node, layout)),

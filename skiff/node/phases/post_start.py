@@ -25,6 +25,7 @@ from skiff.node.membership import node_versions, pod_network
 from skiff.node.phases import addon_changes
 from skiff.node.workflow import Reporter
 from skiff.pki import file_transaction, trust_publishing, worker_certificates
+from skiff.storage import configured_schedule
 
 NODE_READY_TIMEOUT_SECONDS = 60.0
 TOKEN_TIMEOUT_SECONDS = 15.0
@@ -65,6 +66,10 @@ async def record_version(node: ClusterSettings, layout: Layout) -> None:
         raise CommandError(
             f"the version of this control-plane node could not be recorded: {error}; run this again"
         ) from error
+
+
+async def publish_backup_schedule(node: ClusterSettings, layout: Layout, report: Reporter) -> None:
+    await asyncio.to_thread(configured_schedule.apply, node, layout, report)
 
 
 async def renew_worker(node: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:

@@ -289,6 +289,7 @@ async def _complete_control_plane(
     if not node.etcd_servers:
         await etcd_members.update_peer_url(node, layout)
     await post_start.record_version(node, layout)
+    await post_start.publish_backup_schedule(node, layout, report)
     if runs_kubelet and wait:
         await post_start.wait_for_node(node, layout, clock, report)
 

@@ -28,6 +28,7 @@ from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import fallback_address, interfaces, service_routes
 from skiff.node.supervisor import addon_watch, credential_watch, launch, status
 from skiff.node.supervisor.control_plane_discovery import ControlPlaneDiscovery
+from skiff.node.supervisor.storage_watch import StorageWatch
 
 log = logging.getLogger(__name__)
 
@@ -57,11 +58,12 @@ def create_background_tasks(
     ]
     if node.role == "control-plane":
         tasks.append(restart_on_failure(partial(apply_manifests, layout, clock), "manifests", clock))
+        tasks.append(restart_on_failure(StorageWatch(node, layout, clock).run, "storage operations", clock))
     if finish:
         tasks.append(finish_start(layout, clock))
     if files := node.backup_schedule(layout):
         tasks.append(back_up(files, layout, clock, delay=0 if node.backups else backup_schedule.DEFAULT_DELAY))
-    if timing := backup_schedule.read_timing(layout.backup_repository):
+    if (timing := backup_schedule.read_timing(layout.backup_repository)) and timing.is_own:
         next_time = partial(backup_schedule.next_repository_time, layout.backup_repository)
         delay = min(backup_schedule.DEFAULT_DELAY, timing.every_seconds)
         tasks.append(_repeat_backup("--now", next_time, timing.every_seconds, delay, layout, clock))

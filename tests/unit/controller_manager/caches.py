@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from contracts import devices, ingress_settings
+from contracts import devices, ingress_settings, storage_operations
 from contracts.volumes import (
     ATTACHMENTS,
     ATTRIBUTES_CLASSES,
@@ -71,6 +71,7 @@ VIEWS: dict[str, type[Any]] = {
     root_ca.BUNDLES: TrustBundle,
     signing.POD_CERTIFICATE_REQUESTS: views.CertificateSigningRequest,
     INGRESSES: Ingress,
+    **{kind.collection: kind for kind in storage_operations.KINDS},
     POLICIES: NetworkPolicy,
     ingress_settings.CONFIG_MAPS: views.ConfigMap,
     SERVICE_CIDRS: ServiceCIDR,

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from apimachinery import timestamps
+from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from contracts.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
 from controller_manager.volumes.attach_detach import (
     ATTACH_TIMEOUT_SECONDS,
     CONTROLLER_MANAGED_ANNOTATION,
     FORCE_DETACH_SECONDS,
     NODES,
-    OUT_OF_SERVICE_TAINT,
     AttachDetachController,
 )
 from kubeclient.reconcile_plan import Plan

@@ -77,6 +77,7 @@ class FakeRestic:
 def persistent_volume(name: str, claim: str, node: str) -> Obj:
     namespace, _, claim_name = claim.partition("/")
     return {
+        "apiVersion": "v1",
         "kind": "PersistentVolume",
         "metadata": {"name": name, "annotations": {PROVISIONED_BY: PROVISIONER}},
         "spec": {
@@ -135,6 +136,9 @@ class FakeNode:
 
     async def get(self, path: str, query: object = None) -> Obj:
         return {"items": {"pods": self.pods, "nodes": self.nodes, "persistentvolumes": self.volumes}[Path(path).name]}
+
+    async def find(self, path: str) -> Obj | None:
+        return next((volume for volume in self.volumes if volume["metadata"]["name"] == Path(path).name), None)
 
     def file(self, volume: str) -> Path:
         return self.store.directory / volume / "file"

@@ -13,6 +13,7 @@ import pytest
 
 from skiff.backup import archive, restore_phases
 from skiff.backup.archive import BackupArchiveError, BackupSummary
+from skiff.backup.restore_context import RestoreOptions
 from skiff.commands.restore import RestorePrompts
 from skiff.errors import CommandError
 from skiff.node.config import settings
@@ -38,8 +39,9 @@ def restored(path: Path, directory: Path) -> ClusterSettings:
     layout = Layout.of(directory)
     restore_phases.run(
         layout,
-        restore_phases.RestoreOptions(file=path, node_ip="127.0.0.2"),
+        RestoreOptions(file=path, node_ip="127.0.0.2"),
         RestorePrompts(True, None),
+        lambda _: None,
         lambda _: None,
     )
     return settings.require(layout)

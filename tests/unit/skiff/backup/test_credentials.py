@@ -15,6 +15,7 @@ from skiff.backup import inventory, node_backup, restore, worker_passwords
 from skiff.backup import restore_phases as phases
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.restore_context import RestoreOptions
 from skiff.commands.backup import backup
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
@@ -61,7 +62,7 @@ def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkey
     monkeypatch.setattr(restore, "current_settings", Mock(return_value=Mock(role="worker", node_name="w")))
     with pytest.raises(CommandError, match="--worker-password w"):
         phases.run(
-            Layout.of(tmp_path), phases.RestoreOptions(repository=RepositoryAccess("/nas", "main")), Mock(), print
+            Layout.of(tmp_path), RestoreOptions(repository=RepositoryAccess("/nas", "main")), Mock(), print, Mock()
         )
 
 
@@ -70,7 +71,7 @@ def test_no_datastore_is_restored_from_a_workers_repository(tmp_path: Path, monk
     monkeypatch.setattr(Restic, "snapshots", Mock(return_value=[{"id": "1", "tags": tags}]))
     with pytest.raises(CommandError, match="contains control-plane backups"):
         phases.run(
-            Layout.of(tmp_path), phases.RestoreOptions(repository=RepositoryAccess("/nas", PASSWORD)), Mock(), print
+            Layout.of(tmp_path), RestoreOptions(repository=RepositoryAccess("/nas", PASSWORD)), Mock(), print, Mock()
         )
 
 

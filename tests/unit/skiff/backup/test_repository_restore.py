@@ -22,6 +22,7 @@ from skiff.backup.archive import BackupSummary
 from skiff.backup.catalog import NodeBackup, VolumeBackup
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.backup.restic import ResticError
+from skiff.backup.restore_context import RestoreOptions
 from skiff.errors import CommandError
 from skiff.node.config import node_state
 from skiff.node.phases import teardown
@@ -51,8 +52,8 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
 
 def run(node: FakeNode, overwrite: bool = True, **flags: Any) -> list[str]:
     flags.setdefault("volumes_only", "namespace" not in flags)
-    options = restore_phases.RestoreOptions(repository=node.restic.access, overwrite=overwrite, **flags)
-    return restore_phases.run(node.layout, options, Mock(overwrite_volumes=lambda _: overwrite), print)
+    options = RestoreOptions(repository=node.restic.access, overwrite=overwrite, **flags)
+    return restore_phases.run(node.layout, options, Mock(overwrite_volumes=lambda _: overwrite), print, Mock())
 
 
 @pytest.mark.parametrize(
@@ -77,19 +78,14 @@ def test_a_misspelled_volume_to_skip_changes_nothing(node: FakeNode) -> None:
     assert node.read() == ["new"] * 3
 
 
-@pytest.mark.parametrize(
-    ("nodes", "cluster", "owner"), [("acb", "ours", "b"), ("ac", "ours", "a"), ("ab", "other", "a")]
-)
-def test_a_stale_copy_is_used_only_if_the_volumes_node_is_gone(
-    node: FakeNode, nodes: str, cluster: str, owner: str
-) -> None:
-    node.nodes = [{"metadata": {"name": name}} for name in nodes]
+@pytest.mark.parametrize("cluster", ["ours", "other"])
+def test_a_stale_copy_never_stands_for_another_nodes_volume(node: FakeNode, cluster: str) -> None:
     node_state.update(node.layout, cluster_id=cluster)
     node.volumes[1] = persistent_volume("pvc-2", "shop/log", "b")
-    problems = run(node, namespace="shop")
-    assert [inventory.volume_node_name(volume) for volume in node.volumes[:2]] == ["a", owner]
-    assert node.volumes[1]["spec"]["local"]["path"] == ("/b/pvc-2" if owner == "b" else str(node.file("pvc-2").parent))
-    assert [problem.split(".")[0] for problem in problems] == (["PVC shop/log is on node b"] if owner == "b" else [])
+    options, in_cluster = RestoreOptions(repository=node.restic.access, overwrite=True, namespace="shop"), Mock()
+    assert restore_phases.run(node.layout, options, Mock(), print, in_cluster) == []
+    assert [volume.target.name for volume in in_cluster.call_args[0][0].cluster_volumes] == ["pvc-2"]
+    assert [inventory.volume_node_name(volume) for volume in node.volumes[:2]] == ["a", "b"]
     assert node.read() == ["saved", "new", "new"]
 
 
@@ -219,7 +215,7 @@ def test_an_interrupted_restore_is_completed_without_the_repository(node: FakeNo
         patch.setattr(file_move_journal, "complete", Mock(side_effect=SystemExit))
         with pytest.raises(SystemExit):
             run(node)
-    [advice] = restore_phases.run(node.layout, restore_phases.RestoreOptions(), Mock(), print)
+    [advice] = restore_phases.run(node.layout, RestoreOptions(), Mock(), print, Mock())
     assert "the volumes are in place" in advice
     assert node.read() == ["saved"] * 3
     assert file_move_journal.pending(node.layout) is None

@@ -1,0 +1,202 @@
+"""The API group storage.skiff.dev: the cluster's backup schedule, its backups, and transfers of volumes.
+
+A controller or a command creates an operation, and one control-plane node claims and coordinates it.
+Only administrators have access. The CRDs are generated from these types.
+"""
+
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+from typing import Annotated, ClassVar, Literal, TypeVar
+
+import msgspec
+
+from apimachinery import Obj
+from contracts.local_path_volumes import VOLUME_NAME
+from contracts.volume_records import JsonStruct
+from kubeclient.views import Meta
+
+GROUP, VERSION = "storage.skiff.dev", "v1alpha1"
+SCHEDULES = f"/apis/{GROUP}/{VERSION}/clusterbackupschedules"
+BACKUPS = f"/apis/{GROUP}/{VERSION}/clusterbackups"
+TRANSFERS = f"/apis/{GROUP}/{VERSION}/volumetransfers"
+#: A cluster has one schedule.
+SCHEDULE_NAME = "default"
+#: Keeps a running operation that is deleted until it has been rolled back.
+FINALIZER = f"{GROUP}/coordinator"
+#: Marks the operations that the controller has created.
+AUTOMATIC_LABEL = f"{GROUP}/automatic"
+#: Another coordinator takes over an operation that has not changed for TAKEOVER_SECONDS.
+HEARTBEAT_SECONDS, TAKEOVER_SECONDS = 10.0, 40.0
+MIN_BACKUP_INTERVAL_SECONDS = 300
+OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
+#: The value with which `skiff volumes failover` sets that taint. It is removed when the node is Ready again.
+FAILOVER_TAINT_VALUE = "skiff-failover"
+
+_VolumeName = Annotated[str, msgspec.Meta(pattern=f"^{VOLUME_NAME.pattern}$")]
+_Count = Annotated[int, msgspec.Meta(ge=0)]
+
+
+class Phase(StrEnum):
+    PENDING = "Pending"
+    RUNNING = "Running"
+    #: A transfer's new copies are complete. From here on it is never rolled back.
+    SWITCHING = "Switching"
+    SUCCEEDED = "Succeeded"
+    #: It has finished, but a node or volume has a problem.
+    INCOMPLETE = "Incomplete"
+    FAILED = "Failed"
+
+    @property
+    def is_final(self) -> bool:
+        return self in (Phase.SUCCEEDED, Phase.INCOMPLETE, Phase.FAILED)
+
+
+class VolumeStatus(JsonStruct, frozen=True):
+    """The result for one volume: its node, the time of its data, and the copy or backup that has them."""
+
+    name: str
+    claim: str = ""
+    node: str = ""
+    previousNode: str = ""
+    generation: int = 0
+    copy: str = ""
+    path: str = ""
+    time: str = ""
+    mark: str = ""
+    problem: str = ""
+
+
+class NodeStatus(JsonStruct, frozen=True):
+    """One node's part of a backup. Without a snapshot, it has failed."""
+
+    name: str
+    snapshot: str = ""
+    problems: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+class OperationStatus(JsonStruct, frozen=True):
+    """The progress and the result of an operation."""
+
+    phase: Phase = Phase.PENDING
+    message: str = ""
+    #: NODE/RANDOM, which identifies one process.
+    coordinator: str = ""
+    attempts: int = 0
+    heartbeatTime: str = ""
+    completionTime: str = ""
+    volumes: tuple[VolumeStatus, ...] = ()
+    nodes: tuple[NodeStatus, ...] = ()
+
+
+class Operation(JsonStruct, frozen=True, kw_only=True):
+    collection: ClassVar[str]
+    metadata: Meta
+    status: OperationStatus = OperationStatus()
+
+    @property
+    def path(self) -> str:
+        return self.metadata.path(self.collection)
+
+    @property
+    def is_automatic(self) -> bool:
+        return AUTOMATIC_LABEL in self.metadata.labels
+
+
+class ScheduleSpec(JsonStruct, frozen=True):
+    """Where and how often all nodes are backed up. The password and the storage credentials stay on the nodes."""
+
+    repository: str
+    intervalSeconds: Annotated[int, msgspec.Meta(ge=MIN_BACKUP_INTERVAL_SECONDS)]
+    keep: Annotated[int, msgspec.Meta(ge=1)]
+    keepDaily: _Count = 0
+    keepWeekly: _Count = 0
+    keepMonthly: _Count = 0
+    #: When the credentials were set, in milliseconds since the epoch. Later ones replace earlier ones.
+    credentialsRevision: _Count = 0
+    shareStorageCredentials: bool = False
+    suspend: bool = False
+
+
+class ClusterBackupSchedule(JsonStruct, frozen=True):
+    """The schedule of backups to a restic repository, which `skiff backup --every` creates."""
+
+    collection: ClassVar[str] = SCHEDULES
+    metadata: Meta
+    spec: ScheduleSpec
+
+
+class BackupSpec(JsonStruct, frozen=True):
+    """The nodes to back up; all by default. With verify, each instead restores its last backup to scratch space."""
+
+    nodes: tuple[str, ...] = ()
+    verify: bool = False
+
+
+class ClusterBackup(Operation, frozen=True, kw_only=True):
+    """One backup to the schedule's repository. Deleting this object deletes no data."""
+
+    collection: ClassVar[str] = BACKUPS
+    spec: BackupSpec = BackupSpec()
+
+
+class TransferVolume(JsonStruct, frozen=True):
+    """A PersistentVolume, and optionally the copy or the backup that it is to get."""
+
+    name: _VolumeName
+    copy: str = ""
+    snapshot: str = ""
+    #: The worker whose repository has the snapshot; "" for the main repository.
+    worker: str = ""
+    #: The volume's name in the backup, if that differs.
+    savedName: str = ""
+
+
+TransferType = Literal["Migrate", "Replicate", "Failover", "Restore", "Select"]
+
+
+class TransferSpec(JsonStruct, frozen=True):
+    """Volumes that are transferred together. Without a destination node, one is chosen."""
+
+    type: TransferType
+    volumes: Annotated[tuple[TransferVolume, ...], msgspec.Meta(min_length=1, max_length=100)]
+    destination: str = ""
+    #: If set, the transfer fails unless the volumes are still on this node.
+    source: str = ""
+    #: For a failover: only replicas up to this age are promoted.
+    maxAgeSeconds: _Count = 0
+    disableEviction: bool = False
+
+
+class VolumeTransfer(Operation, frozen=True, kw_only=True):
+    """One migration, replication, failover or restore of volumes, or a choice of their copy. Deleting it cancels it."""
+
+    collection: ClassVar[str] = TRANSFERS
+    spec: TransferSpec
+
+
+#: In the order in which their CRDs are installed.
+KINDS = ClusterBackupSchedule, ClusterBackup, VolumeTransfer
+AnyOperation = TypeVar("AnyOperation", bound=Operation)
+
+
+def manifest(kind: type[Operation | ClusterBackupSchedule], spec: JsonStruct, **metadata: object) -> Obj:
+    """Returns a new API object."""
+    body = msgspec.json.decode(msgspec.json.encode(spec))
+    return {"apiVersion": f"{GROUP}/{VERSION}", "kind": kind.__name__, "metadata": metadata, "spec": body}
+
+
+def oldest_first(operations: Iterable[AnyOperation]) -> list[AnyOperation]:
+    return sorted(operations, key=lambda obj: (obj.metadata.creationTimestamp or "", obj.status.completionTime))
+
+
+def current_cycle(backups: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+    """Returns the last finished backup of all nodes, and the later ones of single nodes. Both are oldest first."""
+    finished = [backup for backup in backups if backup.status.phase.is_final and not backup.spec.verify]
+    full = [index for index, backup in enumerate(finished) if not backup.spec.nodes]
+    return finished[full[-1] :] if full else []
+
+
+def describe_problems(nodes: Iterable[NodeStatus], volumes: Iterable[VolumeStatus]) -> list[str]:
+    problems = [problem for node in nodes for problem in node.problems]
+    return problems + [f"PVC {volume.claim} {volume.problem}" for volume in volumes if volume.problem]

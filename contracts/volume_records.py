@@ -1,0 +1,183 @@
+"""Which node has the current data of a `standard` volume, and which other copies exist.
+
+The record is an annotation of the PersistentVolume, so that it changes together with the node affinity, which names
+the current node. Only the control plane writes it. Each kubelet reports what is on its disk in an annotation of its
+Node, which is not trusted. See docs/decisions/0057-volume-records.md.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from enum import StrEnum
+from typing import Annotated, NamedTuple
+
+import msgspec
+
+from apimachinery import Obj
+
+RECORD_ANNOTATION = "skiff.dev/volume-record"
+#: On a Node: a `DiskReport` by volume name, as JSON. Kubelets of earlier versions write none.
+REPORTS_ANNOTATION = "skiff.dev/volume-copies"
+#: These fit into half of the space for a Node's annotations.
+MAX_REPORTS = 700
+#: Parameters of a StorageClass, and annotations of a PVC, which take precedence.
+REPLICATE = "storage.skiff.dev/replicate"
+REPLICATION_INTERVAL = "storage.skiff.dev/replication-interval"
+FAILOVER_MAX_AGE = "storage.skiff.dev/failover-max-age"
+PARAMETERS = frozenset({REPLICATE, REPLICATION_INTERVAL, FAILOVER_MAX_AGE})
+#: The origin of a generation that is the node's live copy as it was.
+LIVE = "live"
+REPLICA, RESTORED = "replica", "restored"
+_COPY_NAME = re.compile(rf"\A({REPLICA}|{RESTORED})\.([0-9]{{1,10}})\.([0-9]{{1,14}})\Z")
+
+Generation = Annotated[int, msgspec.Meta(ge=0, lt=1 << 31)]
+CopyName = Annotated[str, msgspec.Meta(pattern=_COPY_NAME.pattern)]
+
+
+class Copy(NamedTuple):
+    """Identifies a complete copy that no pod uses. Volumes that were captured together have the same time."""
+
+    kind: str
+    generation: int
+    #: It has all that was written before this time, in milliseconds since the epoch.
+    milliseconds: int
+
+    @classmethod
+    def parse_all(cls, names: Iterable[str]) -> list["Copy"]:
+        """Returns the copies among these names, those of each kind oldest first."""
+        return sorted(cls(m[1], int(m[2]), int(m[3])) for m in map(_COPY_NAME.match, names) if m)
+
+    @property
+    def time(self) -> float:
+        return self.milliseconds / 1000
+
+    def __str__(self) -> str:
+        return f"{self.kind}.{self.generation}.{self.milliseconds}"
+
+
+class Hold(StrEnum):
+    """Why no pod may start on a volume."""
+
+    NONE = ""
+    #: The datastore was restored, and not every node has reported its copies since.
+    UNVERIFIED = "Unverified"
+    #: A node has a later generation than the record. Only the owner's choice ends this.
+    CONFLICT = "Conflict"
+    #: A restore has created the PersistentVolume, but not its data.
+    EMPTY = "Empty"
+    UNREADABLE = "Unreadable"
+
+
+class JsonStruct(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A part of an API object."""
+
+
+class Replica(JsonStruct, frozen=True):
+    node: str
+    #: In seconds since the epoch, like all times of a record.
+    time: float
+    #: The volumes that were captured together with it, including itself.
+    group: tuple[str, ...] = ()
+
+
+class LastBackup(JsonStruct, frozen=True):
+    time: float
+    #: Its consistency, or how it is incomplete.
+    mark: str
+    #: The time of the last backup without a flaw; 0 if there is none.
+    goodTime: float = 0.0
+    #: When a backup was last restored to scratch space; 0 if never.
+    verifiedTime: float = 0.0
+
+
+class VolumeRecord(JsonStruct, frozen=True):
+    #: Increases whenever another copy becomes the current one.
+    generation: Generation = 0
+    #: What the current node has to promote to this generation: a `Copy`, an entry of its trash, or LIVE.
+    origin: str = ""
+    #: The nodes of recent earlier generations. A worker's backup is trusted only for the generations that it had.
+    history: Mapping[int, str] = {}
+    #: NAME/UID/ATTEMPT of the VolumeTransfer that has locked the volume.
+    transfer: str = ""
+    #: Whether that transfer keeps pods from starting.
+    stopped: bool = False
+    hold: Hold = Hold.NONE
+    #: Explains the hold.
+    message: str = ""
+    #: 0 unless the volume is replicated.
+    replicationSeconds: float = 0.0
+    replicationError: str = ""
+    replica: Replica | None = None
+    backup: LastBackup | None = None
+
+    @classmethod
+    def parse(cls, annotations: Mapping[str, str] | None) -> "VolumeRecord":
+        """Returns the record in a PersistentVolume's annotations. A damaged one is on hold."""
+        try:
+            return msgspec.json.decode((annotations or {}).get(RECORD_ANNOTATION, "{}"), type=cls)
+        except (msgspec.MsgspecError, RecursionError):
+            return cls(hold=Hold.UNREADABLE, message=f"its annotation {RECORD_ANNOTATION} is damaged")
+
+    def annotations(self) -> dict[str, str]:
+        return {RECORD_ANNOTATION: msgspec.json.encode(self).decode()}
+
+    def patch(self, resource_version: str) -> Obj:
+        """Returns a merge patch that stores this record unless the PersistentVolume has changed."""
+        return {"metadata": {"resourceVersion": resource_version, "annotations": self.annotations()}}
+
+
+class DiskState(JsonStruct, frozen=True):
+    """What a node has stored about its live copy of a volume."""
+
+    generation: Generation = 0
+    origin: str = ""
+    #: See `generation_proof`.
+    proof: str = ""
+    #: The later generation that another node has taken over, and that node.
+    supersededBy: Generation = 0
+    successor: Annotated[str, msgspec.Meta(pattern=r"\A[-a-z0-9.]{0,253}\Z")] = ""
+
+
+class DiskReport(DiskState, frozen=True):
+    """A node's `DiskState` and copies of a volume. A volume that has never had another copy has no report."""
+
+    isLive: bool = False
+    copies: Annotated[tuple[CopyName, ...], msgspec.Meta(max_length=100)] = ()
+
+
+def parse_reports(annotations: Mapping[str, str] | None) -> dict[str, DiskReport]:
+    """Returns the reports in a Node's annotations, by volume name; none if they are malformed."""
+    try:
+        return msgspec.json.decode((annotations or {}).get(REPORTS_ANNOTATION, "{}"), type=dict[str, DiskReport])
+    except (msgspec.MsgspecError, RecursionError):
+        return {}
+
+
+def generation_proof(volume_uid: str, node: str, generation: int) -> str:
+    """Returns the evidence that a node has had a volume: only then could it read the PersistentVolume's UID."""
+    return hashlib.sha256(f"{volume_uid} {node} {generation}".encode()).hexdigest()[:16]
+
+
+def known_generations(volume_uid: str, current: str, reports: Mapping[str, DiskReport]) -> Iterator[tuple[str, int]]:
+    """Yields (node, generation) from the reports, by node, of the `current` node and those that have had the volume."""
+    for node, report in sorted(reports.items()):
+        if node == current or report.proof == generation_proof(volume_uid, node, report.generation):
+            yield (report.successor, report.supersededBy) if report.supersededBy else (node, report.generation)
+
+
+def how_to_choose(claim: str) -> str:
+    return f"`skiff volumes copies {claim}` shows the copies, and `skiff volumes use {claim} --node NODE` chooses one"
+
+
+def describe_hold(record: VolumeRecord, claim: str) -> str:
+    """Returns why a volume is on hold, and what to do."""
+    if record.hold == Hold.EMPTY:
+        return "its data have not been restored; run `skiff restore` again"
+    return f"{record.message}; {how_to_choose(claim)}"
+
+
+def how_to_rescue(claim: str, node: str, is_ready: bool) -> str:
+    """Returns the command that takes a PVC off a node on which its pods cannot run."""
+    if is_ready:
+        return f"`skiff volumes migrate {claim} --to NODE` moves it"
+    return f"if {node} is lost, `skiff volumes failover {node}` restarts its applications from replicas or backups"

@@ -1,0 +1,236 @@
+"""Keeps the records of `standard` volumes current, and creates ClusterBackups and VolumeTransfers when they are due.
+
+Upstream has no such controller.
+"""
+
+import asyncio
+import hashlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from apimachinery import timestamps
+from component_base.tasks import wait_for_first
+from contracts import storage_operations as api
+from contracts import volume_groups, volume_records, volumes
+from contracts.incarnation import SUSPENDED_KEY
+from contracts.pod_network import SETTINGS
+from contracts.storage_operations import ClusterBackup, Operation, Phase, VolumeTransfer, oldest_first
+from contracts.volume_records import JsonStruct, VolumeRecord
+from contracts.volumes import PersistentVolume
+from controller_manager.addons.local_path.provisioner import NODES, is_local_path_volume, node_of_volume
+from controller_manager.addons.storage_operations import backups, copies, replication
+from controller_manager.addons.storage_operations.copies import StorageNode
+from controller_manager.addons.storage_operations.replication import ReplicationPolicy
+from controller_manager.storage_protection import pvc_keys
+from controller_manager.views import CRDS, ConfigMap, MetadataOnlyObject, Node, Pod
+from controller_manager.volumes.binding import claim_reference
+from kubeclient.controller_runner import Controller
+from kubeclient.informer import Informer, InformerFactory, wait_synced
+from kubeclient.reconcile_plan import Action, Create, Delete, Event, Patch, Plan, min_delay
+from kubeclient.rest import JSON_PATCH, MERGE_PATCH
+
+#: The key for the schedule and the nodes. The other keys are namespaces.
+CLUSTER = "/"
+#: One tenant must not take all of the control plane's transfers.
+MAX_REPLICATIONS_PER_NAMESPACE = 2
+TRANSFER_TTL_SECONDS = 7 * 86_400.0
+
+
+class StorageOperationsController(Controller):
+    name = "storage-operations-controller"
+
+    def __init__(self, informers: InformerFactory) -> None:
+        self._informers = informers
+        self._claims = informers.informer_for(volumes.CLAIMS, volumes.PersistentVolumeClaim)
+        self._volumes = informers.informer_for(volumes.VOLUMES, PersistentVolume)
+        self._classes = informers.informer_for(volumes.CLASSES, volumes.StorageClass)
+        self._node_informer = informers.informer_for(NODES, Node)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
+        self._settings = informers.informer_for("/api/v1/namespaces/kube-system/configmaps", ConfigMap, SETTINGS)
+        self._crd = informers.informer_for(CRDS, MetadataOnlyObject, f"volumetransfers.{api.GROUP}")
+        self._pods.add_index("claim", pvc_keys)
+        self._volumes.add_index("standard namespace", _namespace_of)
+        self._nodes: dict[str, StorageNode] = {}
+        #: By collection; empty until the CRDs are served.
+        self._operations: dict[str, Informer[Any]] = {}
+        self._has_crds = asyncio.Event()
+        self._enqueue: Callable[[str], None] = lambda key: None
+
+    def watch(self, enqueue: Callable[[str], None]) -> None:
+        self._enqueue = enqueue
+        self._volumes.add_key_handler(enqueue, _namespace_of)
+        self._claims.add_key_handler(enqueue, lambda claim: [claim.metadata.namespace])
+        self._pods.add_key_handler(enqueue, lambda pod: [pod.metadata.namespace] if pvc_keys(pod) else [])
+        self._classes.add_key_handler(self._enqueue_all)
+        self._settings.add_key_handler(self._enqueue_all)
+        self._crd.add_key_handler(lambda _: self._has_crds.set())
+        self._node_informer.add_handler(self._on_node)
+
+    def _on_node(self, old: Node | None, new: Node | None) -> None:
+        if new is not None:
+            self._nodes[new.metadata.name] = StorageNode.parse(new)
+        elif old is not None:
+            self._nodes.pop(old.metadata.name, None)
+        before, after = (node and (node.metadata.annotations, node.spec, node.is_available) for node in (old, new))
+        if before != after:
+            self._enqueue_all()
+
+    def _enqueue_all(self, _: str = "") -> None:
+        for key in {CLUSTER, *(key for volume in self._volumes.values() for key in _namespace_of(volume))}:
+            self._enqueue(key)
+
+    async def run_discovery(self) -> None:
+        """Watches the operations once `skiff up` has installed their CRDs. Runs forever."""
+        await self._has_crds.wait()
+        kinds: tuple[Any, ...] = api.KINDS
+        informers = {kind.collection: self._informers.informer_for(kind.collection, kind) for kind in kinds}
+
+        async def activate() -> None:
+            await wait_synced(list(informers.values()))
+            self._operations = informers
+            informers[api.SCHEDULES].add_key_handler(self._enqueue_all)
+            for collection in (api.BACKUPS, api.TRANSFERS):
+                informers[collection].add_key_handler(self._enqueue_all, change_key=lambda obj: obj.status.phase)
+            self._enqueue_all()
+            await asyncio.Event().wait()
+
+        await wait_for_first(activate(), *(informer.run() for informer in informers.values()))
+
+    def _list(self, collection: str) -> list[Any]:
+        return oldest_first(self._operations[collection].values()) if self._operations else []
+
+    @property
+    def _may_start_operations(self) -> bool:
+        settings = self._settings.get(f"kube-system/{SETTINGS}")
+        return bool(self._operations) and settings is not None and SUSPENDED_KEY not in settings.data
+
+    def reconcile(self, key: str, now: float) -> Plan:
+        return self._reconcile_cluster(now) if key == CLUSTER else self._reconcile_namespace(key, now)
+
+    def _reconcile_cluster(self, now: float) -> Plan:
+        past = self._list(api.BACKUPS)
+        expired: list[Operation] = [*backups.expired(past), *_expired_transfers(self._list(api.TRANSFERS), now)]
+        actions: list[Action] = [Delete(old.path, old.metadata.uid) for old in expired]
+        for storage_node in self._nodes.values():
+            if storage_node.out_of_service == api.FAILOVER_TAINT_VALUE and storage_node.node.is_available:
+                actions.append(_remove_taint(storage_node.node))
+        delay = None
+        schedule = self._operations[api.SCHEDULES].get(api.SCHEDULE_NAME) if self._may_start_operations else None
+        if schedule and (planned := backups.next_backup(schedule, past, dict(self._node_informer.items()), now)):
+            due, spec = planned
+            if due <= now:
+                actions.append(_create(ClusterBackup, spec, "scheduled", past))
+            else:
+                delay = due - now
+        return Plan(requeue_after=delay, independent=[[[action]] for action in actions])
+
+    def _reconcile_namespace(self, namespace: str, now: float) -> Plan:
+        own = {volume.metadata.name: volume for volume in self._volumes.by_index("standard namespace", namespace)}
+        transfers = [t for t in self._list(api.TRANSFERS) if any(volume.name in own for volume in t.spec.volumes)]
+        slots = MAX_REPLICATIONS_PER_NAMESPACE - sum(not transfer.status.phase.is_final for transfer in transfers)
+        actions: list[Action] = []
+        planned = []
+        for group in self._groups(own):
+            earlier = [t for t in transfers if any(volume.name in group for volume in t.spec.volumes)]
+            policy = ReplicationPolicy.of_group([self._policy(own[name]) for name in group])
+            records = {name: self._current_record(own[name], policy, earlier) for name in group}
+            actions += [action for name in group for action in self._sync_volume(own[name], records[name])]
+            pods = [pod for name in group for pod in self._pods_of(own[name])]
+            node = self._nodes.get(node_of_volume(own[group[0]])) if self._may_start_operations else None
+            if node and (transfer := replication.next_transfer(records, policy, node, pods, earlier, now)):
+                planned.append((*transfer, earlier))
+        delay = None
+        for due, spec, earlier in sorted(planned, key=lambda entry: entry[0]):
+            if due > now:
+                delay = min_delay(delay, due - now)
+            elif spec.type != "Replicate" or (slots := slots - 1) >= 0:
+                actions.append(_create(VolumeTransfer, spec, f"{spec.type.lower()}-{spec.volumes[0].name}", earlier))
+        return Plan(requeue_after=delay, independent=[[[action]] for action in actions])
+
+    def _groups(self, own: Mapping[str, PersistentVolume]) -> list[list[str]]:
+        """Volumes without pods stay in the group with which they were last replicated."""
+        links: dict[object, list[str]] = {}
+        for name, volume in own.items():
+            pods = self._pods_of(volume)
+            for pod in pods:
+                links.setdefault((node_of_volume(volume), pod.metadata.uid), []).append(name)
+            if not pods and (replica := VolumeRecord.parse(volume.metadata.annotations).replica):
+                links.setdefault((node_of_volume(volume), replica.group), []).append(name)
+        return volume_groups.partition(own, ([n for n in link if self._claim(own[n])] for link in links.values()))
+
+    def _claim(self, volume: PersistentVolume) -> volumes.PersistentVolumeClaim | None:
+        """Returns the bound PVC, unless it ends with its pod."""
+        claim = self._claims.get(volume.spec.claimRef.key) if volume.spec.claimRef else None
+        if claim is None or claim.spec.volumeName != volume.metadata.name:
+            return None
+        return None if claim.metadata.controller and claim.metadata.controller.kind == "Pod" else claim
+
+    def _pods_of(self, volume: PersistentVolume) -> list[Pod]:
+        return self._pods.by_index("claim", claim.metadata.key) if (claim := self._claim(volume)) else []
+
+    def _policy(self, volume: PersistentVolume) -> ReplicationPolicy:
+        claim, storage_class = self._claim(volume), self._classes.get(volume.class_name)
+        if claim and (storage_class or volume_records.REPLICATE in claim.metadata.annotations):
+            parameters = storage_class.parameters if storage_class else {}
+            return ReplicationPolicy.parse(parameters | claim.metadata.annotations)
+        # Nobody has opted out, so a retained volume keeps its replica.
+        return ReplicationPolicy(VolumeRecord.parse(volume.metadata.annotations).replicationSeconds)
+
+    def _current_record(
+        self, volume: PersistentVolume, policy: ReplicationPolicy, earlier: Sequence[VolumeTransfer]
+    ) -> VolumeRecord:
+        record = copies.with_current_hold(volume, VolumeRecord.parse(volume.metadata.annotations), self._nodes)
+        relevant = (t.status for t in earlier if t.is_automatic or t.status.phase == Phase.SUCCEEDED)
+        last = [status for status in relevant if status.phase.is_final][-1:]
+        error = last[0].message if policy.interval and last and last[0].phase == Phase.FAILED else policy.error
+        record = replace(record, replicationSeconds=policy.interval, replicationError=error)
+        if record.replica and not policy.interval:
+            holder = self._nodes.get(record.replica.node)
+            report = holder.reports.get(volume.metadata.name) if holder else None
+            record = record if report and report.copies else replace(record, replica=None)
+        return record
+
+    def _sync_volume(self, volume: PersistentVolume, record: VolumeRecord) -> Iterator[Action]:
+        stored = VolumeRecord.parse(volume.metadata.annotations)
+        if record == stored:
+            yield from copies.clean_up(volume, record, self._nodes)
+            return
+        yield Patch(volume.path, record.patch(volume.metadata.resourceVersion), MERGE_PATCH)
+        claim = self._claim(volume)
+        if claim and record.hold and record.message != stored.message:
+            message = volume_records.describe_hold(record, claim.metadata.key)
+            yield Event(claim_reference(claim), "Warning", "VolumeOnHold", message)
+        if claim and record.replicationError not in ("", stored.replicationError):
+            yield Event(claim_reference(claim), "Warning", "ReplicationFailed", record.replicationError)
+
+
+def _namespace_of(volume: PersistentVolume) -> list[str]:
+    reference = volume.spec.claimRef
+    return [reference.key.partition("/")[0] if reference else ""] if is_local_path_volume(volume) else []
+
+
+def _create(kind: type[Operation], spec: JsonStruct, prefix: str, earlier: Sequence[Operation]) -> Create:
+    """Names an operation after its predecessors, so that a stale cache cannot create it twice."""
+    digest = hashlib.sha256("".join(operation.metadata.uid for operation in earlier).encode()).hexdigest()
+    body = api.manifest(kind, spec, name=f"{prefix}-{digest[:8]}", labels={api.AUTOMATIC_LABEL: "true"})
+    return Create(kind.collection, body, ignore_exists=True)
+
+
+def _expired_transfers(transfers: Sequence[VolumeTransfer], now: float) -> Iterator[VolumeTransfer]:
+    """Yields old finished transfers, and automatic ones that have been repeated. They are sorted oldest first."""
+    finished = [transfer for transfer in transfers if transfer.status.phase.is_final]
+    latest = {(transfer.spec.type, transfer.spec.volumes[0].name): transfer for transfer in finished}
+    for transfer in finished:
+        is_repeated = transfer is not latest[transfer.spec.type, transfer.spec.volumes[0].name]
+        is_old = now - timestamps.parse_or(transfer.status.completionTime, now) > TRANSFER_TTL_SECONDS
+        if is_old or (transfer.is_automatic and is_repeated):
+            yield transfer
+
+
+def _remove_taint(node: Node) -> Patch:
+    index = next(index for index, taint in enumerate(node.spec.taints) if taint.key == api.OUT_OF_SERVICE_TAINT)
+    path = f"/spec/taints/{index}"
+    steps = [{"op": "test", "path": f"{path}/value", "value": api.FAILOVER_TAINT_VALUE}, {"op": "remove", "path": path}]
+    return Patch(node.metadata.path(NODES), steps, JSON_PATCH)

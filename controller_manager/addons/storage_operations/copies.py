@@ -1,0 +1,83 @@
+"""Compares a volume's record with what the nodes report about their disks. Pure."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from contracts import local_path_volumes, stored_volumes, volume_records
+from contracts.storage_operations import OUT_OF_SERVICE_TAINT
+from contracts.volume_records import REPLICA, Copy, DiskReport, Hold, VolumeRecord
+from contracts.volumes import PersistentVolume
+from controller_manager.addons.local_path.provisioner import node_of_volume, request_node_volume_operation
+from controller_manager.views import Node
+from kubeclient.reconcile_plan import Action
+
+
+@dataclass(frozen=True)
+class StorageNode:
+    """A Node with its parsed annotations."""
+
+    node: Node
+    reports: Mapping[str, DiskReport]
+    has_reported: bool
+    #: The value of its out-of-service taint, if it has one.
+    out_of_service: str | None
+
+    @classmethod
+    def parse(cls, node: Node) -> "StorageNode":
+        annotations = node.metadata.annotations
+        reports = dict.fromkeys(stored_volumes.decode(annotations), DiskReport(isLive=True))
+        has_reported = annotations.get(stored_volumes.ANNOTATION) != stored_volumes.UNKNOWN
+        taint = next((taint.value for taint in node.spec.taints if taint.key == OUT_OF_SERVICE_TAINT), None)
+        return cls(node, reports | volume_records.parse_reports(annotations), has_reported, taint)
+
+
+def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]) -> VolumeRecord:
+    """Puts a volume on hold if a node has a later generation, and releases it once no node can have one."""
+    if record.hold not in (Hold.NONE, Hold.UNVERIFIED):
+        return record
+    current = node_of_volume(volume)
+    reports = {name: node.reports.get(volume.metadata.name, DiskReport()) for name, node in nodes.items()}
+    for holder, generation in volume_records.known_generations(volume.metadata.uid, current, reports):
+        if generation > record.generation or (generation == record.generation and holder != current):
+            message = (
+                f"its record names generation {record.generation} on node {current}, "
+                f"but node {holder} has got generation {generation}"
+            )
+            return replace(record, hold=Hold.CONFLICT, message=message)
+    silent = sorted(name for name, node in nodes.items() if not node.has_reported and node.out_of_service is None)
+    if record.hold == Hold.UNVERIFIED and silent:
+        message = (
+            f"the datastore was restored, and node {', '.join(silent[:5])} may have newer data; "
+            "start it, or run `skiff node remove` if it is gone"
+        )
+        return replace(record, message=message)
+    return replace(record, hold=Hold.NONE, message="")
+
+
+def clean_up(volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]) -> Iterator[Action]:
+    """Has the nodes move obsolete copies to their trash, but only while the current one is known to exist."""
+    name, current = volume.metadata.name, node_of_volume(volume)
+    if record.hold or record.transfer or current not in nodes or not nodes[current].node.is_available:
+        return
+    own = nodes[current].reports.get(name, DiskReport())
+    if not own.isLive or own.generation != record.generation:
+        return
+    for holder, node in nodes.items():
+        if name not in node.reports or local_path_volumes.PREFIX + name in node.node.metadata.annotations:
+            continue
+        report = node.reports[name]
+        if holder != current and report.isLive and report.generation < record.generation:
+            request = f"{local_path_volumes.RETIRE} {record.generation} {current}"
+            yield request_node_volume_operation(holder, name, request)
+        elif obsolete := [str(copy) for copy in Copy.parse_all(report.copies) if _is_obsolete(copy, holder, record)]:
+            yield request_node_volume_operation(holder, name, " ".join([local_path_volumes.DROP, *obsolete]))
+
+
+def _is_obsolete(copy: Copy, holder: str, record: VolumeRecord) -> bool:
+    if copy.generation > record.generation:
+        return False
+    if copy.kind != REPLICA or not record.replicationSeconds:
+        return True
+    return record.replica is not None and record.replica.node != holder and record.replica.time > copy.time

@@ -1,0 +1,174 @@
+"""The generation and the other copies of a `standard` volume on this node; see `contracts/volume_records.py`.
+
+    .skiff-copies/pvc-UID/state         a `DiskState`; without one, the generation is 0
+    .skiff-copies/pvc-UID/KIND.N.TIME/  a complete `Copy`, which is never written
+    .skiff-copies/pvc-UID/work/         belongs to the transfer that has the lock
+
+All functions block, and raise OSError.
+"""
+
+import errno
+import os
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from component_base.durability import make_directories, rename, write_private
+from component_base.file_locks import file_lock
+from component_base.safe_paths import remove_tree
+from contracts.local_path_volumes import ALL_COPIES, VOLUME_NAME
+from contracts.volume_records import LIVE, MAX_REPORTS, REPLICA, RESTORED, Copy, DiskReport, DiskState, VolumeRecord
+from kubelet.volumes.local_path_store import DIVERGED, REPLACED, LocalPathVolumeStore
+
+
+class VolumeCopies:
+    def __init__(self, store: LocalPathVolumeStore, volume: str) -> None:
+        if not VOLUME_NAME.fullmatch(volume):
+            raise OSError(errno.EINVAL, f"{volume!r} is not the name of a `standard` volume")
+        self._store = store
+        self.volume = volume
+        self.live = store.directory / volume
+        self.directory = store.copies / volume
+        self.state_file = self.directory / "state"
+        self.work = self.directory / "work"
+
+    def state(self) -> DiskState:
+        try:
+            return msgspec.json.decode(self.state_file.read_bytes(), type=DiskState)
+        except FileNotFoundError:
+            return DiskState()
+        except msgspec.MsgspecError:
+            raise OSError(errno.EBADMSG, f"{self.state_file} is damaged; remove it") from None
+
+    def copies(self) -> list[Copy]:
+        return Copy.parse_all(path.name for path in self.directory.glob("*"))
+
+    def replicas(self) -> list[Copy]:
+        """Returns the replicas, oldest first. There are several only after an interrupted transfer."""
+        return [copy for copy in self.copies() if copy.kind == REPLICA]
+
+    def path(self, copy: Copy) -> Path:
+        return self.directory / str(copy)
+
+    def report(self) -> DiskReport:
+        state = replace(self.state(), origin="")
+        return DiskReport(**asdict(state), isLive=self.live.is_dir(), copies=tuple(map(str, self.copies()[-100:])))
+
+    def mismatch(self, record: VolumeRecord) -> str:
+        """Returns why the live copy is not the one that `record` describes, or ""."""
+        state = self.state()
+        if state.supersededBy:
+            return f"node {state.successor} has taken it over as generation {state.supersededBy}"
+        if (record.generation or state.generation) and not self.live.is_dir():
+            return f"its directory {self.live} is missing"
+        if state.generation != record.generation:
+            return f"its node has generation {state.generation}, but its record says {record.generation}"
+        return ""
+
+    def promote(self, record: VolumeRecord, proof: str, now: float) -> None:
+        """Makes the record's origin the live copy, unless that is done or impossible. Can be repeated after a crash.
+
+        The PersistentVolume must name this node. An earlier live copy goes to the trash.
+        """
+        if not self._is_promotable(record):
+            return
+        with self.lock("state"):
+            if not self._is_promotable(record) or (source := self._find(record.origin)) is None:
+                return
+            if source != self.live and os.path.lexists(self.live):
+                is_overwrite = record.origin.startswith(RESTORED) and self.state().generation + 1 == record.generation
+                self._trash(self.live, REPLACED if is_overwrite else DIVERGED, now)
+            for replica in self.replicas():
+                if record.origin.startswith(REPLICA) and self.path(replica) != source:
+                    self.remove(replica)  # it shares files with the one that pods will write to
+            self._write(DiskState(generation=record.generation, origin=record.origin, proof=proof))
+            if source != self.live:
+                rename(source, self.live)
+
+    def _is_promotable(self, record: VolumeRecord) -> bool:
+        state = self.state()
+        if not record.origin or state.supersededBy >= record.generation:
+            return False
+        was_begun = (state.generation, state.origin) == (record.generation, record.origin)
+        return state.generation < record.generation or (was_begun and not os.path.lexists(self.live))
+
+    def _find(self, origin: str) -> Path | None:
+        if origin == LIVE:
+            return self.live if self.live.is_dir() else None
+        trashed = (entry.path for entry in self._store.trashed() if entry.volume == self.volume)
+        return next((path for path in (*map(self.path, self.copies()), *trashed) if path.name == origin), None)
+
+    def retire(self, generation: int, successor: str, reason: str, now: float) -> None:
+        """Records that another node has `generation`, and moves the live copy to the trash if that is earlier."""
+        with self.lock("state"):
+            state = self.state()
+            if state.generation >= generation:
+                return
+            try:
+                self._write(replace(state, supersededBy=max(generation, state.supersededBy), successor=successor))
+            finally:  # also on a full disk, which may be why the volume has left
+                if os.path.lexists(self.live):
+                    self._trash(self.live, reason, now)
+
+    def drop(self, names: Collection[str], now: float) -> bool:
+        """Moves copies to the trash. Returns False, and does nothing, while a transfer has the volume."""
+        with self.lock("transfer", wait=False) as is_free, self.lock("state"):
+            for copy in self.copies() if is_free else ():
+                if ALL_COPIES not in names and str(copy) not in names:
+                    continue
+                if copy in self.replicas()[:-1]:  # it shares files with the newest
+                    self.remove(copy)
+                else:
+                    self._trash(self.path(copy), REPLACED, now)
+            return is_free
+
+    def remove(self, copy: Copy) -> None:
+        """Permanently removes a copy. It loses its name first, so that no part passes for the whole."""
+        self.work.mkdir(exist_ok=True)
+        rename(self.path(copy), self.work / str(copy))
+        remove_tree(self.work / str(copy))
+
+    @contextmanager
+    def lock(self, name: str, wait: bool = True) -> Iterator[bool]:
+        """Takes the lock "transfer" or "state", in this order. Yields whether it was free."""
+        self._store.directory.stat()  # it must not be created on the disk below a missing mount
+        make_directories(self._store.copies, 0o700)
+        make_directories(self.directory, 0o700)
+        with file_lock(self.directory / f"{name}.lock", wait=wait) as acquired:
+            yield acquired
+
+    def _write(self, state: DiskState) -> None:
+        write_private(self.state_file, msgspec.json.encode(state))
+
+    def _trash(self, path: Path, reason: str, now: float) -> None:
+        make_directories(self._store.trash, 0o700)
+        rename(path, self._store.trash_path(self.volume, reason, now))
+
+
+def list_all(store: LocalPathVolumeStore) -> list[VolumeCopies]:
+    """Returns the volumes that have taken part in a transfer on this node."""
+    names = sorted(path.name for path in store.copies.glob("*"))
+    return [VolumeCopies(store, name) for name in names if VOLUME_NAME.fullmatch(name)]
+
+
+def encode_reports(store: LocalPathVolumeStore) -> str:
+    """Returns the Node's annotation with the reports. If there are too many, it has those that matter most."""
+    reports = []
+    for copies in list_all(store):
+        with suppress(OSError):  # no pod starts on that volume
+            if (report := copies.report()) != DiskReport():
+                reports.append((copies.volume, report))
+    reports.sort(key=lambda item: (not (item[1].isLive and item[1].generation), not item[1].copies))
+    return msgspec.json.encode(dict(reports[:MAX_REPORTS])).decode()
+
+
+def remove_abandoned_work(store: LocalPathVolumeStore) -> None:
+    """Frees the space of transfers that were killed."""
+    for copies in list_all(store):
+        if copies.work.exists():
+            with copies.lock("transfer", wait=False) as is_free, copies.lock("state"):
+                if is_free:
+                    remove_tree(copies.work)

@@ -1,0 +1,104 @@
+"""The flags of `skiff restore`, and the state that its phases share."""
+
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol
+
+from skiff.backup import (
+    restore,
+)
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.file_move_journal import Move
+from skiff.backup.namespace_restore_plan import SavedObject
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.node.config import node_state
+from skiff.node.config.settings import Layout
+from skiff.node.host import storage_checks
+from skiff.node.workflow import Reporter
+
+
+class RestoreConfirmations(Protocol):
+    """Asks the user to confirm the destructive steps of `skiff restore`. Each method may exit the command."""
+
+    def replace_datastore(self, description: str) -> None: ...
+
+    def overwrite_volumes(self, claims: Sequence[str]) -> bool: ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class RestoreOptions:
+    """The flags of `skiff restore`. The backup is in either `file` or `repository`."""
+
+    file: Path | None = None
+    repository: RepositoryAccess | None = None
+    snapshot: str = ""
+    namespace: str = ""
+    #: The one PVC of the namespace to restore.
+    claim: str = ""
+    #: NAMESPACE, or with `claim` NAMESPACE/PVC.
+    new_name: str = ""
+    #: The node for the volumes.
+    destination: str = ""
+    volumes_only: bool = False
+    #: NAMESPACE/PVC.
+    skip_volumes: Sequence[str] = ()
+    #: None without --overwrite-volumes or --keep-volumes.
+    overwrite: bool | None = field(default=None, repr=False)
+    node_ip: str = ""
+    volumes_dir: Path | None = None
+    restore_keys: bool = False
+    accept_namespace_labels: bool = False
+
+
+@dataclass(frozen=True)
+class SavedVolume:
+    """A PersistentVolume of the backup, and the one that gets its data."""
+
+    source: SavedObject
+    target: SavedObject
+
+
+@dataclass
+class RestoreContext:
+    """The state shared by the phases of `skiff restore`: the node's paths, the flags, and the results of earlier
+    phases.
+    """
+
+    layout: Layout
+    options: RestoreOptions
+    confirm: RestoreConfirmations
+    report: Reporter
+    #: Restores `cluster_volumes` through the nodes' agents.
+    restore_in_cluster: Callable[["RestoreContext"], None]
+    cleanup: ExitStack = field(default_factory=ExitStack)
+    restic: Restic | None = None
+    #: A backup file has no volumes.
+    source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
+    #: The worker that wrote the repository, unless it is this node. It may have forged all of it.
+    other_worker: str = ""
+    #: All backups in the repository.
+    backups: Sequence[NodeBackup] = ()
+    backup: restore.UnpackedBackup = field(init=False)
+    plan: restore.RestorePlan | None = None
+    objects: Sequence[SavedObject] = ()
+    #: The volumes that this node restores by itself, and the others.
+    volumes: Sequence[str] = ()
+    cluster_volumes: Sequence[SavedVolume] = ()
+    #: The PVCs whose present data will be replaced.
+    overwritten: list[str] = field(default_factory=list)
+    #: The volumes that return from the trash, where they have newer data than the backup.
+    undeleted: Sequence[str] = ()
+    moves: list[Move] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+    @property
+    def is_same_cluster(self) -> bool:
+        return self.backup.summary.cluster_id == node_state.load(self.layout).cluster_id
+
+    @property
+    def volumes_directory(self) -> Path:
+        if self.plan is not None:
+            return Path(self.plan.config.volumes_dir or self.layout.default_volumes)
+        return storage_checks.volumes_directory(self.layout)

@@ -1,0 +1,33 @@
+"""Runs this node's part of a scheduled backup to a repository."""
+
+from msgspec.structs import replace
+
+from component_base.clock import SystemClock
+from contracts.incarnation import RESUME_COMMAND
+from skiff.backup import attempts, schedules, suspension
+from skiff.backup.node_backup import BackupRun
+from skiff.backup.restic import Restic
+from skiff.errors import CommandError
+from skiff.node.config import settings
+from skiff.node.config.settings import Layout
+from skiff.node.workflow import Reporter
+
+
+def back_up(layout: Layout, report: Reporter, checks_other_nodes: bool = True) -> BackupRun:
+    """Backs up and rotates, and records the outcome for `skiff status`. Raises CommandError, OSError."""
+    config = settings.require(layout)
+    with schedules.backup_lock(layout, report):
+        planned = schedules.load(layout)
+        if planned is None:
+            raise CommandError("--now: this node has no schedule; create one with --repository and --every")
+        with attempts.record(layout, "repository") as attempt:
+            if suspension.is_suspended(config, layout):
+                attempt.was_suspended = True
+                raise CommandError(f"scheduled backups are suspended until {RESUME_COMMAND}")
+            run = BackupRun(config, layout, Restic(planned.access, layout.backup_cache / "restic", report), report)
+            run.checks_other_nodes = checks_other_nodes
+            attempt.problems, attempt.warnings = run.problems, run.warnings
+            report(f"backup {run.run(planned.every_seconds)[:8]} is in {planned.access}")
+            schedules.save(layout, replace(planned, last=SystemClock().now(), problems=()))
+            run.rotate(planned.retention)
+    return run

@@ -1,0 +1,126 @@
+"""Checks the cluster's volumes and backups through the API: holds, stranded PVCs, replicas, and the last backup."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+
+import msgspec
+
+from apimachinery import Obj, timestamps
+from apimachinery.conditions import is_condition_true
+from component_base.clock import Clock
+from contracts import storage_operations as api
+from contracts import volume_records
+from contracts.incarnation import SUSPENDED_KEY
+from contracts.storage_operations import ClusterBackup, ClusterBackupSchedule, Phase
+from contracts.volume_records import VolumeRecord
+from contracts.volumes import VOLUMES
+from kinds.parts import ages
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
+from kubeclient.rest import RestClient
+from kubelet.volumes.local_path_store import DIVERGED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from skiff.backup import inventory, schedules
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health.report import REQUEST_SECONDS, describe_error, not_checked
+from skiff.node.host import storage_checks
+from skiff.node.host.preflight import Finding
+from skiff.node.membership.cluster_identity import CONFIG_MAP
+
+SUBJECT, REPLICAS, BACKUPS = "volumes", "replicas", "cluster backups"
+#: A replica is stale after three intervals, and at least this long.
+MIN_STALE_SECONDS = 600.0
+
+
+def check_diverged_copies(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
+    """Reminds the owner of this node's copies that never expire."""
+    store = LocalPathVolumeStore(storage_checks.volumes_directory(layout))
+    for entry in store.trashed():
+        if entry.reason == DIVERGED:
+            detail = f"{entry.path} may have writes that PVC {store.claim(entry.volume)} lacks"
+            yield Finding("diverged volumes", False, detail, "save what you need, then `skiff volumes purge`", False)
+
+
+async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterator[Finding]:
+    """Workers may not read these objects."""
+    if node.role == "worker":
+        return
+    paths = "/api/v1/nodes", VOLUMES, "/api/v1/pods?fieldSelector=spec.nodeName%3D", api.SCHEDULES, api.BACKUPS
+    try:
+        config = KubeConfig.load(layout.super_admin_kubeconfig)
+        async with asyncio.timeout(3 * REQUEST_SECONDS), RestClient(config, "skiff") as client:
+            nodes, volumes, pods, planned, backups = [(await client.find(p) or {}).get("items", []) for p in paths]
+            is_suspended = SUSPENDED_KEY in ((await client.find(CONFIG_MAP) or {}).get("data") or {})
+    except failures(KubeConfigError) as error:
+        yield not_checked(SUBJECT, describe_error(error))
+        return
+    by_name = {body["metadata"]["name"]: body for body in nodes}
+    volumes = [body for body in volumes if is_local_path_volume(body) and body["status"].get("phase") == "Bound"]
+    findings = list(evaluate_volumes(volumes, by_name, pods))
+    if not is_suspended:
+        findings += evaluate_replicas(volumes, by_name, clock.now())
+        for schedule in msgspec.convert(planned, list[ClusterBackupSchedule]):
+            findings += evaluate_backups(schedule, msgspec.convert(backups, list[ClusterBackup]), by_name, clock.now())
+    for finding in findings:
+        yield finding
+
+
+def evaluate_volumes(volumes: Sequence[Obj], nodes: Mapping[str, Obj], unscheduled: Sequence[Obj]) -> Iterator[Finding]:
+    """Yields a problem for each volume on which no pod can start."""
+    waiting = {claim for pod in unscheduled for claim in inventory.pod_pvc_keys(pod)}
+    for volume in volumes:
+        record = VolumeRecord.parse(volume["metadata"].get("annotations"))
+        claim, name = str(ClaimRecord.from_pv(volume)), inventory.volume_node_name(volume)
+        node = nodes.get(name)
+        if record.hold:
+            yield Finding(SUBJECT, False, f"PVC {claim} is on hold", volume_records.describe_hold(record, claim))
+        elif node is None or not is_condition_true(node, "Ready"):
+            detail = f"PVC {claim} is stranded on node {name}, which is {'not Ready' if node else 'not in the cluster'}"
+            yield Finding(SUBJECT, False, detail, volume_records.how_to_rescue(claim, name, False))
+        elif record.stopped:
+            yield Finding(SUBJECT, False, f"PVC {claim} is being transferred", "`kubectl get volumetransfers`", False)
+        elif node["spec"].get("unschedulable") and claim in waiting:
+            detail = f"PVC {claim} is stranded on node {name}, which is cordoned"
+            yield Finding(SUBJECT, False, detail, volume_records.how_to_rescue(claim, name, True))
+
+
+def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: float) -> Iterator[Finding]:
+    current = []
+    for volume in volumes:
+        record, claim = VolumeRecord.parse(volume["metadata"].get("annotations")), ClaimRecord.from_pv(volume)
+        replica, error = record.replica, record.replicationError
+        if not record.replicationSeconds:
+            continue
+        hint = error or "see `kubectl get volumetransfers`"
+        if replica is None or replica.node not in nodes:
+            yield Finding(REPLICAS, False, f"PVC {claim} has no replica", hint, fatal=bool(error or replica))
+            continue
+        age = max(0, now - replica.time)
+        is_stale = age > max(3 * record.replicationSeconds, MIN_STALE_SECONDS)
+        if is_stale or error:
+            detail = f"the replica of PVC {claim} on node {replica.node} is {ages.human_duration(age)} old"
+            yield Finding(REPLICAS, False, detail, hint, fatal=is_stale)
+        else:
+            current.append(age)
+    if current:
+        yield Finding(REPLICAS, True, f"{len(current)} current; the oldest is {ages.human_duration(max(current))} old")
+
+
+def evaluate_backups(
+    schedule: ClusterBackupSchedule, backups: Sequence[ClusterBackup], nodes: Mapping[str, Obj], now: float
+) -> Iterator[Finding]:
+    """Reports each node's and each volume's last attempt, and whether the next backup is overdue."""
+    if schedule.spec.suspend:
+        yield Finding(BACKUPS, False, "turned off", "`skiff backup --repository ... --every 24h` turns them on", False)
+        return
+    cycle = api.current_cycle(api.oldest_first(backups))
+    results = {node.name: node for backup in cycle for node in backup.status.nodes if node.name in nodes}
+    volumes = {volume.name: volume for backup in cycle for volume in backup.status.volumes}
+    problems = [backup.status.message for backup in cycle[-1:] if backup.status.phase == Phase.FAILED]
+    problems += api.describe_problems(results.values(), volumes.values())
+    for problem in problems:
+        yield Finding(BACKUPS, False, f"in the last attempt, {problem}", "after fixing this, run `skiff backup --now`")
+    age = max(0, now - timestamps.parse_or((cycle[0] if cycle else schedule).metadata.creationTimestamp, now))
+    is_overdue = age > schedules.OVERDUE_FACTOR * schedule.spec.intervalSeconds + schedules.GRACE_SECONDS
+    if is_overdue or not problems:
+        detail = f"the latest is {ages.human_duration(age)} old" if cycle else "none has finished yet"
+        yield Finding(BACKUPS, bool(cycle) and not is_overdue, detail, "see `kubectl get clusterbackups`", is_overdue)

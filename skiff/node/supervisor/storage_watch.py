@@ -1,0 +1,113 @@
+"""Claims ClusterBackups and VolumeTransfers that have no live coordinator, and starts a process for each.
+
+All control-plane nodes compete by compare-and-swap. An idle cluster runs no such process.
+"""
+
+import asyncio
+import logging
+import secrets
+from contextlib import suppress
+
+import msgspec
+
+from apimachinery import Obj
+from apimachinery.errors import tolerate
+from component_base import subprocesses
+from component_base.async_subprocesses import start_subprocess
+from component_base.backoff import Backoff
+from component_base.clock import Clock
+from component_base.privileges import set_oom_score_adj
+from component_base.tasks import wait_at_most, wait_for_first
+from contracts import storage_operations as api
+from contracts.storage_operations import Phase
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.request_errors import failures
+from kubeclient.rest import MERGE_PATCH, RestClient
+from skiff.node.config import backup_schedule
+from skiff.node.config.settings import ClusterSettings, Layout
+
+log = logging.getLogger(__name__)
+
+MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 2.0, 15.0
+#: Each takes three processes. Other operations are rare and urgent, and never wait.
+MAX_REPLICATIONS = 3
+#: How long a node without the current credentials leaves a backup to the others.
+NO_CREDENTIALS_SECONDS = 20.0
+
+
+class StorageWatch:
+    def __init__(self, node: ClusterSettings, layout: Layout, clock: Clock) -> None:
+        self._node = node
+        self._layout = layout
+        self._clock = clock
+        #: By path: each unfinished operation, and since when it is unchanged, by this host's monotonic clock.
+        self._unfinished: dict[str, tuple[Obj, float]] = {}
+        self._changed = asyncio.Event()
+        self._children: dict[str, asyncio.subprocess.Process] = {}
+
+    async def run(self) -> None:
+        """Runs until cancelled, and then kills its coordinators. Another node, or the next start, takes over."""
+        backoff = Backoff(MIN_RETRY_SECONDS, MAX_RETRY_SECONDS, factor=1.3)
+        try:
+            while True:
+                await self._clock.sleep(backoff.step())
+                self._unfinished.clear()
+                try:
+                    # Read for each connection, since a rotation replaces it.
+                    config = KubeConfig.load(self._layout.super_admin_kubeconfig)
+                    async with RestClient(config, "skiff-supervisor", self._clock) as client:
+                        watches = (self._watch(client, collection) for collection in (api.BACKUPS, api.TRANSFERS))
+                        await wait_for_first(*watches, self._dispatch(client))
+                    backoff.reset()
+                except failures(KubeConfigError, msgspec.MsgspecError) as error:
+                    log.debug("watching %s: %s", api.GROUP, error)
+        finally:
+            for path in list(self._children):
+                self._kill(path)
+
+    async def _watch(self, client: RestClient, collection: str) -> None:
+        async for event in client.watch(collection):
+            if event.type not in ("ERROR", "BOOKMARK"):
+                body = {"spec": {}, "status": {}} | msgspec.json.decode(event.object)
+                path = f"{collection}/{body['metadata']['name']}"
+                self._unfinished[path] = body, self._clock.monotonic()
+                if event.type == "DELETED" or Phase(body["status"].get("phase", Phase.PENDING)).is_final:
+                    del self._unfinished[path]
+                self._changed.set()
+
+    async def _dispatch(self, client: RestClient) -> None:
+        while True:
+            await wait_at_most(MIN_RETRY_SECONDS if self._unfinished else None, self._changed, self._clock)
+            self._changed.clear()
+            self._children = {path: child for path, child in self._children.items() if child.returncode is None}
+            for path, (body, since) in list(self._unfinished.items()):
+                if await self._should_claim(client, path, body, self._clock.monotonic() - since):
+                    with tolerate(404, 409, 422):
+                        await self._claim(client, path, body)
+
+    async def _should_claim(self, client: RestClient, path: str, body: Obj, idle: float) -> bool:
+        idle -= api.TAKEOVER_SECONDS if body["status"].get("coordinator") else 0
+        if idle < 0:
+            return False
+        if path.startswith(api.BACKUPS) and idle < NO_CREDENTIALS_SECONDS:
+            timing = backup_schedule.read_timing(self._layout.backup_repository)
+            schedule = await client.find(f"{api.SCHEDULES}/{api.SCHEDULE_NAME}")
+            return bool(timing and schedule and timing.revision >= schedule["spec"].get("credentialsRevision", 0))
+        return body["spec"].get("type") != "Replicate" or len(self._children.keys() - {path}) < MAX_REPLICATIONS
+
+    async def _claim(self, client: RestClient, path: str, body: Obj) -> None:
+        identity, previous = f"{self._node.node_name}/{secrets.token_hex(4)}", body["status"]
+        metadata = {"resourceVersion": body["metadata"]["resourceVersion"]}
+        if not body["metadata"].get("deletionTimestamp"):
+            metadata["finalizers"] = sorted({*body["metadata"].get("finalizers", ()), api.FINALIZER})
+        phase = Phase.SWITCHING if previous.get("phase") == Phase.SWITCHING else Phase.RUNNING
+        status = {"phase": phase, "coordinator": identity, "attempts": previous.get("attempts", 0) + 1}
+        await client.patch(path, {"metadata": metadata, "status": status}, MERGE_PATCH)
+        self._kill(path)
+        command = subprocesses.python_command("skiff.storage.coordinator", str(self._layout.state), path, identity)
+        child = self._children[path] = await start_subprocess(command, stdin=asyncio.subprocess.DEVNULL)
+        set_oom_score_adj(child.pid, 0)
+
+    def _kill(self, path: str) -> None:
+        with suppress(KeyError, ProcessLookupError):
+            self._children.pop(path).kill()

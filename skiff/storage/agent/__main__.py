@@ -1,0 +1,56 @@
+"""`python -m skiff.storage.agent STATE_DIR`: serves the connection on its standard input."""
+
+import os
+import signal
+import socket
+import sys
+import typing
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import msgspec
+
+from kubeclient.kubeconfig import KubeConfigError
+from skiff.backup.capture.scan import CaptureError
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
+from skiff.storage.agent.backups import NodeBackups
+from skiff.storage.agent.connection import Connection, printable
+from skiff.storage.agent.receiver import Receiver
+from skiff.storage.agent.sender import Sender
+from skiff.storage.agent.volumes import NodeVolumes, Session
+from skiff.storage.protocol import Call, Result
+
+
+def _dispatch(services: Mapping[str, object], call: Call) -> Result:
+    service, _, name = call.method.partition(".")
+    method = getattr(services.get(service), name, None)
+    if method is None or name.startswith("_"):
+        return Result(error=f"its version of skiff lacks {call.method}; run `skiff upgrade` there")
+    types = [hint for parameter, hint in typing.get_type_hints(method).items() if parameter != "return"]
+    arguments = [msgspec.msgpack.decode(value, type=hint) for value, hint in zip(call.arguments, types, strict=False)]
+    try:
+        return Result(msgspec.msgpack.encode(method(*arguments)))
+    except (CommandError, CaptureError, KubeConfigError, OSError) as error:
+        return Result(error=printable(str(error) or repr(error)))
+
+
+def main() -> None:
+    peer = socket.socket(fileno=os.dup(0))
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # no child may keep the connection open
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a daemon's children may inherit SIG_IGN
+    with suppress(KeyboardInterrupt, ConnectionError), ExitStack() as cleanup:
+        try:
+            session = Session(Layout.of(Path(sys.argv[1])), Connection(peer), cleanup)
+            services = {kind.__name__: kind(session) for kind in (NodeBackups, NodeVolumes, Sender, Receiver)}
+            while True:
+                if isinstance(message := session.connection.receive(), Call):  # a failed stream leaves data
+                    with session.connection.busy():
+                        session.connection.send(_dispatch(services, message))
+        finally:
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
+
+
+if __name__ == "__main__":
+    main()

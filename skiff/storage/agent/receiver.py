@@ -1,0 +1,140 @@
+"""The destination of a transfer. It builds a new copy beside the last complete one, which it never writes to.
+
+The new copy starts as hard links to the old one. Each round's files arrive in a directory of their own, and then
+replace their namesakes.
+"""
+
+import os
+import stat
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from component_base.durability import rename, sync_filesystem, write_private
+from contracts.volume_records import REPLICA, Copy, CopyName
+from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord
+from skiff.backup import file_move_journal, volume_data
+from skiff.backup.capture.changes import FILES, PATHS, merge
+from skiff.backup.capture.scan import CaptureError, walk
+from skiff.backup.catalog import VolumeBackup
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.errors import CommandError
+from skiff.node.sandbox import volume_access
+from skiff.node.sandbox.volume_access import Confinement
+from skiff.storage.agent import file_list, rsync
+from skiff.storage.agent.connection import printable
+from skiff.storage.agent.file_list import Round
+from skiff.storage.agent.volumes import Session
+
+#: In the work directory, where the new copy has the volume's name: what rsync writes, and the input of `merge`.
+RECEIVED, CHANGES = "received", "changes"
+
+
+@dataclass
+class Receiver:
+    _session: Session
+    #: By volume, the replica that serves as the new copy until something changes.
+    _bases: dict[str, Path] = field(default_factory=dict)
+
+    def begin(self, volume: str, claim: ClaimRecord) -> tuple[CopyName | None, bool]:
+        """Returns the newest replica, on which the new copy builds, and whether that has any files."""
+        rsync.require()
+        copies = self._session.lock(volume)
+        self._session.store.record_claim(volume, claim)
+        if not (replicas := copies.replicas()):
+            return None, False
+        base = self._bases[volume] = copies.path(replicas[-1])
+        with os.scandir(base) as entries:
+            return base.name, any(entries)
+
+    def check_space(self, size: int = 0) -> None:
+        if size > (spare := self._session.spare_bytes()):
+            needed = f", but {size / 1e6:.0f} MB are needed" if size else ""
+            raise CommandError(
+                f"{self._session.store.directory} is too full: it can spare {max(0, spare) / 1e6:.0f} MB{needed}, "
+                f"since {MIN_FREE_FRACTION:.0%} must stay free. Free some space, or choose another node"
+            )
+
+    def receive(self, volume: str, planned: Round) -> None:
+        work = self._session.lock(volume).work
+        if planned.files is not None:
+            self._link_base(volume)
+        elif self._bases.pop(volume, None):  # rsync would change files that the replica shares
+            file_move_journal.remove(work / volume)
+        (work / volume).mkdir(exist_ok=True)
+        target, basis = (work / volume, None) if planned.files is None else (work / RECEIVED, work)
+        target.mkdir(parents=True, exist_ok=True)
+        rsync.receive(self._session.connection, target, basis, planned.is_final, self.check_space)
+
+    def finish_round(self, volume: str, planned: Round) -> set[int]:
+        """Applies a round. Returns the indexes of the listed files that the copy lacks, or has in another version."""
+        work = self._session.lock(volume).work
+        if planned.files is None:
+            return set()
+        files = file_list.decode(planned.files)
+        indexes = {os.fsdecode(file.path): index for index, file in enumerate(files)}
+        lacking = {index for index, file in enumerate(files) if file.is_changed}
+        if planned.has_changes:
+            if not stat.S_ISDIR((work / RECEIVED / volume).lstat().st_mode):
+                raise CaptureError("the other node has not sent a directory")
+            (work / CHANGES).mkdir(exist_ok=True)
+            rename(work / RECEIVED / volume, work / CHANGES / FILES)
+            lacking -= {indexes.get(path) for path, _ in walk(work / CHANGES / FILES)}
+            write_private(work / CHANGES / PATHS, b"\0".join(file.path for file in files))
+            merge(work / volume, work / CHANGES, {}, {})
+            file_move_journal.remove(work / volume)
+            rename(work / CHANGES / FILES, work / volume)
+        unmatched = set(range(len(files)))
+        for path, info in walk(self._current(volume)):
+            if (index := indexes.get(path)) is None:
+                lacking.add(0)  # the root, so that the next round removes the surplus
+            elif files[index].matches(info, compare_time=not planned.is_final):
+                unmatched.discard(index)
+        if planned.is_final and (lacking or unmatched):
+            path = os.fsdecode(files[min(lacking | unmatched)].path) if files else ""
+            raise CaptureError(f"the copy differs from the volume at /{path}")
+        if planned.has_changes and not planned.is_final:
+            sync_filesystem(work)  # now, while the pods still run
+        return lacking | unmatched
+
+    def extract(self, volume: str, access: RepositoryAccess, saved_name: str, saved: VolumeBackup) -> str:
+        """Restores a backup as the new copy. Returns what it lacks, or ""."""
+        work = self._session.lock(volume).work
+        restic = Restic(access, work / "cache", self._session.connection.report)
+        staging = work / "download"
+        unreadable = volume_data.extract(restic, saved, saved_name, staging, max(0, self._session.spare_bytes()))
+        if not (staging / saved_name).is_dir():
+            raise CommandError("the backup of this volume is not a directory")
+        rename(staging / saved_name, work / volume)
+        return printable(volume_data.describe_unreadable(unreadable)) if unreadable else ""
+
+    def seal(self, names: dict[str, Copy]) -> None:
+        """Makes the new copies of a group durable and complete. Replicas then replace the earlier ones.
+
+        After a crash, either all volumes still have their earlier replica, or the newest of each is of one moment.
+        """
+        changed = [volume for volume in names if self._current(volume).name == volume]
+        if changed:
+            sync_filesystem(self._session.store.copies)
+        for volume in sorted(names, key=lambda volume: volume not in changed):
+            copies = self._session.lock(volume)
+            if names[volume].kind != REPLICA and names[volume] in copies.copies():  # of a restore that failed later
+                copies.remove(names[volume])
+            rename(self._current(volume), copies.path(names[volume]))
+        for volume, name in names.items():
+            copies = self._session.lock(volume)
+            for earlier in copies.replicas() if name.kind == REPLICA else ():
+                if earlier != name:
+                    copies.remove(earlier)
+
+    def _current(self, volume: str) -> Path:
+        tree = self._session.lock(volume).work / volume
+        return tree if tree.exists() else self._bases.get(volume, tree)
+
+    def _link_base(self, volume: str) -> None:
+        copies = self._session.lock(volume)
+        if volume in self._bases and not (copies.work / volume).exists():
+            paths = str(self._bases[volume].resolve()), str(copies.work.resolve() / volume)
+            command = "cp", "--archive", "--link", "--no-target-directory", "--", *paths
+            result = volume_access.run(command, Confinement(targets=[copies.directory.resolve()]), errors="replace")
+            if result.returncode:
+                raise CommandError(result.stderr.partition("\n")[0])

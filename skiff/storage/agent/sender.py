@@ -1,0 +1,173 @@
+"""The source of a transfer. It knows which files the other node has, and sends the rest in rounds.
+
+rsync would trust size and mtime. The choice is made here instead, by `skiff.backup.capture.scan`.
+"""
+
+import os
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from component_base.durability import make_directories, rename, write_private
+from component_base.processes import read_text_or_empty
+from contracts import pod_pause
+from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.backup import inventory, pause_policy
+from skiff.backup.capture import pause
+from skiff.backup.capture.changes import FILES, SpaceBudget, StagedChanges, changed_entries
+from skiff.backup.capture.scan import CaptureError, Entry, Scan, scan
+from skiff.errors import CommandError
+from skiff.node.config import settings
+from skiff.node.host import storage_checks
+from skiff.storage.agent import file_list, rsync
+from skiff.storage.agent.file_list import Round
+from skiff.storage.agent.volumes import Session
+
+#: In a volume's directory of copies: the `_Sent` of its last transfer.
+SENT = "sent"
+_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+
+class _Sent(msgspec.Struct):
+    """The files that a replica is known to have. A power loss may have changed others without a trace."""
+
+    replica: str
+    boot_id: str
+    entries: dict[bytes, Entry]
+
+
+@dataclass
+class _Outgoing:
+    copies: VolumeCopies
+    #: The entries that the other node has.
+    copied: dict[str, Entry]
+    #: Whether its replica has any files.
+    had_files: bool
+    #: What the current round sends.
+    scan: Scan = field(init=False)
+    tree: Path = field(init=False)
+    round: Round = field(init=False)
+
+    @property
+    def is_unchanged(self) -> bool:
+        return not (self.scan.is_too_large or self.scan.has_racy_files) and self.scan.entries == self.copied
+
+    def plan(self, tree: Path, is_final: bool) -> Round:
+        self.tree = tree
+        if self.scan.has_long_paths:
+            raise CaptureError("it has directories that are nested too deeply to be copied")
+        if self.had_files and len(self.scan.entries) == 1 and not self.scan.is_too_large:
+            raise CommandError(f"{self.copies.live} is empty, unlike its replica; if that is right, put a file in it")
+        if self.scan.is_too_large:
+            self.round = Round(None, True, 0 if is_final else self.scan.allocated_bytes, is_final)
+        else:
+            changed = {} if self.is_unchanged else changed_entries(self.scan, self.copied)
+            size = min(self.scan.allocated_bytes, sum(entry.size for entry in changed.values()))
+            self.round = Round(file_list.encode(self.scan, changed), bool(changed), size, is_final)
+        return self.round
+
+
+@dataclass
+class Sender:
+    _session: Session
+    _volumes: dict[str, _Outgoing] = field(default_factory=dict)
+
+    def begin(self, volume: str, replica: str, has_files: bool) -> None:
+        """Adds a volume to the group. `replica` is the one that the other node has, if any.
+
+        Nothing is written to the volumes' disk, so that a full one can be evacuated.
+        """
+        rsync.require()
+        copies = VolumeCopies(self._session.store, volume)
+        if copies.live.is_symlink() or not copies.live.is_dir():
+            raise CommandError(f"{copies.live} is missing, or not a directory")
+        copied = {}
+        with suppress(OSError):
+            storage_checks.record_mounts(self._session.layout)
+        with suppress(OSError, msgspec.MsgspecError):
+            sent = msgspec.msgpack.decode((copies.directory / SENT).read_bytes(), type=_Sent)
+            if (sent.replica, sent.boot_id) == (replica, read_text_or_empty(_BOOT_ID)):
+                copied = {os.fsdecode(path): entry for path, entry in sent.entries.items()}
+        self._volumes[volume] = _Outgoing(copies, copied, has_files)
+
+    def plan_round(self, is_stopped: bool) -> dict[str, Round]:
+        """Plans a round that reads the volumes themselves."""
+        self._scan()
+        return {name: volume.plan(volume.copies.live, is_stopped) for name, volume in self._volumes.items()}
+
+    def plan_capture(self, claims: list[str]) -> dict[str, Round]:
+        """Plans the last round while the pods run. If anything has changed, pauses them to stage that."""
+        self._scan()
+        volumes = self._volumes.values()
+        if all(volume.is_unchanged for volume in volumes):
+            return {name: volume.plan(volume.copies.live, True) for name, volume in self._volumes.items()}
+        budget = SpaceBudget(self._session.store.directory)
+        group = [
+            StagedChanges(volume.copies.live, volume.copied, self._session.lock(name).work / "staged", budget)
+            for name, volume in self._volumes.items()
+        ]
+        if seconds := pause.capture(group, partial(self._find_writers, claims)):
+            self._session.connection.report(f"paused the pods for {seconds:.3f}s")
+        for volume, changes in zip(volumes, group, strict=True):
+            volume.scan = changes.captured
+            tree = changes.directory / volume.copies.volume
+            rename(changes.directory / FILES, tree)
+            volume.plan(tree, True)
+        return {name: volume.round for name, volume in self._volumes.items()}
+
+    def send(self, name: str) -> None:
+        volume, listing = self._volumes[name], None
+        if volume.round.files is not None:
+            listing = self._session.layout.locks / f"transfer-{name}.list"
+            self._session.cleanup.callback(listing.unlink, missing_ok=True)
+            make_directories(listing.parent, 0o700)
+            paths = (f"{name}/{path}".removesuffix("/") for path in changed_entries(volume.scan, volume.copied))
+            write_private(listing, b"\0".join(map(os.fsencode, paths)))
+        rsync.send(self._session.connection, volume.tree, listing, volume.round.is_final)
+
+    def send_extracted(self, name: str) -> None:
+        """Sends what `Receiver.extract` has restored."""
+        rsync.send(self._session.connection, self._session.lock(name).work / name, None, True)
+
+    def finish_round(self, name: str, mismatches: set[int]) -> None:
+        """Takes the result of `Receiver.finish_round`."""
+        volume = self._volumes[name]
+        entries = () if volume.scan.is_too_large else enumerate(volume.scan.entries.items())
+        window = volume.scan.window
+        volume.copied = {path: e for index, (path, e) in entries if index not in mismatches and not window.covers(e)}
+
+    def check_unchanged(self) -> None:
+        """Fails if something has used the volumes since the last round began."""
+        mapped = pause.mapped_by_any_process()
+        for name, volume in self._volumes.items():
+            if scan(volume.copies.live, mapped).digest != volume.scan.digest or self._session.is_mounted(name):
+                raise CaptureError(f"something other than its pods writes to {volume.copies.live}")
+
+    def remember(self, replicas: dict[str, str]) -> None:
+        """Records what the new replicas have, so that the next transfer reads only what changes."""
+        for name, replica in replicas.items():
+            entries = {os.fsencode(path): entry for path, entry in self._volumes[name].copied.items()}
+            sent = _Sent(replica, read_text_or_empty(_BOOT_ID), entries)
+            with suppress(OSError):
+                write_private(self._session.lock(name).directory / SENT, msgspec.msgpack.encode(sent))
+
+    def _scan(self) -> None:
+        mapped, scans = pause.mapped_by_any_process(), list[Scan]()
+        storage_checks.check_mounts(self._session.layout)
+        for volume in self._volumes.values():
+            volume.scan = scan(volume.copies.live, mapped, others=scans)
+            scans.append(volume.scan)
+
+    def _find_writers(self, claims: list[str]) -> tuple[pause.Writers, float]:
+        layout = self._session.layout
+        config = settings.require(layout)
+        pods = inventory.call_api(config, layout, partial(inventory.list_active_node_pods, config.node_name))
+        pods = pause_policy.writers(claims, pods)
+        try:
+            limit = pause_policy.annotated_max_pause(pods)  # hooks only run for backups
+        except ValueError as error:
+            raise CaptureError(str(error)) from None
+        return pause.Writers(layout.kubelet_root / pod_pause.SOCKET, [pod["metadata"]["uid"] for pod in pods]), limit

@@ -1,0 +1,136 @@
+"""Inspects, locks, promotes and retires this node's copies of volumes."""
+
+import os
+import shutil
+import time
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Annotated
+
+import msgspec
+
+from component_base import mount_table
+from component_base.clock import SystemClock
+from component_base.safe_paths import remove_tree
+from contracts.volume_records import LIVE, DiskReport, VolumeRecord
+from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.backup import file_move_journal, volume_data
+from skiff.errors import CommandError
+from skiff.node.config import settings
+from skiff.node.config.settings import Layout
+from skiff.node.host import storage_checks
+from skiff.storage.agent.connection import Connection
+
+#: The agent of a killed coordinator keeps its locks until its connection times out.
+LOCK_SECONDS = 120.0
+UNMOUNT_SECONDS = 60.0
+POLL_SECONDS = 0.1
+_MIN_FREE_INODES_FRACTION = 0.05
+_TrashName = Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{1,11}\.[a-z]{1,20}\.[-a-z0-9]{1,63}\Z")]
+
+
+class Inventory(msgspec.Struct, frozen=True):
+    """All that a node has of a volume."""
+
+    report: DiskReport
+    #: Where the live copy is, or would be.
+    path: Annotated[str, msgspec.Meta(pattern=r"\A(/(?!\.\.(/|\Z))[^/\x00]+)+\Z", max_length=4096)]
+    #: TIME.REASON.VOLUME, oldest first.
+    trashed: tuple[_TrashName, ...]
+
+    @property
+    def origins(self) -> list[str]:
+        """The copies that can become the current one."""
+        return [*([LIVE] if self.report.isLive else []), *self.report.copies, *self.trashed]
+
+
+@dataclass
+class Session:
+    """What the agent's services share."""
+
+    layout: Layout
+    connection: Connection
+    cleanup: ExitStack
+    _locked: set[str] = field(default_factory=set)
+
+    @cached_property
+    def store(self) -> LocalPathVolumeStore:
+        """Raises CommandError unless the volumes' disks are in place."""
+        file_move_journal.check_finished(self.layout)
+        storage_checks.check_mounts(self.layout)
+        storage_checks.check_volumes(self.layout)
+        directory = storage_checks.volumes_directory(self.layout)
+        if not settings.require(self.layout).pods:  # it only passes backups on to other nodes
+            volume_data.make_private(directory)
+        return LocalPathVolumeStore(directory)
+
+    def lock(self, volume: str) -> VolumeCopies:
+        """Gives this session a volume's copies, and an empty work directory, until it ends."""
+        copies, clock = VolumeCopies(self.store, volume), SystemClock()
+        deadline = clock.monotonic() + LOCK_SECONDS
+        while volume not in self._locked:
+            with ExitStack() as attempt:
+                if attempt.enter_context(copies.lock("transfer", wait=False)):
+                    file_move_journal.remove(copies.work)
+                    copies.work.mkdir()
+                    attempt.callback(remove_tree, copies.work)
+                    self.cleanup.push(attempt.pop_all())
+                    self._locked.add(volume)
+                elif clock.monotonic() > deadline:
+                    raise CommandError(f"another transfer still has volume {volume}")
+                else:
+                    time.sleep(POLL_SECONDS)
+        return copies
+
+    def spare_bytes(self) -> int:
+        """Returns the space that can be used before the kubelet would evict pods. It may be negative."""
+        usage, inodes = shutil.disk_usage(self.store.directory), os.statvfs(self.store.directory)
+        if inodes.f_favail < _MIN_FREE_INODES_FRACTION * inodes.f_files:
+            return -1
+        return int(usage.free - MIN_FREE_FRACTION * usage.total)
+
+    def is_mounted(self, volume: str) -> bool:
+        pods = os.path.realpath(self.layout.kubelet_root / "pods")
+        points = mount_table.mount_points_under(pods, mount_table.read())
+        return any(point.endswith(f"/volumes/kubernetes.io~local-volume/{volume}") for point in points)
+
+
+@dataclass
+class NodeVolumes:
+    _session: Session
+
+    def inspect(self, volume: str) -> Inventory:
+        store = self._session.store
+        trashed = tuple(entry.path.name for entry in store.trashed() if entry.volume == volume)
+        return Inventory(VolumeCopies(store, volume).report(), str(store.directory / volume), trashed)
+
+    def lock(self, volume: str) -> Inventory:
+        """Keeps the kubelet from dropping the volume's copies during this session. The live one must be movable."""
+        volume_data.reject_mount_points([self._session.lock(volume).live])
+        return self.inspect(volume)
+
+    def spare_bytes(self) -> int:
+        return self._session.spare_bytes()
+
+    def wait_until_unused(self, volume: str) -> None:
+        """Waits until no pod has the volume. One that was force-deleted is gone from the API before that."""
+        clock = SystemClock()
+        deadline = clock.monotonic() + UNMOUNT_SECONDS
+        while self._session.is_mounted(volume):
+            if clock.monotonic() > deadline:
+                raise CommandError(f"a pod still has volume {volume} mounted; see `skiff logs kubelet` there")
+            time.sleep(POLL_SECONDS)
+
+    def promote(self, volume: str, record: VolumeRecord, proof: str, claim: ClaimRecord) -> None:
+        """Does what the kubelet would do for the next pod. Fails unless the live copy is then the current one."""
+        copies = VolumeCopies(self._session.store, volume)
+        copies.promote(record, proof, SystemClock().now())
+        if mismatch := copies.mismatch(record):
+            raise CommandError(f"PVC {claim} is not current here: {mismatch}")
+        self._session.store.record_claim(volume, claim)
+
+    def retire(self, volume: str, generation: int, successor: str, reason: str) -> None:
+        self.wait_until_unused(volume)
+        VolumeCopies(self._session.store, volume).retire(generation, successor, reason, SystemClock().now())

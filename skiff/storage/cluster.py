@@ -1,0 +1,190 @@
+"""The cluster's `standard` volumes, pods and nodes, as a control-plane node sees them through the API."""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import TypeVar
+
+import httpx
+
+from apimachinery import Obj
+from apimachinery.conditions import is_condition_true
+from apimachinery.errors import StatusError
+from component_base.clock import SystemClock
+from contracts import volume_groups
+from contracts.storage_operations import OUT_OF_SERVICE_TAINT
+from contracts.volume_records import VolumeRecord
+from contracts.volumes import VOLUMES
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import MERGE_PATCH, RestClient
+from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from skiff.backup import inventory
+from skiff.errors import CommandError
+from skiff.node.config import settings
+from skiff.node.config.settings import Layout
+from skiff.node.workflow import Reporter
+from skiff.storage import agent_client
+from skiff.storage.agent_client import Agent, AgentError
+
+NODES = "/api/v1/nodes"
+#: No node has this label. A volume requires it while its pods must wait, so that none is scheduled to the old node.
+IN_TRANSFER_LABEL = "node-restriction.kubernetes.io/skiff-volume-in-transfer"
+#: An operation outlasts a restart of the apiserver or an election.
+RETRY_SECONDS = 90.0
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Volume:
+    """A `standard` PersistentVolume."""
+
+    body: Obj
+
+    @property
+    def name(self) -> str:
+        return self.body["metadata"]["name"]
+
+    @property
+    def uid(self) -> str:
+        return self.body["metadata"]["uid"]
+
+    @property
+    def node(self) -> str:
+        return inventory.volume_node_name(self.body)
+
+    @property
+    def claim(self) -> ClaimRecord:
+        return ClaimRecord.from_pv(self.body)
+
+    @property
+    def is_bound(self) -> bool:
+        return self.body.get("status", {}).get("phase") == "Bound"
+
+    @cached_property
+    def record(self) -> VolumeRecord:
+        return VolumeRecord.parse(self.body["metadata"].get("annotations"))
+
+    def patch(self, record: VolumeRecord, node: str = "", path: str = "") -> Obj:
+        """Returns a conditional merge patch with a new record and the node affinity that goes with it."""
+        affinity = inventory.node_affinity_for(node or self.node)
+        if record.stopped:
+            [term] = affinity["required"]["nodeSelectorTerms"]
+            term["matchExpressions"].append({"key": IN_TRANSFER_LABEL, "operator": "Exists"})
+        spec = {"nodeAffinity": affinity, **({"local": {"path": path}} if path else {})}
+        return record.patch(self.body["metadata"]["resourceVersion"]) | {"spec": spec}
+
+
+def describe_claims(volumes: Iterable[Volume]) -> str:
+    return f"PVC {', '.join(str(volume.claim) for volume in volumes)}"
+
+
+def is_ready(node: Obj | None) -> bool:
+    return node is not None and is_condition_true(node, "Ready")
+
+
+def is_declared_off(node: Obj | None) -> bool:
+    """Returns whether the owner has said that a node is off, by deleting or tainting it."""
+    taints = node["spec"].get("taints") or () if node else ()
+    return node is None or (not is_ready(node) and any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in taints))
+
+
+def pods_using(volumes: Iterable[Volume], pods: Iterable[Obj]) -> list[Obj]:
+    claims = {str(volume.claim) for volume in volumes if volume.body["status"].get("phase") != "Released"}
+    return [pod for pod in pods if not claims.isdisjoint(inventory.pod_pvc_keys(pod))]
+
+
+def groups(volumes: Sequence[Volume], pods: Sequence[Obj]) -> list[list[Volume]]:
+    """Partitions one node's volumes into those that must stay together. Leaves out those that end with their pod."""
+    by_claim = {str(volume.claim): volume.name for volume in volumes if volume.is_bound}
+    by_name = {volume.name: volume for volume in volumes}
+    links: list[Sequence[str]] = []
+    for pod in pods:
+        links.append([by_claim[claim] for claim in inventory.pod_pvc_keys(pod) if claim in by_claim])
+        ephemeral = [volume for volume in pod["spec"].get("volumes") or () if "ephemeral" in volume]
+        for claim in inventory.pod_pvc_keys(pod | {"spec": {"volumes": ephemeral}}):
+            by_name.pop(by_claim.get(claim, ""), None)
+    unused = by_name.keys() - {name for link in links for name in link}
+    replicas = filter(None, (by_name[name].record.replica for name in unused))
+    links += [sorted(unused.intersection(replica.group)) for replica in replicas]
+    return [[by_name[name] for name in group] for group in volume_groups.partition(by_name, links)]
+
+
+class Cluster:
+    """The administrator's access to the API and to the nodes' agents. Methods raise StatusError or TransportError."""
+
+    def __init__(self, layout: Layout, client: RestClient, report: Reporter) -> None:
+        self.layout = layout
+        self.node_name = settings.require(layout).node_name
+        self.client = client
+        self.report = report
+        self.clock = SystemClock()
+        self._has_connected = False
+
+    async def retry(self, request: Callable[[], Awaitable[T]], *codes: int) -> T:
+        """Repeats an idempotent request while the API is unavailable, or responds with one of `codes`."""
+        deadline = self.clock.monotonic() + RETRY_SECONDS * self._has_connected
+        while True:
+            try:
+                result = await request()
+                self._has_connected = True
+                return result
+            except (StatusError, httpx.TransportError) as error:
+                code = error.code if isinstance(error, StatusError) else 503
+                if (code < 500 and code not in (401, 429, *codes)) or self.clock.monotonic() >= deadline:
+                    raise
+                await self.clock.sleep(0.05 if code in codes else 1)
+                await self.client.set_config(KubeConfig.load(self.layout.super_admin_kubeconfig))  # after a rotation
+
+    async def find(self, path: str) -> Obj | None:
+        return await self.retry(partial(self.client.find, path))
+
+    async def items(self, collection: str, params: Mapping[str, str] | None = None) -> list[Obj]:
+        return (await self.retry(partial(self.client.get, collection, params)))["items"]
+
+    async def nodes(self) -> dict[str, Obj]:
+        return {node["metadata"]["name"]: node for node in await self.items(NODES)}
+
+    async def pods(self, namespace: str = "") -> list[Obj]:
+        return await self.items(f"/api/v1/namespaces/{namespace}/pods" if namespace else "/api/v1/pods")
+
+    async def volumes(self) -> list[Volume]:
+        return [Volume(body) for body in await self.items(VOLUMES) if is_local_path_volume(body)]
+
+    async def find_volume(self, name: str) -> Volume | None:
+        body = await self.find(f"{VOLUMES}/{name}")
+        return Volume(body) if body and is_local_path_volume(body) else None
+
+    async def volume_of(self, claim: str) -> Volume:
+        """Returns the volume of NAMESPACE/PVC, or the PersistentVolume of that name. Raises CommandError."""
+        for volume in await self.volumes():
+            if claim == volume.name or (claim == str(volume.claim) and volume.is_bound):
+                return volume
+        raise CommandError(f"{claim} is not a bound PVC with a `standard` volume; `skiff volumes status` lists them")
+
+    async def groups_on(self, node: str) -> list[list[Volume]]:
+        return groups([volume for volume in await self.volumes() if volume.node == node], await self.pods())
+
+    async def update(self, name: str, make_patch: Callable[[Volume], Obj | None]) -> Volume | None:
+        """Changes a volume by compare-and-swap. Returns it as it is then, or None if it does not exist."""
+
+        async def attempt() -> Volume | None:
+            volume = await self.find_volume(name)
+            if volume is None or (patch := make_patch(volume)) is None:
+                return volume
+            return Volume(await self.client.patch(f"{VOLUMES}/{name}", patch, MERGE_PATCH))
+
+        return await self.retry(attempt, 404, 409)
+
+    def agent(self, name: str, node: Obj | None, report: Reporter | None = None) -> AbstractAsyncContextManager[Agent]:
+        """Starts the agent of a node, given its Node if it has one. Raises AgentError."""
+        if name == self.node_name:
+            return agent_client.start_local(self.layout, name, report or self.report)
+        if node is None:
+            raise AgentError(f"{name} is not a node of this cluster; see `kubectl get nodes`")
+        return agent_client.connect(self.layout, node, report or self.report)
+
+
+def run(layout: Layout, report: Reporter, work: Callable[[Cluster], Awaitable[T]]) -> T:
+    """Runs a coroutine function on a control-plane node. Raises CommandError."""
+    return inventory.call_api(settings.require(layout), layout, lambda client: work(Cluster(layout, client, report)))

@@ -1,0 +1,45 @@
+"""`python -m skiff.storage.coordinator STATE_DIR PATH IDENTITY`: runs an operation that the supervisor has claimed."""
+
+import logging
+import sys
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from component_base import logs
+from contracts.storage_operations import BACKUPS, ClusterBackup, VolumeTransfer
+from skiff.errors import CommandError
+from skiff.node.config.settings import Layout
+from skiff.storage import cluster_backup, transfer
+from skiff.storage.cluster import Cluster, run
+from skiff.storage.operation import ClaimedOperation
+from skiff.storage.volume_backups import Repositories
+
+log = logging.getLogger(__name__)
+
+
+async def _coordinate(path: str, identity: str, cluster: Cluster) -> list[str]:
+    body = await cluster.find(path)
+    if body is None or body["status"].get("coordinator") != identity:
+        return []
+    if path.startswith(BACKUPS):
+        return await cluster_backup.coordinate(ClaimedOperation(cluster, msgspec.convert(body, ClusterBackup)))
+    operation = ClaimedOperation(cluster, msgspec.convert(body, VolumeTransfer))
+    return await transfer.coordinate(operation, Repositories(cluster))
+
+
+def main() -> None:
+    state, path, identity = sys.argv[1:]
+    name = path.rpartition("/")[2]
+    logs.setup("storage", 0)
+    try:
+        problems = run(Layout.of(Path(state)), partial(log.info, "%s: %s", name), partial(_coordinate, path, identity))
+    except (CommandError, OSError) as error:
+        problems = [str(error)]
+    for problem in problems:
+        log.warning("%s: %s", name, problem)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,108 @@
+"""Copies a group of volumes from one node's agent to another's, in rounds. Functions raise AgentError."""
+
+import asyncio
+from collections.abc import Awaitable, Mapping
+from dataclasses import dataclass
+
+from component_base.clock import SystemClock
+from component_base.tasks import wait_for_first
+from contracts.volume_records import REPLICA, Copy
+from kubelet.volumes.local_path_store import ClaimRecord
+from skiff.node.workflow import Reporter
+from skiff.storage.agent.file_list import Round
+from skiff.storage.agent.receiver import Receiver
+from skiff.storage.agent.sender import Sender
+from skiff.storage.agent_client import Agent, AgentError
+
+PROGRESS_SECONDS = 5.0
+MAX_LIVE_ROUNDS = 4
+#: Another round only pays if the last one was this long, and less than half as long as the one before.
+MIN_ROUND_SECONDS = 3.0
+#: Only real data earn time: holes cost a tenant nothing.
+BASE_TIMEOUT_SECONDS, MIN_BYTES_PER_SECOND = 3600.0, 50_000
+
+
+async def relay(source: Agent, destination: Agent, size: int, report: Reporter, *calls: Awaitable[None]) -> None:
+    """Connects the streams of two agents during their `calls`, of which the destination's must come first."""
+    clock = SystemClock()
+    deadline = clock.monotonic() + BASE_TIMEOUT_SECONDS + size / MIN_BYTES_PER_SECOND
+
+    async def show_progress() -> None:
+        while clock.monotonic() < deadline:
+            await clock.sleep(PROGRESS_SECONDS)
+            report(f"sent {source.relayed_bytes / 1e6:.0f} MB of at most {size / 1e6:.0f} to node {destination.node}")
+        raise AgentError(f"the transfer from node {source.node} to node {destination.node} takes too long")
+
+    source.peer, destination.peer, source.relayed_bytes = destination, source, 0
+    tasks = list(map(asyncio.ensure_future, calls))
+    try:
+        await wait_for_first(asyncio.gather(*tasks), show_progress())
+    finally:
+        source.peer = destination.peer = None
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@dataclass
+class GroupCopy:
+    """One transfer: `copy_live`, then `finish_stopped` or `finish_running`, then `seal`."""
+
+    source: Agent
+    destination: Agent
+    claims: Mapping[str, ClaimRecord]
+    report: Reporter
+    #: In seconds since the epoch: the copy has all that was written before.
+    time: float = 0.0
+    _size: int = 0
+
+    async def copy_live(self, needs_listing: bool = False) -> None:
+        """Copies as much as is useful while the pods run. `finish_running` needs a listing."""
+        for name, claim in self.claims.items():
+            base, has_files = await self.destination.call(Receiver.begin, name, claim)
+            await self.source.call(Sender.begin, name, base or "", has_files)
+        clock, previous = SystemClock(), float("inf")
+        for _ in range(MAX_LIVE_ROUNDS):
+            started = clock.monotonic()
+            rounds = await self.source.call(Sender.plan_round, False)
+            is_unlisted = any(planned.files is None for planned in rounds.values())
+            if is_unlisted and needs_listing:
+                raise AgentError("volumes with more than about half a million files cannot be replicated")
+            await self._copy(rounds, is_final=False)
+            seconds = clock.monotonic() - started
+            if is_unlisted or not MIN_ROUND_SECONDS < seconds < previous / 2:
+                break
+            previous = seconds
+
+    async def finish_stopped(self) -> None:
+        self.time = SystemClock().now()
+        await self._copy(await self.source.call(Sender.plan_round, True), is_final=True)
+        await self.source.call(Sender.check_unchanged)
+
+    async def finish_running(self) -> None:
+        self.time = SystemClock().now()
+        claims = list(map(str, self.claims.values()))
+        await self._copy(await self.source.call(Sender.plan_capture, claims), is_final=True)
+
+    async def seal(self, generations: Mapping[str, int]) -> dict[str, str]:
+        """Completes the replicas, and returns their names."""
+        copies = {name: Copy(REPLICA, generations[name], int(self.time * 1000)) for name in self.claims}
+        await self.destination.call(Receiver.seal, copies)
+        names = {name: str(copy) for name, copy in copies.items()}
+        await self.source.call(Sender.remember, names)
+        return names
+
+    async def _copy(self, rounds: Mapping[str, Round], is_final: bool) -> None:
+        source, destination = self.source, self.destination
+        if rounds.keys() != self.claims.keys() or any(planned.is_final != is_final for planned in rounds.values()):
+            raise AgentError(f"node {source.node} has offered something else than was requested")
+        if size := sum(planned.size for planned in rounds.values()):
+            await destination.call(Receiver.check_space, min(size, 1 << 62))
+        self._size = max(self._size, size)
+        for name, planned in rounds.items():
+            if planned.has_changes:
+                size = planned.size or self._size
+                self.report(f"copying {size / 1e6:.1f} MB of PVC {self.claims[name]} to node {destination.node}")
+                calls = destination.call(Receiver.receive, name, planned), source.call(Sender.send, name)
+                await relay(source, destination, size, self.report, *calls)
+            await source.call(Sender.finish_round, name, await destination.call(Receiver.finish_round, name, planned))

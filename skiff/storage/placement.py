@@ -1,0 +1,114 @@
+"""Checks that a volume's pods could run on another node, and chooses one."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from apimachinery import Obj
+from contracts.volume_records import REPORTS_ANNOTATION
+from contracts.volumes import VOLUMES
+from kinds.podspec.node_matching import NodeSelector, node_matches
+from kubeclient.drain import is_finished
+from kubeclient.paths import path_segment
+from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from scheduler.entry import rejection_on_node
+from skiff.backup import inventory
+from skiff.errors import CommandError
+from skiff.storage.cluster import Cluster, Volume, describe_claims, is_ready, pods_using
+
+_WORKLOADS = {"ReplicaSet": "apps/v1", "StatefulSet": "apps/v1", "Job": "batch/v1"}
+
+
+def controller_of(pod: Obj) -> Obj | None:
+    return next((owner for owner in pod["metadata"].get("ownerReferences") or () if owner.get("controller")), None)
+
+
+@dataclass(frozen=True)
+class Placement:
+    """What decides where a group of volumes can go."""
+
+    group: Sequence[Volume]
+    nodes: Mapping[str, Obj]
+    #: The pods that would have to run there, and the cluster's other bound pods.
+    moving: Sequence[Obj]
+    others: Sequence[Obj]
+    namespaces: Sequence[Obj]
+    all_volumes: Sequence[Obj]
+    #: The nodes that the pods' templates name.
+    pinned: frozenset[str]
+
+    @classmethod
+    async def read(cls, cluster: Cluster, group: Sequence[Volume]) -> "Placement":
+        pods = await cluster.pods()
+        users = pods_using(group, pods)
+        uids = {pod["metadata"]["uid"] for pod in users}
+        others = [pod for pod in pods if pod["spec"].get("nodeName") and pod["metadata"]["uid"] not in uids]
+        # A terminating pod may have a replacement already, and a finished one stands for its Job's next.
+        moving = [pod for pod in users if not (is_finished(pod) or pod["metadata"].get("deletionTimestamp"))]
+        moving = moving or users[:1]
+        return cls(
+            group=group,
+            nodes=await cluster.nodes(),
+            moving=moving,
+            others=[pod for pod in others if not is_finished(pod)],
+            namespaces=await cluster.items("/api/v1/namespaces"),
+            all_volumes=await cluster.items(VOLUMES),
+            pinned=frozenset([await _template_node(cluster, pod) for pod in moving]) - {""},
+        )
+
+    def unavailability(self, name: str) -> str:
+        """Returns why a node cannot take any volume, or ""."""
+        if (node := self.nodes.get(name)) is None:
+            return "it is not a node of this cluster; see `kubectl get nodes`"
+        if not is_ready(node):
+            return "it is not Ready"
+        if REPORTS_ANNOTATION not in (node["metadata"].get("annotations") or {}):
+            return "its kubelet does not report volumes; if it is of an earlier version, run `skiff upgrade` there"
+        if (node["metadata"].get("labels") or {}).get(inventory.HOSTNAME) != name:
+            return f"it does not have its name in the label {inventory.HOSTNAME}"
+        return ""
+
+    def rejection(self, name: str) -> str:
+        """Returns why the volumes and their pods cannot go to a node, or ""."""
+        if reason := self.unavailability(name):
+            return reason
+        if self.pinned - {name}:
+            return f"the template of a pod has `nodeName: {min(self.pinned - {name})}`"
+        claims = {claim for pod in self.moving for claim in inventory.pod_pvc_keys(pod)}
+        for volume in self.all_volumes:
+            required = (volume["spec"].get("nodeAffinity") or {}).get("required")
+            if required and not is_local_path_volume(volume) and str(claim := ClaimRecord.from_pv(volume)) in claims:
+                terms = msgspec.convert(required, NodeSelector).nodeSelectorTerms
+                if not node_matches({}, terms, name, self.nodes[name]["metadata"]["labels"]):
+                    return f"a pod also uses PVC {claim}, which is not available there and cannot move"
+        return rejection_on_node(self.moving, name, list(self.nodes.values()), self.others, self.namespaces)
+
+    def candidates(self, requested: str = "") -> list[str]:
+        """Returns the possible destinations, the best first. Raises CommandError if there is none."""
+        names = [requested] if requested else sorted(self.nodes.keys() - {self.group[0].node}, key=self._rank)
+        reasons = {name: self.rejection(name) for name in names}
+        for name in () if requested or self.moving else names:
+            if any(taint["effect"] != "PreferNoSchedule" for taint in self.nodes[name]["spec"].get("taints") or ()):
+                reasons[name] = reasons[name] or "it has a taint"
+        if possible := [name for name in names if not reasons[name]]:
+            return possible
+        details = "; nor to ".join(f"node {name}: {reasons[name]}" for name in names[:5])
+        raise CommandError(f"{describe_claims(self.group)} cannot go to {details or 'another node: there is none'}")
+
+    def _rank(self, name: str) -> tuple[bool, int, str]:
+        def has_replica(volume: Volume) -> bool:
+            return volume.record.replica is not None and volume.record.replica.node == name
+
+        volumes = map(Volume, filter(is_local_path_volume, self.all_volumes))
+        load = sum(volume.node == name or has_replica(volume) for volume in volumes)
+        return not any(map(has_replica, self.group)), load, name
+
+
+async def _template_node(cluster: Cluster, pod: Obj) -> str:
+    owner = controller_of(pod)
+    if owner is None or _WORKLOADS.get(owner["kind"]) != owner["apiVersion"]:
+        return ""
+    collection = f"/apis/{owner['apiVersion']}/namespaces/{pod['metadata']['namespace']}/{owner['kind'].lower()}s"
+    workload = await cluster.find(f"{collection}/{path_segment(owner['name'])}")
+    return workload["spec"]["template"]["spec"].get("nodeName", "") if workload else ""

@@ -1,0 +1,286 @@
+"""The first half of each type of VolumeTransfer: checks it, provides the new copies, and stops the pods."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import AsyncExitStack
+
+from msgspec.structs import replace
+
+from apimachinery import timestamps
+from contracts import volume_records
+from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
+from contracts.volume_records import LIVE, RESTORED, Copy, DiskReport, Hold, Replica
+from skiff.backup import catalog
+from skiff.errors import CommandError
+from skiff.storage import copying, node_loss, volume_pods
+from skiff.storage.agent.file_list import Round
+from skiff.storage.agent.receiver import Receiver
+from skiff.storage.agent.sender import Sender
+from skiff.storage.agent.volumes import Inventory, NodeVolumes
+from skiff.storage.agent_client import Agent, AgentError
+from skiff.storage.cluster import Volume, describe_claims, is_declared_off, is_ready
+from skiff.storage.copying import GroupCopy
+from skiff.storage.operation import ClaimedOperation
+from skiff.storage.placement import Placement
+from skiff.storage.volume_backups import Repositories
+from skiff.storage.volume_locks import VolumeLocks
+
+#: A replica stays on a node that cannot take it for this long, as during a reboot, before another node gets one.
+REPLICA_NODE_GRACE_SECONDS = 600.0
+MAX_CANDIDATES = 3
+
+
+class TransferAgents:
+    """Starts each node's agent when it is first needed."""
+
+    def __init__(self, operation: ClaimedOperation[VolumeTransfer], cleanup: AsyncExitStack) -> None:
+        self._operation = operation
+        self._cleanup = cleanup
+        self._agents: dict[str, Agent] = {}
+
+    async def get(self, node: str) -> Agent:
+        """Raises AgentError."""
+        if node not in self._agents:
+            cluster = self._operation.cluster
+            agent = cluster.agent(node, (await cluster.nodes()).get(node), self._operation.report)
+            self._agents[node] = await self._cleanup.enter_async_context(agent)
+        return self._agents[node]
+
+
+class Preparation:
+    """All methods raise CommandError, StatusError or TransportError."""
+
+    _placement: Placement
+
+    def __init__(
+        self,
+        operation: ClaimedOperation[VolumeTransfer],
+        volumes: Sequence[Volume],
+        locks: VolumeLocks,
+        agents: TransferAgents,
+        repositories: Repositories,
+    ) -> None:
+        self._operation = operation
+        self._cluster, self._spec, self._report = operation.cluster, operation.object.spec, operation.report
+        self._volumes, self._locks, self._agents, self._repositories = volumes, locks, agents, repositories
+        self._title = describe_claims(volumes)
+        self._source = volumes[0].node if volumes else ""
+        self._requests = {request.name: request for request in self._spec.volumes}
+        #: What the destination had at the start.
+        self._inventories: dict[str, Inventory] = {}
+
+    async def run(self) -> list[VolumeStatus]:
+        """Returns each volume's new copy."""
+        spec = self._spec
+        if missing := self._requests.keys() - {volume.name for volume in self._volumes}:
+            raise CommandError(f"{min(missing)} is not a `standard` PersistentVolume")
+        if any(volume.node != (spec.source or self._source) for volume in self._volumes):
+            raise CommandError(f"{self._title} is not on node {spec.source or self._source} any more")
+        self._check_not_on_hold(self._volumes)
+        if self._is_owners_choice and self._operation.status.attempts > 1:
+            raise CommandError("it was interrupted, and the data may have changed since; run the command again")
+        self._placement = await Placement.read(self._cluster, self._volumes)
+        if spec.type == "Replicate":
+            return await self._replicate()
+        return await (self._migrate() if spec.type == "Migrate" else self._replace())
+
+    @property
+    def _is_owners_choice(self) -> bool:
+        return self._spec.type in ("Restore", "Select")
+
+    def _check_not_on_hold(self, volumes: Sequence[Volume]) -> None:
+        for volume in volumes:
+            if volume.record.hold and not self._is_owners_choice:
+                reason = volume_records.describe_hold(volume.record, str(volume.claim))
+                raise CommandError(f"PVC {volume.claim} is on hold: {reason}")
+
+    async def _replicate(self) -> list[VolumeStatus]:
+        requested, record = self._spec.destination, self._volumes[0].record
+        if not requested and record.replica and self._placement.unavailability(record.replica.node):
+            overdue = self._cluster.clock.now() - record.replica.time - record.replicationSeconds
+            is_expected_back = not is_declared_off(self._placement.nodes.get(record.replica.node))
+            requested = record.replica.node if is_expected_back and overdue < REPLICA_NODE_GRACE_SECONDS else ""
+        copy = await self._begin_copy(requested)
+        await copy.copy_live(needs_listing=True)
+        await copy.finish_running()
+        results = await self._seal(copy)
+        await self._locks.set(replica=Replica(copy.destination.node, round(copy.time, 3), tuple(copy.claims)))
+        self._report(f"{self._title} is replicated to node {copy.destination.node}")
+        return [
+            replace(result, generation=v.record.generation) for result, v in zip(results, self._volumes, strict=True)
+        ]
+
+    async def _migrate(self) -> list[VolumeStatus]:
+        copy = await self._begin_copy(self._spec.destination)
+        await self._check_movable(copy.destination.node)
+        await copy.copy_live()
+        await self._check_movable(copy.destination.node)  # again, since that may have taken hours
+        await self._stop_pods()
+        await copy.finish_stopped()
+        return await self._seal(copy)
+
+    async def _check_movable(self, destination: str) -> None:
+        for group in await self._cluster.groups_on(self._source):
+            others = [volume for volume in group if volume.name not in self._requests]
+            if 0 < len(others) < len(group):
+                raise CommandError(f"{self._title} must move together with {describe_claims(others)}")
+        (await Placement.read(self._cluster, self._volumes)).candidates(destination)
+        await volume_pods.check_stoppable(self._cluster, self._volumes, not self._spec.disableEviction)
+
+    async def _begin_copy(self, requested: str) -> GroupCopy:
+        if requested == self._source:
+            raise CommandError(f"{self._title} is on node {requested} already")
+        if not is_ready(self._placement.nodes.get(self._source)):
+            raise CommandError(
+                f"node {self._source} is not Ready; {volume_records.how_to_rescue('', self._source, False)}"
+            )
+        destination = await self._choose_destination(self._placement.candidates(requested))
+        source = await self._agents.get(self._source)
+        for volume in self._volumes:
+            proof = volume_records.generation_proof(volume.uid, self._source, volume.record.generation)
+            await source.call(NodeVolumes.promote, volume.name, volume.record, proof, volume.claim)
+        await self._lock_destination(destination)
+        for volume in self._volumes:
+            report = self._inventories[volume.name].report
+            if any(copy.generation > volume.record.generation for copy in Copy.parse_all(report.copies)):
+                choice = volume_records.how_to_choose(str(volume.claim))
+                raise CommandError(f"node {destination.node} has a later generation of PVC {volume.claim}; {choice}")
+        return GroupCopy(source, destination, {volume.name: volume.claim for volume in self._volumes}, self._report)
+
+    async def _choose_destination(self, candidates: Sequence[str]) -> Agent:
+        """Prefers the node with the replica while that has space, and otherwise the one with the most space."""
+        replica, spare, errors = self._volumes[0].record.replica, dict[str, int](), []
+        for node in candidates[:MAX_CANDIDATES]:
+            try:
+                spare[node] = await (await self._agents.get(node)).call(NodeVolumes.spare_bytes)
+            except AgentError as error:
+                errors.append(str(error))
+            if replica and replica.node == node and spare.get(node, 0) > 0:
+                break
+        if not spare:
+            raise CommandError("; ".join(errors))
+        return await self._agents.get(max(spare, key=spare.__getitem__))
+
+    async def _lock_destination(self, destination: Agent) -> None:
+        for name in self._requests:
+            self._inventories[name] = await destination.call(NodeVolumes.lock, name)
+
+    async def _seal(self, copy: GroupCopy) -> list[VolumeStatus]:
+        names = await copy.seal({volume.name: volume.record.generation for volume in self._volumes})
+        return [self._result(volume, copy.destination.node, names[volume.name]) for volume in self._volumes]
+
+    async def _stop_pods(self) -> None:
+        self._check_not_on_hold(await self._locks.set(stopped=True))
+        await volume_pods.stop(self._cluster, self._volumes, not self._spec.disableEviction, self._report)
+        for name in self._requests:
+            await (await self._agents.get(self._source)).call(NodeVolumes.wait_until_unused, name)
+
+    async def _replace(self) -> list[VolumeStatus]:
+        """Takes the data from a backup or from a copy that the destination has, and not from the current node."""
+        is_running = await self._check_source()
+        node = self._replacement_node()
+        keeps_data = node == self._source and all(request.copy == LIVE for request in self._spec.volumes)
+        # Pods that wait for missing data need not be stopped.
+        is_empty = node == self._source and all(volume.record.hold == Hold.EMPTY for volume in self._volumes)
+        needs_stop = is_running and not (keeps_data or is_empty)
+        destination = await self._agents.get(node)
+        await self._lock_destination(destination)
+        if needs_stop:
+            await volume_pods.check_stoppable(self._cluster, self._volumes, not self._spec.disableEviction)
+        requests = self._requests if self._spec.destination or self._is_owners_choice else self._newest_replicas()
+        results = [await self._provide(volume, requests[volume.name], destination) for volume in self._volumes]
+        if await self._check_source() != is_running:
+            raise CommandError(f"node {self._source} has come up or gone down meanwhile; run this again")
+        if needs_stop:
+            await self._stop_pods()
+        else:
+            self._check_not_on_hold(await self._locks.set(stopped=True))
+        for name in self._requests if node != self._source else ():  # it may have been the current node once
+            await destination.call(NodeVolumes.wait_until_unused, name)
+        return results
+
+    async def _check_source(self) -> bool:
+        """Returns whether the current node is running. Fails if that is unknown, since its pods may still write."""
+        node = (await self._cluster.nodes()).get(self._source)
+        if is_ready(node) and self._is_owners_choice:
+            return True
+        await node_loss.check_not_renewing(self._cluster, self._source)
+        if not is_declared_off(node) and any(volume.record.hold != Hold.EMPTY for volume in self._volumes):
+            raise CommandError(
+                f"node {self._source} is unreachable, but its pods may still write to {self._title}; if it is off, "
+                f"declare that with `skiff volumes failover {self._source}` or `skiff node remove {self._source}`"
+            )
+        return False
+
+    def _replacement_node(self) -> str:
+        node, replica = self._spec.destination, self._volumes[0].record.replica
+        if not node and self._spec.type == "Failover":
+            if replica is None:
+                raise CommandError(f"{self._title} has no replica; see `skiff volumes failover {self._source}`")
+            node = replica.node
+        elif not node and is_ready(self._placement.nodes.get(self._source)):
+            node = self._source
+        if node != self._source and self._spec.type != "Select":
+            return self._placement.candidates(node)[0]
+        if reason := self._placement.unavailability(node):
+            raise CommandError(f"{self._title} cannot go to node {node}: {reason}")
+        return node
+
+    def _newest_replicas(self) -> Mapping[str, TransferVolume]:
+        replicas = node_loss.choose_replicas(self._volumes, self._inventories)
+        if not replicas:
+            raise CommandError(f"the replica of {self._title} is missing; see `skiff volumes failover {self._source}`")
+        age = self._cluster.clock.now() - min(copy.time for copy in replicas.values())
+        if 0 < self._spec.maxAgeSeconds < age:
+            raise CommandError(f"the replica of {self._title} is too old; see `skiff volumes failover {self._source}`")
+        return {name: TransferVolume(name, str(copy)) for name, copy in replicas.items()}
+
+    async def _provide(self, volume: Volume, request: TransferVolume, destination: Agent) -> VolumeStatus:
+        if request.snapshot:
+            return await self._restore(volume, request, destination)
+        if request.copy not in self._inventories[volume.name].origins:
+            choice = volume_records.how_to_choose(str(volume.claim))
+            raise CommandError(f"node {destination.node} has no copy {request.copy!r} of PVC {volume.claim}; {choice}")
+        return self._result(volume, destination.node, request.copy)
+
+    async def _restore(self, volume: Volume, request: TransferVolume, destination: Agent) -> VolumeStatus:
+        """Only this node gets the repository's password. It streams the data to the destination."""
+        backup = catalog.find_backup_by_id(await self._repositories.list(request.worker), request.snapshot)
+        name, saved_name = volume.name, request.savedName or volume.name
+        saved, access = backup.volume(saved_name), self._repositories.access(request.worker)
+        self._report(f"restoring PVC {volume.claim} ({saved}) from {timestamps.format(backup.time)}")
+        await destination.call(Receiver.check_space, saved.allocated_bytes)
+        local = await self._agents.get(self._cluster.node_name)
+        lacking = await local.call(Receiver.extract, name, access, saved_name, saved)
+        if lacking and is_ready(self._placement.nodes.get(self._source)):
+            source = await self._agents.get(self._source)
+            if (await source.call(NodeVolumes.inspect, name)).report.isLive:
+                raise CommandError(f"PVC {volume.claim} keeps its present data, since {lacking}")
+        if destination is not local:
+            whole = Round(None, True, saved.allocated_bytes, True)
+            calls = destination.call(Receiver.receive, name, whole), local.call(Sender.send_extracted, name)
+            await copying.relay(local, destination, whole.size, self._report, *calls)
+        copy = Copy(RESTORED, volume.record.generation, int(backup.time * 1000))
+        await destination.call(Receiver.seal, {name: copy})
+        problem = f"is restored, but {lacking}" if lacking else saved.flaw and f"is marked {saved.flaw} in the backup"
+        return replace(self._result(volume, destination.node, str(copy)), mark=str(saved), problem=problem)
+
+    def _result(self, volume: Volume, node: str, origin: str) -> VolumeStatus:
+        """Gives the new copy a generation above all that are known, also from before a restore of the datastore."""
+        found = self._inventories[volume.name]
+        reports = {
+            name: volume_records.parse_reports(body["metadata"].get("annotations")).get(volume.name, DiskReport())
+            for name, body in self._placement.nodes.items()
+        }
+        known = [generation for _, generation in volume_records.known_generations(volume.uid, self._source, reports)]
+        known += [volume.record.generation, found.report.generation, found.report.supersededBy]
+        known += [copy.generation for copy in Copy.parse_all(found.report.copies)]
+        return VolumeStatus(
+            name=volume.name,
+            claim=str(volume.claim),
+            node=node,
+            previousNode=self._source,
+            generation=max(known) + 1,
+            copy=origin,
+            path=found.path,
+            time="".join(timestamps.format(copy.time) for copy in Copy.parse_all([origin])),
+        )

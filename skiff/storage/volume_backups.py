@@ -1,0 +1,85 @@
+"""Finds a volume's backups in the repositories of all nodes that have had it."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from apimachinery import timestamps
+from contracts.storage_operations import TransferVolume
+from skiff.backup import catalog, schedules
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.restic import RepositoryAccess, Restic, ResticError
+from skiff.errors import CommandError
+from skiff.storage.agent.connection import printable
+from skiff.storage.cluster import Cluster, Volume
+
+
+@dataclass(frozen=True)
+class FoundBackup:
+    backup: NodeBackup
+    #: The worker whose repository has it; "" for the main repository.
+    worker: str
+
+    def source_for(self, name: str, saved_name: str = "") -> TransferVolume:
+        return TransferVolume(name, snapshot=self.backup.id, worker=self.worker, savedName=saved_name)
+
+    def __str__(self) -> str:
+        return printable(f"backup {self.backup.id[:8]} from {timestamps.format(self.backup.time)}")
+
+
+class Repositories:
+    """The main repository and those of the workers. Methods raise CommandError.
+
+    Without `access`, those of this node's schedule.
+    """
+
+    def __init__(self, cluster: Cluster, access: RepositoryAccess | None = None) -> None:
+        self._cluster = cluster
+        self._access = access
+        self._backups: dict[str, list[NodeBackup]] = {}
+
+    @property
+    def is_configured(self) -> bool:
+        return self._access is not None or self._cluster.layout.backup_repository.exists()
+
+    def access(self, worker: str) -> RepositoryAccess:
+        if self._access is None:
+            if (schedule := schedules.load(self._cluster.layout)) is None:
+                raise CommandError("this node has no backup schedule; pass --repository and --password-file")
+            self._access = schedule.access
+        return self._access.for_worker(worker) if worker else self._access
+
+    async def list(self, worker: str) -> Sequence[NodeBackup]:
+        if worker not in self._backups:
+            restic = Restic(self.access(worker), None, self._cluster.report)
+            try:
+                self._backups[worker] = catalog.parse(await asyncio.to_thread(restic.snapshots))
+            except ResticError as error:
+                if not worker or "unable to open config file" not in str(error):
+                    raise
+                self._backups[worker] = []
+            for snapshot in restic.unreadable_snapshots:
+                self._cluster.report(f"warning: snapshot {snapshot} is unreadable; it may belong to a newer backup")
+        return self._backups[worker]
+
+    async def find(self, volumes: Sequence[Volume]) -> Sequence[FoundBackup]:
+        """Returns the backups with data of all the volumes, oldest first.
+
+        A node's backup only counts for the generations that it had: others are of a stale copy, or forged.
+        """
+        owners = {v.name: {**v.record.history, v.record.generation: v.node} for v in volumes}
+
+        def is_genuine(backup: NodeBackup, node: str) -> bool:
+            saved = {name: backup.volume(name) for name in owners if name in backup.volumes}
+            return len(saved) == len(owners) and all(
+                volume.snapshot and owners[name].get(volume.generation) == node for name, volume in saved.items()
+            )
+
+        first = volumes[0].name
+        found = [
+            FoundBackup(backup, worker)
+            for worker in ["", *sorted(set(owners[first].values()))]
+            for backup in await self.list(worker)
+            if is_genuine(backup, worker or backup.node)
+        ]
+        return sorted(found, key=lambda entry: (entry.backup.volume(first).generation, entry.backup.time))

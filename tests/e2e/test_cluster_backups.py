@@ -1,0 +1,131 @@
+"""`make test SUITE=cluster-backups`: one schedule backs up all nodes, and one command restores onto any of them.
+
+The tests share the cluster, and run in order.
+"""
+
+import json
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from skiff.backup import schedules, worker_passwords
+from skiff.node.config.settings import Layout
+from skiff.storage.cluster import Volume
+from tests.e2e.test_disaster_recovery import deploy, join, kubectl, repository_flags, shell, skiff
+from tests.support.hosts.host import Host
+from tests.support.hosts.network import lan_hosts
+from tests.support.restic_repository import create_repository
+from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.timeout(1800)
+PASSWORD = "correct horse"
+
+
+@pytest.fixture(scope="module")
+def hosts() -> Iterator[list[Host]]:
+    """The control-plane nodes a and b, the worker c, and a spare host."""
+    with lan_hosts("10.89.92", "a", "b", "c", "spare") as created:
+        directory = created[0].directory.parent
+        (directory / "password").write_text(PASSWORD)
+        create_repository(directory / "repository", PASSWORD)
+        create_repository(directory / "repository/worker-c", worker_passwords.derive(PASSWORD, "c"))
+        yield created
+
+
+def volume(host: Host, claim: str) -> Volume:
+    volumes = map(Volume, json.loads(kubectl(host, "get", "pv", "-ojson"))["items"])
+    return next(volume for volume in volumes if str(volume.claim) == claim)
+
+
+def wait_for_backup(host: Host, node: str) -> None:
+    words = "get", "clusterbackups", "-ojsonpath={.items[*].status.nodes[?(@.snapshot)].name}"
+    eventually(lambda: node in kubectl(host, *words).decode().split(), f"{node} is backed up", seconds=400, pause=3)
+
+
+def test_one_key_of_config_yaml_also_covers_nodes_that_join_later(hosts: list[Host]) -> None:
+    a, b, worker, _ = hosts
+    a.directory.mkdir()
+    key = {
+        "repository": str(a.directory.with_name("repository")),
+        "password-file": str(a.directory.with_name("password")),
+    }
+    Layout.of(a.directory).config_file.write_text(json.dumps({"backup": {**key, "keep": 5}}))
+    skiff(a, "up", "--no-kubeconfig", a.cgroup_flag)
+    wait_for_backup(a, "a")
+    join(a, b, "--control-plane")
+    join(a, worker)
+    for node in (b, worker):
+        deploy(a, node)
+        kubectl(
+            a, "patch", "-n", node.name, "statefulset/app", "-p", '{"spec":{"template":{"spec":{"nodeSelector":null}}}}'
+        )
+    for node in (b, worker):
+        wait_for_backup(a, node.name)
+    assert subprocess.run(["grep", "-qsF", PASSWORD, *worker.directory.glob("*.json")], check=False).returncode == 1
+    assert PASSWORD.encode() not in kubectl(a, "get", "clusterbackupschedules,clusterbackups,cm", "-A", "-ojson")
+
+    skiff(b, "backup", "--now")
+    skiff(b, "backup", "--verify")
+    assert " -\n" not in skiff(a, "volumes", "status")
+
+
+def test_a_pvc_is_restored_in_place_and_under_another_name(hosts: list[Host]) -> None:
+    a, _, worker, _ = hosts
+    shell(a, "echo later | tee /data/file", "c")
+    assert "--overwrite-volumes" in skiff(a, "restore", "--pvc=c/data-app-0", code=1)
+    assert shell(a, "cat /data/file", "c") == "later"
+    skiff(a, "restore", "--pvc=c/data-app-0", "--overwrite-volumes")
+    assert shell(a, "cat /data/file", "c") == "saved"
+    assert " replaced " in skiff(worker, "volumes", "list")
+
+    skiff(a, "restore", "--pvc=b/data-app-0", "--as=default/copy", "--to=c")
+    kubectl(a, "wait", "pvc/copy", "--for=jsonpath={.status.phase}=Bound")
+    copy = Layout.of(worker.directory).default_volumes / volume(a, "default/copy").name
+    assert (copy / "file").read_text() == "saved\n"
+    kubectl(a, "delete", "pvc/copy")
+
+
+def test_a_namespace_returns_from_another_nodes_trash_and_as_a_copy(hosts: list[Host]) -> None:
+    a = hosts[0]
+    shell(a, "echo newer | tee /data/file", "b")
+    skiff(a, "volumes", "migrate", "--from=b", "--to=c")
+    kubectl(a, "delete", "namespace", "b")
+    eventually(lambda: b"b/data-app-0" not in kubectl(a, "get", "pv"), "the volume is deleted", pause=1)
+    skiff(a, "restore", "--namespace=b")
+    skiff(a, "restore", "--namespace=b", "--as=staging", "--to=a")
+    assert [shell(a, "cat /data/file", namespace) for namespace in ("b", "staging")] == ["newer", "saved"]
+
+
+def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[Host]) -> None:
+    a, _, worker, _ = hosts
+    skiff(a, "backup", *repository_flags(a, a.directory.with_name("repository")), "--every=12h")
+    worker.lose_power()
+    assert "PVC c/data-app-0 on node c is not backed up" in skiff(a, "backup", "--now", code=3)
+    assert "node c does not respond" in skiff(a, "status", "--timeout=120s", code=1)
+    assert "skiff volumes failover c" in skiff(a, "node", "remove", "c", "--force")
+    skiff(a, "volumes", "failover", "c", "--to=b", "--yes")
+    assert [shell(a, "cat /data/file", namespace) for namespace in "bc"] == ["newer", "saved"]
+
+
+def test_a_new_host_continues_the_schedule_only_after_one_command(hosts: list[Host]) -> None:
+    a, b, _, spare = hosts
+    repository = a.directory.with_name("repository")
+    flags = repository_flags(a, repository)
+    skiff(a, "backup", "--now")
+    snapshot = [line.split()[0] for line in skiff(a, "backup", "--list", *flags).splitlines() if " b " in line][-1]
+    for host in (a, b):
+        host.lose_power()
+    before = sorted(repository.rglob("snapshots/*"))
+    skiff(spare, "restore", *flags, f"--snapshot={snapshot}")
+    skiff(spare, "up", "--no-kubeconfig", spare.cgroup_flag)
+    assert shell(spare, "cat /data/file", "b") == "newer"
+    assert "suspended" in skiff(spare, "backup", "--now", code=1)
+    assert sorted(repository.rglob("snapshots/*")) == before
+    skiff(spare, "restore", "--resume")
+    skiff(spare, "volumes", "failover", "a", "--yes")
+    assert shell(spare, "cat /data/file", "staging") == "saved"
+    skiff(spare, "node", "remove", "a")
+    skiff(spare, "backup", "--now")
+    skiff(spare, "backup", flags[0], "--every=never")
+    assert schedules.load(Layout.of(spare.directory)) is None

@@ -1,0 +1,206 @@
+"""Volume records follow the nodes' reports, and backups and transfers are created when they are due."""
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from apimachinery import Obj, timestamps
+from contracts import ingress_settings, stored_volumes
+from contracts import storage_operations as api
+from contracts import volume_records as records
+from contracts.volume_records import REPLICATE, DiskReport, Hold, Replica, VolumeRecord, generation_proof
+from contracts.volumes import CLAIMS, CLASSES, VOLUMES
+from controller_manager.addons.local_path.provisioner import NODES, LocalPathProvisioner
+from controller_manager.addons.storage_operations.controller import CLUSTER, StorageOperationsController
+from kubeclient.reconcile_plan import Plan
+from tests.unit.controller_manager.caches import NOW, VIEWS, Caches, condition, creates, patches, pod
+from tests.unit.skiff.backup.fakes import persistent_volume
+
+LIVE = DiskReport(isLive=True)
+OPTED_IN = {REPLICATE: "true"}
+TAINT = {"key": api.OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
+
+
+class Harness(Caches):
+    """The nodes a, b and c. Volume pvc-1 of PVC x/1 is on a."""
+
+    def __init__(self, annotations: Obj | None = None, **record: Any) -> None:
+        super().__init__()
+        self.controller = StorageOperationsController(self.informers)
+        self.controller.watch(lambda _: None)
+        self.controller._operations = {
+            path: self.informers.informer_for(path, VIEWS[path]) for path in (api.SCHEDULES, api.BACKUPS, api.TRANSFERS)
+        }
+        self.settings({})
+        self.put(CLASSES, {"metadata": {"name": "standard"}})
+        for name in "abc":
+            self.node(name, LIVE if name == "a" else None)
+        self.pv = self.volume("1", annotations or {}, **record)
+
+    def settings(self, data: Obj) -> None:
+        metadata = {"name": "skiff-settings", "namespace": "kube-system"}
+        self.put(ingress_settings.CONFIG_MAPS, {"metadata": metadata, "data": data})
+
+    def volume(self, name: str, annotations: Obj, **record: Any) -> Obj:
+        body = persistent_volume(f"pvc-{name}", f"x/{name}", "a")
+        body["metadata"]["annotations"] |= VolumeRecord(**record).annotations()
+        body["spec"]["storageClassName"] = "standard"
+        metadata = {"name": name, "namespace": "x", "annotations": annotations}
+        self.put(CLAIMS, {"metadata": metadata, "spec": {"volumeName": f"pvc-{name}"}})
+        return self.put(VOLUMES, body)
+
+    def node(self, name: str, report: DiskReport | None, ready: str = "True", stored: str = "", **spec: Any) -> None:
+        reports = msgspec.json.encode({"pvc-1": report} if report else {}).decode()
+        annotations = {records.REPORTS_ANNOTATION: reports, stored_volumes.ANNOTATION: stored}
+        status = {"conditions": [condition("Ready", ready)]}
+        self.put(NODES, {"metadata": {"name": name, "annotations": annotations}, "spec": spec, "status": status})
+
+    def pod(self, *claims: str, node: str = "a") -> None:
+        volumes = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in claims]
+        body = pod("app", node=node, spec={"volumes": volumes})
+        body["status"]["conditions"] = [condition("PodScheduled", str(bool(node)))]
+        self.put("/api/v1/pods", body)
+
+    def finish(self, key: str, after: float, phase: str, **status: Any) -> None:
+        [create] = creates(self.plan(key, after))
+        create.body["metadata"]["creationTimestamp"] = time = timestamps.format(NOW + after)
+        self.put(create.path, create.body | {"status": {"phase": phase, "completionTime": time, **status}})
+
+    def plan(self, key: str = "x", after: float = 0) -> Plan:
+        return self.controller.reconcile(key, NOW + after)
+
+    def created(self, key: str = "x", after: float = 0) -> list[Obj]:
+        return [create.body["spec"] for create in creates(self.plan(key, after))]
+
+    def record(self) -> VolumeRecord:
+        bodies = [self.pv, *(patch.body for patch in patches(self.plan()) if patch.path.endswith("/pvc-1"))]
+        return VolumeRecord.parse(bodies[-1]["metadata"]["annotations"])
+
+    def requests(self) -> dict[str, str]:
+        found = [patch for patch in patches(self.plan()) if patch.path.startswith(NODES)]
+        return {p.path.split("/")[-2]: p.body["metadata"]["annotations"]["volume.skiff.dev/pvc-1"] for p in found}
+
+
+def proven(node: str, generation: int) -> DiskReport:
+    return DiskReport(generation, proof=generation_proof("uid-pvc-1", node, generation), isLive=True)
+
+
+@pytest.mark.parametrize(
+    ("node", "report", "hold"),
+    [
+        ("b", proven("b", 2), Hold.CONFLICT),
+        ("b", proven("b", 1), Hold.CONFLICT),
+        ("b", proven("b", 0), Hold.NONE),
+        ("c", proven("b", 2), Hold.NONE),  # all nodes can read each other's proofs
+        ("a", DiskReport(1, supersededBy=2, successor="b"), Hold.CONFLICT),
+        ("a", DiskReport(2, isLive=True), Hold.CONFLICT),
+    ],
+)
+def test_only_a_node_that_has_had_a_volume_can_contradict_its_record(node: str, report: DiskReport, hold: Hold) -> None:
+    harness = Harness(generation=1)
+    harness.node(node, report)
+    assert harness.record().hold == hold
+
+
+def test_a_restored_volume_waits_for_every_node_that_is_not_declared_off() -> None:
+    harness = Harness(OPTED_IN, hold=Hold.UNVERIFIED)
+    harness.node("b", None, "Unknown", stored_volumes.UNKNOWN)
+    assert "node b may have newer data" in harness.record().message
+    assert (harness.record().hold, harness.created()) == (Hold.UNVERIFIED, [])
+    harness.node("b", None, "Unknown", stored_volumes.UNKNOWN, taints=[TAINT])
+    assert not harness.record().hold
+
+
+def test_a_conflict_outlasts_its_node_and_nothing_is_deleted() -> None:
+    harness = Harness(hold=Hold.CONFLICT)
+    harness.node("b", DiskReport(copies=("replica.0.1",)))
+    assert (harness.record().hold, harness.requests()) == (Hold.CONFLICT, {})
+    harness.put(VOLUMES, harness.pv | {"status": {"phase": "Released"}})
+    assert LocalPathProvisioner(harness.informers).reconcile("pvc-1", NOW).is_empty
+
+
+@pytest.mark.parametrize(("own", "ready"), [(proven("a", 1), "Unknown"), (DiskReport(1), "True"), (LIVE, "True")])
+def test_obsolete_copies_go_only_while_the_current_one_exists(own: DiskReport, ready: str) -> None:
+    harness = Harness(generation=1)
+    harness.node("b", LIVE)
+    harness.node("c", DiskReport(copies=("replica.0.1", "replica.2.1")))
+    harness.node("a", own, ready)
+    assert not harness.requests()
+    harness.node("a", proven("a", 1))
+    assert harness.requests() == {"b": "retire 1 a", "c": "drop replica.0.1"}
+
+
+@pytest.mark.parametrize(("replica", "dropped"), [(None, ""), (Replica("b", 4), ""), (Replica("b", 6), "c")])
+def test_a_replica_goes_only_for_a_newer_one(replica: Replica | None, dropped: str) -> None:
+    harness = Harness(OPTED_IN, replicationSeconds=300, replica=replica)
+    for name in "bc":
+        harness.node(name, DiskReport(copies=("replica.0.5000",)))
+    assert "".join(harness.requests()) == dropped
+
+
+def test_a_pods_volumes_are_replicated_together_and_a_failure_is_shown_and_retried() -> None:
+    harness = Harness(OPTED_IN, replica=Replica("b", NOW - 100))
+    assert (harness.created(), harness.plan().requeue_after) == ([], 200)
+    harness.volume("2", {})
+    harness.pod("1", "2")
+    assert harness.created() == [
+        {"type": "Replicate", "source": "a", "volumes": [{"name": "pvc-1"}, {"name": "pvc-2"}]}
+    ]
+    harness.finish("x", 0, "Failed", message="it is full")
+    assert (harness.record().replicationError, harness.created(after=59)) == ("it is full", [])
+    assert harness.created(after=60)
+    harness.settings({"suspended": "true"})
+    assert not harness.created(after=60)
+
+
+def test_a_class_opts_in_and_one_namespace_gets_few_transfers() -> None:
+    harness = Harness({REPLICATE: "false"})
+    harness.put(CLASSES, {"metadata": {"name": "standard"}, "parameters": OPTED_IN})
+    for name in "2345":
+        harness.volume(name, {records.REPLICATION_INTERVAL: "1ms"})
+    assert [spec["volumes"] for spec in harness.created()] == [[{"name": "pvc-2"}], [{"name": "pvc-3"}]]
+
+
+@pytest.mark.parametrize(("opted", "node", "moves"), [(True, "", True), (True, "a", False), (False, "", False)])
+def test_a_drain_moves_a_replicated_volume_but_a_cordon_does_not(opted: bool, node: str, moves: bool) -> None:
+    harness = Harness(OPTED_IN if opted else {}, replica=Replica("b", NOW))
+    harness.node("a", LIVE, unschedulable=True)
+    harness.pod("1", node=node)
+    assert [spec["type"] for spec in harness.created()] == ["Migrate"] * moves
+
+
+@pytest.mark.parametrize(
+    ("max_age", "ready", "taints", "fails_over"),
+    [
+        ("2m", "Unknown", [TAINT], True),
+        ("2m", "Unknown", [], False),
+        ("2m", "True", [TAINT], False),
+        ("1m", "Unknown", [TAINT], False),
+        ("0s", "Unknown", [TAINT], False),
+        ("soon", "Unknown", [TAINT], False),
+    ],
+)
+def test_automatic_failover(max_age: str, ready: str, taints: list[Obj], fails_over: bool) -> None:
+    harness = Harness(OPTED_IN | {records.FAILOVER_MAX_AGE: max_age}, replica=Replica("b", NOW - 100))
+    harness.node("a", LIVE, ready, taints=taints)
+    assert [spec["type"] for spec in harness.created()] == ["Failover"] * fails_over
+
+
+def test_only_skiffs_own_taint_is_removed_from_a_returned_node() -> None:
+    harness, own = Harness(), TAINT | {"value": api.FAILOVER_TAINT_VALUE}
+    for name, ready, taint in (("a", "True", own), ("b", "Unknown", own), ("c", "True", TAINT)):
+        harness.node(name, None, ready, taints=[taint])
+    assert [patch.path for patch in patches(harness.plan(CLUSTER))] == [f"{NODES}/a"]
+
+
+def test_new_nodes_are_backed_up_at_once_and_failed_ones_again() -> None:
+    harness = Harness()
+    spec = {"repository": "/nas", "intervalSeconds": 1000, "keep": 1}
+    harness.put(api.SCHEDULES, {"metadata": {"name": api.SCHEDULE_NAME}, "spec": spec})
+    harness.finish(CLUSTER, 0, "Incomplete", nodes=[{"name": "a", "snapshot": "1"}, {"name": "b"}])
+    assert harness.created(CLUSTER) == [{"nodes": ["c"]}]
+    harness.finish(CLUSTER, 1, "Succeeded", nodes=[{"name": "c", "snapshot": "2"}])
+    assert [harness.created(CLUSTER, after) for after in (100, 101, 1000)] == [[], [{"nodes": ["b"]}], [{}]]
+    harness.settings({"suspended": "true"})
+    assert not harness.created(CLUSTER, 1000)

@@ -136,6 +136,12 @@ class DiskState(JsonStruct, frozen=True):
     #: The later generation that another node has taken over, and that node.
     supersededBy: Generation = 0
     successor: Annotated[str, msgspec.Meta(pattern=r"\A[-a-z0-9.]{0,253}\Z")] = ""
+    #: If a backup has taken the place of lost data: the times of that backup and of its restore.
+    lostPeriod: tuple[float, float] | None = None
+
+    def is_behind(self, time: float) -> bool:
+        """Returns whether a replica of this time may have writes that the live copy has lost."""
+        return self.lostPeriod is not None and self.lostPeriod[0] < time < self.lostPeriod[1]
 
 
 class DiskReport(DiskState, frozen=True):

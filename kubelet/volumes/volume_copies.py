@@ -66,6 +66,8 @@ class VolumeCopies:
             return f"its directory {self.live} is missing"
         if state.generation != record.generation:
             return f"its node has generation {state.generation}, but its record says {record.generation}"
+        if record.replica and state.is_behind(record.replica.time):
+            return f"it was restored from a backup, but node {record.replica.node} has a newer replica"
         return ""
 
     def promote(self, record: VolumeRecord, proof: str, now: float) -> None:

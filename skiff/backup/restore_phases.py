@@ -236,7 +236,7 @@ async def _is_local(context: RestoreContext, saved: SavedObject, client: RestCli
     own, node = settings.require(context.layout).node_name, inventory.volume_node_name(saved.body)
     live = await client.find(saved.path)
     records = [VolumeRecord.parse(body["metadata"].get("annotations")) for body in (saved.body, live) if body]
-    has_copies = (LocalPathVolumeStore(context.volumes_directory).copies / saved.name).exists()
+    has_copies = any((LocalPathVolumeStore(context.volumes_directory).copies / saved.name).glob("*.lock"))
     if has_copies or any(record.generation or record.hold for record in records):
         return False
     if live and inventory.volume_node_name(live) != own:
@@ -364,8 +364,11 @@ def _download(context: RestoreContext) -> None:
 def _download_volume(context: RestoreContext, restic: Restic, name: str, staging: Path) -> list[Move]:
     claim = context.source.volumes[name]
     context.report(f"restoring PVC {claim} ({context.source.volume(name)})")
+    source = context.source
+    if context.plan is not None:  # volumes are read after the datastore, so the replicas in its records are older
+        source = msgspec.structs.replace(source, time=max(source.time, context.backup.summary.time))
     try:
-        moves, lacking = volume_data.download(restic, context.source, name, staging)
+        moves, lacking = volume_data.download(restic, source, name, staging)
     except (CommandError, OSError) as error:
         restic.snapshots()  # ends the restore, before any change, if the whole repository is unavailable
         context.problems.append(f"PVC {claim} is not restored: {error}{_alternative(context, name)}")

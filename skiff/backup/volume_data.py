@@ -92,18 +92,23 @@ def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tu
     elif not volumes.claim(name).name:
         namespace, _, claim = backup.volumes[name].partition("/")
         volumes.record_claim(name, ClaimRecord(namespace, claim))
-    moves += _stage_generation(VolumeCopies(volumes, name), backup.volume(name).generation, staging)
+    moves += _stage_generation(VolumeCopies(volumes, name), backup, staging)
     return moves, describe_unreadable(unreadable) if unreadable else ""
 
 
-def _stage_generation(copies: VolumeCopies, generation: int, staging: Path) -> list[Move]:
+def _stage_generation(copies: VolumeCopies, backup: NodeBackup, staging: Path) -> list[Move]:
     """Returns the moves that give a restored volume its generation. It stays known if another node has a later one."""
-    state = copies.state()
-    if state.generation == generation:
+    state, generation = copies.state(), backup.volume(copies.volume).generation
+    if state.generation != generation:
+        state = replace(state, generation=generation, origin="", proof="")
+    if not os.path.lexists(copies.live):  # nobody has chosen the backup over a replica, which may be newer
+        state = replace(state, lostPeriod=(backup.time, SystemClock().now()))
+    if state == copies.state():
         return []
     make_directories(copies.directory.parent, 0o700)
+    make_directories(copies.directory, 0o700)
     new = staging / f"{copies.volume}.state"
-    write_private(new, msgspec.json.encode(replace(state, generation=generation, origin="", proof="")))
+    write_private(new, msgspec.json.encode(state))
     old = [(copies.state_file, staging / f"{copies.volume}.old-state")] if copies.state_file.exists() else []
     return [*old, (new, copies.state_file)]
 

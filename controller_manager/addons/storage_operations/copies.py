@@ -46,6 +46,11 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
                 f"but node {holder} has got generation {generation}"
             )
             return replace(record, hold=Hold.CONFLICT, message=message)
+    if record.replica and {current, record.replica.node} <= reports.keys():
+        replicas = Copy.parse_all(reports[record.replica.node].copies)
+        if any(reports[current].is_behind(copy.time) for copy in replicas):
+            message = f"it was restored from a backup, but node {record.replica.node} has a newer replica"
+            return replace(record, hold=Hold.CONFLICT, message=message)
     silent = sorted(name for name, node in nodes.items() if not node.has_reported and node.out_of_service is None)
     if record.hold == Hold.UNVERIFIED and silent:
         message = (

@@ -14,6 +14,7 @@ import msgspec
 from component_base.durability import make_directories, rename, write_private
 from component_base.processes import read_text_or_empty
 from contracts import pod_pause
+from contracts.volume_records import Copy, how_to_choose
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import inventory, pause_policy
 from skiff.backup.capture import pause
@@ -84,6 +85,9 @@ class Sender:
         copies = VolumeCopies(self._session.store, volume)
         if copies.live.is_symlink() or not copies.live.is_dir():
             raise CommandError(f"{copies.live} is missing, or not a directory")
+        if any(copies.state().is_behind(copy.time) for copy in Copy.parse_all([replica])):
+            choice = how_to_choose(str(self._session.store.claim(volume)))
+            raise CommandError(f"{copies.live} was restored from a backup that is older than its replica; {choice}")
         copied = {}
         with suppress(OSError):
             storage_checks.record_mounts(self._session.layout)

@@ -9,6 +9,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from component_base import mount_table
+from contracts.volume_records import LIVE, Replica, VolumeRecord
+from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import (
     file_move_journal,
     inventory,
@@ -70,6 +72,19 @@ def test_only_the_chosen_volumes_are_replaced(node: FakeNode, flags: dict[str, A
     assert run(node, **flags) == []
     assert node.read() == expected
     assert [(old.path / "file").read_text() for old in node.store.trashed()] == ["new"] * expected[1:].count("saved")
+
+
+def test_the_backup_of_a_lost_volume_does_not_displace_a_newer_replica(node: FakeNode) -> None:
+    record = VolumeRecord(replica=Replica("b", time.time()))
+    lost, overwritten = (VolumeCopies(node.store, name) for name in ("pvc-1", "pvc-2"))
+    shutil.rmtree(lost.live)
+    run(node)
+    assert "node b has a newer replica" in lost.mismatch(record)
+    assert not overwritten.mismatch(record)
+    for replicated in (node.backups[0].time - 1, time.time()):
+        assert not lost.mismatch(VolumeRecord(replica=Replica("b", replicated)))
+    lost.promote(chosen := VolumeRecord(1, LIVE, replica=record.replica), "", 0)
+    assert not lost.mismatch(chosen)
 
 
 def test_a_misspelled_volume_to_skip_changes_nothing(node: FakeNode) -> None:

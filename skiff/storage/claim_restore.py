@@ -63,10 +63,11 @@ class _ClaimRestore:
     async def _locate(self, saved: SavedVolume) -> _Target:
         if volume := await self._cluster.find_volume(saved.target.name):
             found = None if volume.record.hold == Hold.EMPTY else await self._inspect(volume.node, volume)
-            if found is None and (replica := volume.record.replica):
+            if not (found and _has_data(found)) and (replica := volume.record.replica):
+                rescue = volume_records.how_to_rescue("", volume.node, False)
                 self._cluster.report(
                     f"warning: PVC {volume.claim} has a replica of {timestamps.format(replica.time)}; "
-                    f"{volume_records.how_to_rescue('', volume.node, False)}"
+                    f"{volume_records.how_to_choose(str(volume.claim)) if found else rescue}"
                 )
             has_other_copy = volume.record.replica or volume.record.hold not in (Hold.NONE, Hold.EMPTY)
             return _Target(saved, volume, True, bool(has_other_copy or (found and _has_data(found))))
@@ -125,7 +126,10 @@ class _ClaimRestore:
                     f"PVC {volume.claim} is stranded; {volume_records.how_to_rescue('', volume.node, False)}"
                 )
             else:
-                self._cluster.report(f"PVC {volume.claim} keeps its data on node {volume.node}")
+                try:
+                    await self._keep(volume.name)
+                except CommandError as error:
+                    problems.append(f"PVC {volume.claim} is not restored: {error}")
         # One node's volumes stay together, since the pods that connect them may not exist yet.
         moved: dict[str, str] = {}
         for (node, _), members in groups.items():
@@ -139,6 +143,14 @@ class _ClaimRestore:
                 moved[node] = (await self._cluster.volume_of(sources[0].name)).node
             except CommandError as error:
                 problems.append(f"{describe_claims(target.volume for target in members)} is not restored: {error}")
+
+    async def _keep(self, name: str) -> None:
+        """Checks that a volume's node has its data, and takes them out of the trash, where they would expire."""
+        volume = await self._cluster.volume_of(name)
+        proof = volume_records.generation_proof(volume.uid, volume.node, volume.record.generation)
+        async with self._cluster.agent(volume.node, (await self._cluster.nodes()).get(volume.node)) as agent:
+            await agent.call(NodeVolumes.promote, name, volume.record, proof, volume.claim)
+        self._cluster.report(f"PVC {volume.claim} keeps its data on node {volume.node}")
 
     async def _choose_backup(self, target: _Target) -> FoundBackup:
         """Returns the newest backup, or with --snapshot the one that is closest to that in time."""

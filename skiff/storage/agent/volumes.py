@@ -13,7 +13,7 @@ import msgspec
 from component_base import mount_table
 from component_base.clock import SystemClock
 from component_base.safe_paths import remove_tree
-from contracts.volume_records import LIVE, DiskReport, VolumeRecord
+from contracts.volume_records import LIVE, DiskReport, VolumeRecord, how_to_choose
 from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, volume_data
@@ -127,8 +127,9 @@ class NodeVolumes:
         """Does what the kubelet would do for the next pod. Fails unless the live copy is then the current one."""
         copies = VolumeCopies(self._session.store, volume)
         copies.promote(record, proof, SystemClock().now())
-        if mismatch := copies.mismatch(record):
-            raise CommandError(f"PVC {claim} is not current here: {mismatch}")
+        missing = "" if self._session.store.locate(volume) else f"its directory {copies.live} is missing"
+        if mismatch := copies.mismatch(record) or missing:
+            raise CommandError(f"PVC {claim} is not current here: {mismatch}; {how_to_choose(str(claim))}")
         self._session.store.record_claim(volume, claim)
 
     def retire(self, volume: str, generation: int, successor: str, reason: str) -> None:

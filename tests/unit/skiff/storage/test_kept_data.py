@@ -1,0 +1,32 @@
+"""A restore that leaves a volume's data on its node makes sure that they are there, and stay."""
+
+from contextlib import nullcontext
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from contracts.volume_records import VolumeRecord
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
+from skiff.storage.agent.volumes import NodeVolumes
+from skiff.storage.claim_restore import _ClaimRestore, _Target
+
+
+@pytest.mark.parametrize("is_in_trash", [True, False])
+async def test_data_leave_the_trash_without_a_pod_or_are_reported_missing(tmp_path: Path, is_in_trash: bool) -> None:
+    store = LocalPathVolumeStore(tmp_path)
+    if is_in_trash:
+        (tmp_path / "pvc-1").mkdir()
+        store.delete("pvc-1", 1)
+    volume = Mock(node="a", record=VolumeRecord(), claim=ClaimRecord("shop", "data"))
+    volume.name = "pvc-1"
+    call = AsyncMock(side_effect=lambda method, *arguments: method(NodeVolumes(Mock(store=store)), *arguments))
+    cluster = Mock(
+        nodes=AsyncMock(return_value={"a": {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}}),
+        volume_of=AsyncMock(return_value=volume),
+        agent=lambda *_: nullcontext(Mock(call=call)),
+    )
+    context = Mock(problems=[])
+    await _ClaimRestore(cluster, context).restore_all([_Target(Mock(), volume, True, True)])
+    store.purge(lambda _: True)
+    assert (store.names(), len(context.problems)) == ((["pvc-1"], 0) if is_in_trash else ([], 1))

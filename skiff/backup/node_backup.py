@@ -128,8 +128,11 @@ class BackupRun:
         self._find_damaged_backups(identifier, is_intact and self._has_all_snapshots(snapshots))
         return identifier
 
-    def rotate(self, policy: retention.RetentionPolicy) -> None:
-        """Removes this node's expired scheduled backups, and its volume snapshots that no backup refers to."""
+    def rotate(self, policy: retention.RetentionPolicy, good_times: Mapping[str, float] | None = None) -> None:
+        """Removes this node's expired scheduled backups, and its volume snapshots that no backup refers to.
+
+        For `good_times`, see `retention.last_good`.
+        """
         snapshots = self._restic.snapshots()
         if UNCHECKED in self._defects or self._restic.unreadable_snapshots:
             self._progress("no backup expires until the repository has passed a check")
@@ -143,6 +146,7 @@ class BackupRun:
         ]
         scheduled = [backup for backup in backups if backup.interval and backup.time <= now]
         expired = {backup.id for backup in retention.expired_in_repository(scheduled, policy)}
+        expired -= retention.last_good(scheduled, good_times or {})
         # From the raw tags, so that a backup which this version cannot parse keeps its data too.
         tags = [tag for snapshot in snapshots if snapshot["id"] not in expired for tag in snapshot.get("tags") or ()]
         used = {value[:8] for name, _, value in (tag.partition("=") for tag in tags) if name != "cluster"}

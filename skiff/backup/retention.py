@@ -1,6 +1,6 @@
 """Decides which scheduled backups expire. A backup is only ever displaced by newer ones that are at least as good."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Protocol, TypeVar
@@ -73,6 +73,15 @@ def expired_in_repository(backups: Sequence[NodeBackup], policy: RetentionPolicy
             kept.append(backup)
             candidates.discard(backup.id)
     return [backup for backup in backups if backup.id in candidates]
+
+
+def last_good(backups: Sequence[NodeBackup], good_times: Mapping[str, float]) -> set[str]:
+    """Returns the IDs of one node's backups, ordered oldest first, that are a volume's last good one in the cluster.
+
+    `good_times` has the time of that by volume name, or 0. A volume that has moved is not in the node's later backups.
+    """
+    newest = {name: backup for backup in backups for name in backup.volumes if not backup.volume(name).flaw}
+    return {backup.id for name, backup in newest.items() if name in good_times and backup.time >= good_times[name]}
 
 
 def _count_flaws(backup: NodeBackup) -> int:

@@ -1,5 +1,7 @@
 """Runs this node's part of a scheduled backup to a repository."""
 
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
 from component_base.clock import SystemClock
@@ -13,8 +15,11 @@ from skiff.node.config.settings import Layout
 from skiff.node.workflow import Reporter
 
 
-def back_up(layout: Layout, report: Reporter, checks_other_nodes: bool = True) -> BackupRun:
-    """Backs up and rotates, and records the outcome for `skiff status`. Raises CommandError, OSError."""
+def back_up(layout: Layout, report: Reporter, good_times: Mapping[str, float] | None = None) -> BackupRun:
+    """Backs up and rotates, and records the outcome for `skiff status`. Raises CommandError, OSError.
+
+    Only a ClusterBackup passes `good_times`; see `retention.last_good`.
+    """
     config = settings.require(layout)
     with schedules.backup_lock(layout, report):
         planned = schedules.load(layout)
@@ -25,9 +30,9 @@ def back_up(layout: Layout, report: Reporter, checks_other_nodes: bool = True) -
                 attempt.was_suspended = True
                 raise CommandError(f"scheduled backups are suspended until {RESUME_COMMAND}")
             run = BackupRun(config, layout, Restic(planned.access, layout.backup_cache / "restic", report), report)
-            run.checks_other_nodes = checks_other_nodes
+            run.checks_other_nodes = good_times is None
             attempt.problems, attempt.warnings = run.problems, run.warnings
             report(f"backup {run.run(planned.every_seconds)[:8]} is in {planned.access}")
             schedules.save(layout, replace(planned, last=SystemClock().now(), problems=()))
-            run.rotate(planned.retention)
+            run.rotate(planned.retention, good_times)
     return run

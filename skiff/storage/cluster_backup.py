@@ -147,7 +147,10 @@ class _BackupOfNodes:
         for agent in agents:
             try:
                 async with asyncio.timeout(max(MIN_NODE_SECONDS, self._schedule.intervalSeconds)):
-                    outcome = await agent.call(NodeBackups.verify if self._spec.verify else NodeBackups.back_up)
+                    if self._spec.verify:
+                        outcome = await agent.call(NodeBackups.verify)
+                    else:
+                        outcome = await agent.call(NodeBackups.back_up, await self._good_times(agent.node))
             except (AgentError, TimeoutError) as error:
                 self._fail(agent.node, error)
                 continue
@@ -157,6 +160,11 @@ class _BackupOfNodes:
             )
             self._outcomes[agent.node] = outcome
             self._results[agent.node] = NodeStatus(agent.node, printable(outcome.backup.id[:8]), problems, warnings)
+
+    async def _good_times(self, node: str) -> dict[str, float]:
+        """Returns the time of the last good backup of each volume that a node has or has had."""
+        volumes = [v for v in await self._cluster.volumes() if node in (v.node, *v.record.history.values())]
+        return {volume.name: volume.record.backup.goodTime if volume.record.backup else 0.0 for volume in volumes}
 
     def _fail(self, name: str, error: Exception) -> None:
         problem = str(error) if isinstance(error, AgentError) else f"node {name}: {str(error) or 'it takes too long'}"

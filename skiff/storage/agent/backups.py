@@ -70,8 +70,8 @@ class NodeBackups:
                         f"credentials: {error}"
                     ) from error
 
-    def back_up(self) -> Outcome:
-        run = scheduled_run.back_up(self._session.layout, self._session.connection.report, checks_other_nodes=False)
+    def back_up(self, good_times: dict[str, float]) -> Outcome:
+        run = scheduled_run.back_up(self._session.layout, self._session.connection.report, good_times)
         return Outcome(run.backup, _bounded(run.problems), _bounded(run.warnings))
 
     def verify(self) -> Outcome:

@@ -14,7 +14,7 @@ from skiff.errors import CommandError
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import NODES, Cluster, Volume, describe_claims, is_declared_off
 from skiff.storage.placement import Placement
-from skiff.storage.volume_backups import Repositories
+from skiff.storage.volume_backups import FoundBackup, Repositories
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 #: The node lifecycle controller marks a silent node within a minute, unless it has to be elected first.
@@ -110,24 +110,36 @@ async def plan_recovery(
         return Recovery(volumes, TransferSpec("Failover", tuple(sources), node, first.node), description)
 
     replica = next(filter(None, (volume.record.replica for volume in volumes)), None)
-    if replica and any(not v.record.backup or v.record.backup.goodTime <= replica.time for v in volumes):
+    backups: Sequence[FoundBackup] = []
+    if not replica or all(v.record.backup and v.record.backup.goodTime > replica.time for v in volumes):
+        try:
+            backups = await repositories.find(volumes) if repositories.is_configured else []
+        except CommandError as error:
+            if not replica:
+                raise
+            cluster.report(f"warning: {title} may have a backup that is newer than its replica, but {error}")
+    flaws = [max(entry.backup.volume(volume.name).flaw for volume in volumes) for entry in backups]
+    good = [entry for entry, flaw in zip(backups, flaws, strict=True) if not flaw]
+    # The record does not decide: its backup may be in another repository, and a restored one has old times.
+    goodTime = good[-1].backup.time if good else 0.0
+    if replica:
         try:
             [node] = placement.candidates(replica.node)
             async with cluster.agent(node, placement.nodes[node]) as agent:
                 found = {volume.name: await agent.call(NodeVolumes.inspect, volume.name) for volume in volumes}
             if not (copies := choose_replicas(volumes, found)):
                 raise CommandError(f"node {node} lacks a replica of {title}")
+            if (time := min(copy.time for copy in copies.values())) >= goodTime:
+                sources = [TransferVolume(name, str(copy)) for name, copy in copies.items()]
+                return recovery(sources, node, "replica", time)
         except CommandError as error:
-            older = f"`skiff restore --pvc {first.claim}` takes an older backup"
-            raise CommandError(f"the replica cannot be used: {error}. {choice}; {older}") from error
-        sources = [TransferVolume(name, str(copy)) for name, copy in copies.items()]
-        return recovery(sources, node, "replica", min(copy.time for copy in copies.values()))
-    backups = await repositories.find(volumes) if repositories.is_configured else []
+            if replica.time >= goodTime:
+                older = f"`skiff restore --pvc {first.claim}` takes an older backup"
+                raise CommandError(f"the replica cannot be used: {error}. {choice}; {older}") from error
     if not backups:
         where = "in the repository" if repositories.is_configured else "that this node knows of; pass --repository"
         raise CommandError(f"{title} has no current replica, and no backup {where}. {choice}")
-    flaws = [max(entry.backup.volume(volume.name).flaw for volume in volumes) for entry in backups]
-    chosen = next((entry for entry, flaw in zip(backups[::-1], flaws[::-1], strict=True) if not flaw), backups[-1])
+    chosen = (good or backups)[-1]
     note = flaws[-1] and f" (the newest, {backups[-1]}, is marked {flaws[-1]})"
     if chosen.backup.volume(first.name).generation < first.record.generation:
         note += f" (from before it came to this node, so another may have a newer copy: {choice})"

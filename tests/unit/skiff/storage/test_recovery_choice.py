@@ -1,0 +1,36 @@
+"""A failover takes the newest copy that really exists, whatever the record says."""
+
+from contextlib import nullcontext
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from contracts.volume_records import DiskReport, LastBackup, Replica, VolumeRecord
+from skiff.backup.catalog import NodeBackup
+from skiff.errors import CommandError
+from skiff.storage import node_loss
+from skiff.storage.placement import Placement
+from skiff.storage.volume_backups import FoundBackup
+
+
+def backups(time: float) -> list[FoundBackup]:
+    return [FoundBackup(NodeBackup(id="1", node="a", cluster_id="", time=time, volumes_snapshot="2"), "")]
+
+
+@pytest.mark.parametrize(
+    ("found", "replicated", "expected"),
+    [
+        (backups(200), 100, "backup"),
+        (backups(200), 300, "replica"),
+        (backups(50), 100, "replica"),
+        ([], 100, "replica"),
+        (CommandError("the repository was on the lost node"), 100, "replica"),
+    ],
+)
+async def test_the_newest_copy(monkeypatch: pytest.MonkeyPatch, found: object, replicated: int, expected: str) -> None:
+    volume = Mock(node="a", record=VolumeRecord(replica=Replica("b", 100), backup=LastBackup(200, "", 200)))
+    monkeypatch.setattr(Placement, "read", AsyncMock(return_value=Mock(candidates=lambda _: ["b"], nodes={"b": {}})))
+    agent = Mock(call=AsyncMock(return_value=Mock(report=DiskReport(copies=(f"replica.0.{replicated}000",)))))
+    cluster = Mock(agent=lambda *_: nullcontext(agent), clock=Mock(now=lambda: 400))
+    recovery = await node_loss.plan_recovery(cluster, [volume], Mock(find=AsyncMock(side_effect=[found])), "")
+    assert f"from its {expected}" in recovery.description

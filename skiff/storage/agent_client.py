@@ -29,6 +29,14 @@ CONNECT_SECONDS = 20.0
 EXIT_SECONDS = 30.0
 #: Progress is dropped beyond this many lines at once, and one a second.
 PROGRESS_BURST = 1000
+#: Heartbeats only show that an agent is alive. Its disk may hang, or it may stall on purpose.
+CALL_SECONDS = 3600.0
+#: The exceptions to CALL_SECONDS. None is for the calls whose time depends on the amount of data.
+SECONDS_BY_METHOD: dict[str, float | None] = {
+    **dict.fromkeys(("NodeVolumes.inspect", "NodeVolumes.spare_bytes", "Receiver.check_space"), 60.0),
+    **dict.fromkeys(("NodeBackups.back_up", "NodeBackups.verify", "Receiver.extract")),
+    **dict.fromkeys(("Receiver.receive", "Sender.send", "Sender.send_extracted")),
+}
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -55,12 +63,11 @@ class Agent:
         """Calls a method of a class in `skiff.storage.agent`, with positional arguments."""
         encoded = [msgspec.Raw(msgspec.msgpack.encode(argument)) for argument in arguments]
         await self.send(Call(method.__qualname__, encoded))
-        while not isinstance(message := await self._receive(), Result):
-            if isinstance(message, Data) and self.peer is not None:
-                self.relayed_bytes += len(message.content)
-                await self.peer.send(message)
-            elif isinstance(message, Progress) and message.text:
-                self._show(message.text)
+        try:
+            async with asyncio.timeout(SECONDS_BY_METHOD.get(method.__qualname__, CALL_SECONDS)):
+                message = await self._receive_result()
+        except TimeoutError as error:
+            raise _unreachable(self.node, error) from error
         if message.error:
             raise AgentError(f"node {self.node}: {printable(message.error)}")
         try:
@@ -81,6 +88,15 @@ class Agent:
         if self._next_report <= asyncio.get_running_loop().time():
             self._next_report += 1
             self._report(f"node {self.node}: {printable(text)}")
+
+    async def _receive_result(self) -> Result:
+        while not isinstance(message := await self._receive(), Result):
+            if isinstance(message, Data) and self.peer is not None:
+                self.relayed_bytes += len(message.content)
+                await self.peer.send(message)
+            elif isinstance(message, Progress) and message.text:
+                self._show(message.text)
+        return message
 
     async def _receive(self) -> Message:
         try:

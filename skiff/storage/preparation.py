@@ -27,6 +27,8 @@ from skiff.storage.volume_locks import VolumeLocks
 #: A replica stays on a node that cannot take it for this long, as during a reboot, before another node gets one.
 REPLICA_NODE_GRACE_SECONDS = 600.0
 MAX_CANDIDATES = 3
+#: How far a node's generation may be ahead of the record. A false report must not use up the range.
+MAX_GENERATION_LEAD = 100_000
 
 
 class TransferAgents:
@@ -271,15 +273,23 @@ class Preparation:
             name: volume_records.parse_reports(body["metadata"].get("annotations")).get(volume.name, DiskReport())
             for name, body in self._placement.nodes.items()
         }
-        known = [generation for _, generation in volume_records.known_generations(volume.uid, self._source, reports)]
-        known += [volume.record.generation, found.report.generation, found.report.supersededBy]
-        known += [copy.generation for copy in Copy.parse_all(found.report.copies)]
+        known = [(volume.record.generation, node), (found.report.generation, node), (found.report.supersededBy, node)]
+        known += [(copy.generation, node) for copy in Copy.parse_all(found.report.copies)]
+        for name, report in reports.items():
+            reported = volume_records.known_generations(volume.uid, self._source, {name: report})
+            known += [(generation, name) for _, generation in reported]
+        latest, reporter = max(known)
+        if latest > volume.record.generation + MAX_GENERATION_LEAD:
+            raise CommandError(
+                f"node {reporter} reports the impossible generation {latest} of PVC {volume.claim}; "
+                f"if it is compromised, run `skiff node remove {reporter}`"
+            )
         return VolumeStatus(
             name=volume.name,
             claim=str(volume.claim),
             node=node,
             previousNode=self._source,
-            generation=max(known) + 1,
+            generation=latest + 1,
             copy=origin,
             path=found.path,
             time="".join(timestamps.format(copy.time) for copy in Copy.parse_all([origin])),

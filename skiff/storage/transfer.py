@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from contracts.storage_operations import Phase, TransferSpec, VolumeStatus, VolumeTransfer, describe_problems
-from contracts.volume_records import Hold, generation_proof
+from contracts.volume_records import LIVE, Hold, generation_proof
 from kubelet.volumes.local_path_store import DIVERGED, MIGRATED
 from skiff.errors import CommandError
 from skiff.storage import volume_pods
@@ -84,7 +84,9 @@ def _switch(results: Mapping[str, VolumeStatus], volume: Volume) -> Obj | None:
     result, old = results[volume.name], volume.record
     if old.generation >= result.generation or not old.stopped:  # pods may have written to it since
         return None
-    history = dict(sorted({**old.history, old.generation: volume.node}.items())[-MAX_HISTORY:])
+    # A restored record lacks the generation of the copy that the owner has chosen, whose backups are the newest.
+    chosen = {result.generation - 1: result.node} if result.copy == LIVE else {}
+    history = dict(sorted({**chosen, **old.history, old.generation: volume.node}.items())[-MAX_HISTORY:])
     record = replace(old, generation=result.generation, origin=result.copy, history=history, replica=None)
     return volume.patch(replace(record, stopped=False, hold=Hold.NONE, message=""), result.node, result.path)
 

@@ -29,7 +29,7 @@ from skiff.backup.schedules import RepositorySchedule
 from skiff.errors import CommandError
 from skiff.node.membership.cluster_identity import CONFIG_MAP
 from skiff.storage import schedule
-from skiff.storage.agent.backups import NodeBackups, Outcome, control_plane_proof
+from skiff.storage.agent.backups import MAX_MESSAGES, NodeBackups, Outcome, control_plane_proof
 from skiff.storage.agent.connection import printable
 from skiff.storage.agent_client import Agent, AgentError
 from skiff.storage.cluster import Cluster, Volume
@@ -186,6 +186,7 @@ class _BackupOfNodes:
         fields = {"time": time, "mark": mark} | ({} if saved.flaw else {"goodTime": time})
         if self._spec.verify:
             has_problem = any(f"PVC {volume.claim}" in problem for problem in outcome.problems)
+            has_problem |= len(outcome.problems) == MAX_MESSAGES  # its own may have been cut off
             fields = {} if has_problem else {"verifiedTime": int(now)}
         await self._cluster.update(volume.name, partial(_with_backup, LastBackup(time, mark), fields))
         return replace(status, copy=self._results[volume.node].snapshot, time=timestamps.format(time), mark=mark)

@@ -9,6 +9,8 @@ import re
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 
+from apimachinery import Obj
+
 PROVISIONER = "skiff.dev/node-folder"
 PREFIX = "volume.skiff.dev/"
 #: What makes a StorageClass one of this provisioner.
@@ -64,3 +66,9 @@ def parse_path(value: str) -> str:
 def parse_failure(value: str) -> str:
     """Returns the provisioning error in a kubelet's response, or ""."""
     return value.removeprefix(_FAILED) if value.startswith(_FAILED) else ""
+
+
+def node_affinity_for(node: str) -> Obj:
+    """Returns the node affinity of a PersistentVolume whose directory is on that node."""
+    requirement = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+    return {"required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}}

@@ -20,6 +20,7 @@ RECORD_ANNOTATION = "skiff.dev/volume-record"
 REPORTS_ANNOTATION = "skiff.dev/volume-copies"
 #: These fit into half of the space for a Node's annotations.
 MAX_REPORTS = 700
+REPORT_DELAY_SECONDS = 90.0
 #: Parameters of a StorageClass, and annotations of a PVC, which take precedence.
 REPLICATE = "storage.skiff.dev/replicate"
 REPLICATION_INTERVAL = "storage.skiff.dev/replication-interval"
@@ -109,6 +110,8 @@ class VolumeRecord(JsonStruct, frozen=True):
     replicationError: str = ""
     replica: Replica | None = None
     backup: LastBackup | None = None
+    #: When this generation began. Its node reports it a little later.
+    switchTime: float = 0.0
 
     @classmethod
     def parse(cls, annotations: Mapping[str, str] | None) -> "VolumeRecord":
@@ -169,6 +172,17 @@ def known_generations(volume_uid: str, current: str, reports: Mapping[str, DiskR
     for node, report in sorted(reports.items()):
         if node == current or report.proof == generation_proof(volume_uid, node, report.generation):
             yield (report.successor, report.supersededBy) if report.supersededBy else (node, report.generation)
+
+
+def lacks_current_copy(volume: str, record: VolumeRecord, node: Obj, now: float) -> bool:
+    """Returns whether a volume's Node reports no copy, or another generation. Covers only transferred volumes."""
+    annotations = node["metadata"].get("annotations") or {}
+    reports = parse_reports(annotations)
+    has_reported = annotations.get(REPORTS_ANNOTATION, "").startswith("{") and len(reports) < MAX_REPORTS
+    since = max(record.switchTime, record.replica.time if record.replica else 0)
+    report = reports.get(volume, DiskReport())
+    is_current = report.isLive and report.generation == record.generation
+    return has_reported and 0 < since < now - REPORT_DELAY_SECONDS and not (is_current or record.transfer)
 
 
 def how_to_choose(claim: str) -> str:

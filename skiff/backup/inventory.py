@@ -75,8 +75,3 @@ def volume_node_name(volume: Obj) -> str:
     terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
     requirements = [requirement for term in terms for requirement in term.get("matchExpressions") or ()]
     return next((requirement["values"][0] for requirement in requirements if requirement["key"] == HOSTNAME), "")
-
-
-def node_affinity_for(node: str) -> Obj:
-    requirement = {"key": HOSTNAME, "operator": "In", "values": [node]}
-    return {"required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}}

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 import msgspec
 
 from apimachinery import Obj
+from contracts.local_path_volumes import node_affinity_for
 from contracts.third_party_ingress_annotations import restricts_access
 from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
 from kubeclient.paths import path_segment
@@ -169,7 +170,7 @@ def manifest_for_restore(saved: SavedObject) -> Obj:
             if RECORD_ANNOTATION in (annotations := metadata.get("annotations") or {}):
                 record = VolumeRecord.parse(annotations)
                 annotations |= VolumeRecord(record.generation, history=record.history).annotations()
-                spec["nodeAffinity"] = inventory.node_affinity_for(inventory.volume_node_name(body))
+                spec["nodeAffinity"] = node_affinity_for(inventory.volume_node_name(body))
         case "pods":
             _drop(spec, ("nodeName", "priority", "ephemeralContainers"))
         case "jobs.batch" if not spec.get("manualSelector"):

@@ -16,6 +16,7 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.processes import read_text_or_empty
 from component_base.rpc import RpcError
+from contracts.local_path_volumes import node_affinity_for
 from contracts.volume_records import VolumeRecord
 from etcd_raft.entry import is_snapshot
 from kubeclient.paths import path_segment
@@ -448,7 +449,7 @@ def _create_objects(context: RestoreContext) -> None:
                 context.report(f"{title} was on node {node}, and now uses this node's copy")
             saved.body["spec"] |= {
                 "local": {"path": str(path)},
-                "nodeAffinity": inventory.node_affinity_for(config.node_name),
+                "nodeAffinity": node_affinity_for(config.node_name),
             }
         else:
             context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")

@@ -17,6 +17,7 @@ from apiserver.encryption.offline import OfflineCodec
 from component_base.rpc import RpcError
 from contracts import bootstrap_tokens, local_path_volumes, revocations, stored_volumes
 from contracts.incarnation import ID_KEY, RESUME_COMMAND, SUSPENDED_NOTICE
+from contracts.local_path_volumes import node_affinity_for
 from contracts.pod_network import PEER_PREFIX
 from contracts.revocations import Revocation, RevocationList
 from contracts.storage_operations import GROUP, Phase
@@ -152,16 +153,16 @@ class _Editor:
         """Marks each Node's list of volumes as unknown, since its disk may have newer ones."""
         for key in self._keys(_NODES):
             node = await self._read(key)
-            if stored_volumes.ANNOTATION in (annotations := node["metadata"].get("annotations") or {}):
+            annotations = node["metadata"]["annotations"] = {
+                name: value
+                for name, value in (node["metadata"].get("annotations") or {}).items()
+                # The controller decides again which copies are obsolete.
+                if not (name.startswith(local_path_volumes.PREFIX) and local_path_volumes.COPY_REQUEST.fullmatch(value))
+            }
+            annotations[REPORTS_ANNOTATION] = stored_volumes.UNKNOWN  # it may have been upgraded since
+            if stored_volumes.ANNOTATION in annotations:
                 annotations[stored_volumes.ANNOTATION] = stored_volumes.UNKNOWN
-                if REPORTS_ANNOTATION in annotations:
-                    annotations[REPORTS_ANNOTATION] = "{}"
-                for name, request in list(annotations.items()):  # the controller decides again
-                    if name.startswith(local_path_volumes.PREFIX) and local_path_volumes.COPY_REQUEST.fullmatch(
-                        request
-                    ):
-                        del annotations[name]
-                self._write(key, node)
+            self._write(key, node)
 
     async def end_storage_operations(self) -> None:
         """Deletes the backups and transfers that were in progress, so that none runs again."""
@@ -186,8 +187,13 @@ class _Editor:
                 record, has_held = replace(record, hold=Hold.UNVERIFIED, message="the datastore was restored"), True
             if record != saved:
                 annotations |= record.annotations()
-                volume["spec"]["nodeAffinity"] = inventory.node_affinity_for(node)
+                volume["spec"]["nodeAffinity"] = node_affinity_for(node)
                 self._write(key, volume)
+        if has_other_nodes and self._is_isolated and self._keys(_VOLUMES):
+            self.messages.append(
+                "warning: this node's pods start on the backup's data. If another node has a replica of a volume, or "
+                "has taken it over since, it is put on hold once that node is adopted; see `skiff volumes status`"
+            )
         if has_held:
             self.messages.append(
                 "a volume may have moved since the backup, so pods with volumes start only once all nodes are back "

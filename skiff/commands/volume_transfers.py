@@ -57,6 +57,9 @@ def status(state_dir: Path) -> None:
         for volume in await cluster.volumes():
             record, state = volume.record, volume.body["status"].get("phase", "Pending")
             state = "Transferring" if record.transfer else state if is_ready(nodes.get(volume.node)) else "Stranded"
+            node = nodes.get(volume.node)
+            if node and volume_records.lacks_current_copy(volume.name, record, node, cluster.clock.now()):
+                state = "Missing"
             replica = (record.replica.node, _age(record.replica.time)) if record.replica else ("-", "-")
             backup = (record.backup.goodTime, record.backup.verifiedTime) if record.backup else (0, 0)
             title = str(volume.claim) if volume.is_bound else volume.name

@@ -13,7 +13,7 @@ from apimachinery.errors import tolerate
 from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from component_base.safe_paths import disk_usage
-from contracts.local_path_volumes import PROVISIONER
+from contracts.local_path_volumes import PROVISIONER, node_affinity_for
 from contracts.volume_records import VolumeRecord, how_to_choose
 from contracts.volumes import PROVISIONED_BY, VOLUMES
 from kubeclient.kubeconfig import KubeConfigError
@@ -218,7 +218,7 @@ def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
                 "claimRef": reference,
                 "persistentVolumeReclaimPolicy": "Delete",
                 "local": {"path": str(path)},
-                "nodeAffinity": inventory.node_affinity_for(node),
+                "nodeAffinity": node_affinity_for(node),
             },
         },
         f"/api/v1/namespaces/{claim.namespace}/persistentvolumeclaims": {

@@ -7,10 +7,9 @@ from pathlib import Path, PurePosixPath
 import msgspec
 
 from apimachinery import Obj
-from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
+from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME, node_affinity_for
 from contracts.volumes import PROVISIONED_BY
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup.inventory import node_affinity_for
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
 from skiff.migration.skip_rules import LOCAL_PATH
 

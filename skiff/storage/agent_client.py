@@ -33,7 +33,7 @@ PROGRESS_BURST = 1000
 CALL_SECONDS = 3600.0
 #: The exceptions to CALL_SECONDS. None is for the calls whose time depends on the amount of data.
 SECONDS_BY_METHOD: dict[str, float | None] = {
-    **dict.fromkeys(("NodeVolumes.inspect", "NodeVolumes.spare_bytes", "Receiver.check_space"), 60.0),
+    **dict.fromkeys(("NodeVolumes.inspect", "Receiver.check_space"), 60.0),
     **dict.fromkeys(("NodeBackups.back_up", "NodeBackups.verify", "Receiver.extract")),
     **dict.fromkeys(("Receiver.receive", "Sender.send", "Sender.send_extracted")),
 }

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from apimachinery import timestamps
 from contracts import volume_records
+from contracts.local_path_volumes import node_affinity_for
 from contracts.storage_operations import TransferSpec
 from contracts.volume_records import Hold
 from contracts.volumes import VOLUMES
@@ -87,7 +88,7 @@ class _ClaimRestore:
         else:
             record = replace(record, hold=Hold.EMPTY)
         body["metadata"]["annotations"] |= record.annotations()
-        body["spec"]["nodeAffinity"] = inventory.node_affinity_for(node)
+        body["spec"]["nodeAffinity"] = node_affinity_for(node)
         return _Target(saved, Volume(body), False, not record.hold)
 
     async def _inspect(self, name: str, volume: Volume) -> Inventory | None:
@@ -143,6 +144,17 @@ class _ClaimRestore:
                 moved[node] = (await self._cluster.volume_of(sources[0].name)).node
             except CommandError as error:
                 problems.append(f"{describe_claims(target.volume for target in members)} is not restored: {error}")
+        if moved:
+            await self._check_together(targets[0].volume.claim.namespace)
+
+    async def _check_together(self, namespace: str) -> None:
+        nodes = {str(volume.claim): volume.node for volume in await self._cluster.volumes() if volume.is_bound}
+        for pod in await self._cluster.pods(namespace):
+            if len(used := {nodes[claim] for claim in inventory.pod_pvc_keys(pod) if claim in nodes}) > 1:
+                self._context.problems.append(
+                    f"the volumes of pod {pod['metadata']['name']} are on the nodes {', '.join(sorted(used))}; "
+                    "restore or migrate the others too"
+                )
 
     async def _keep(self, name: str) -> None:
         """Checks that a volume's node has its data, and takes them out of the trash, where they would expire."""
@@ -163,7 +175,12 @@ class _ClaimRestore:
         if not found:
             raise CommandError(f"the repository has no backup of it by node {saved.node}")
         if self._options.snapshot:
-            return min(found, key=lambda entry: abs(entry.backup.time - self._context.source.time))
+            chosen = self._context.source
+            # Nodes are backed up at slightly different times, but a later run may have what is to be undone.
+            found = [entry for entry in found if entry.backup.time <= chosen.time + (chosen.interval / 2 or 3600)]
+            if not found:
+                raise CommandError("all its backups are later than --snapshot")
+            return min(found, key=lambda entry: abs(entry.backup.time - chosen.time))
         good = [entry for entry in found if not entry.backup.volume(name).flaw]
         if good and good[-1] is not found[-1]:
             raise CommandError(

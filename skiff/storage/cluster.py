@@ -13,6 +13,7 @@ from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from contracts import volume_groups
+from contracts.local_path_volumes import node_affinity_for
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from contracts.volume_records import VolumeRecord
 from contracts.volumes import VOLUMES
@@ -67,7 +68,7 @@ class Volume:
 
     def patch(self, record: VolumeRecord, node: str = "", path: str = "") -> Obj:
         """Returns a conditional merge patch with a new record and the node affinity that goes with it."""
-        affinity = inventory.node_affinity_for(node or self.node)
+        affinity = node_affinity_for(node or self.node)
         if record.stopped:
             [term] = affinity["required"]["nodeSelectorTerms"]
             term["matchExpressions"].append({"key": IN_TRANSFER_LABEL, "operator": "Exists"})

@@ -149,18 +149,17 @@ class Preparation:
         return GroupCopy(source, destination, {volume.name: volume.claim for volume in self._volumes}, self._report)
 
     async def _choose_destination(self, candidates: Sequence[str]) -> Agent:
-        """Prefers the node with the replica while that has space, and otherwise the one with the most space."""
-        replica, spare, errors = self._volumes[0].record.replica, dict[str, int](), []
+        """Returns the first candidate that has room. Not the one with most, which a hostile node would claim."""
+        replica, size, errors = self._volumes[0].record.replica, 0, []
         for node in candidates[:MAX_CANDIDATES]:
+            if len(candidates) > 1 and not size and not (replica and replica.node == node):
+                size = await (await self._agents.get(self._source)).call(Sender.size, list(self._requests))
             try:
-                spare[node] = await (await self._agents.get(node)).call(NodeVolumes.spare_bytes)
+                await (await self._agents.get(node)).call(Receiver.check_space, size)
+                return await self._agents.get(node)
             except AgentError as error:
                 errors.append(str(error))
-            if replica and replica.node == node and spare.get(node, 0) > 0:
-                break
-        if not spare:
-            raise CommandError("; ".join(errors))
-        return await self._agents.get(max(spare, key=spare.__getitem__))
+        raise CommandError("; ".join(errors))
 
     async def _lock_destination(self, destination: Agent) -> None:
         for name in self._requests:

@@ -12,6 +12,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from apimachinery import Obj
+from component_base.clock import SystemClock
 from contracts.storage_operations import Phase, TransferSpec, VolumeStatus, VolumeTransfer, describe_problems
 from contracts.volume_records import LIVE, Hold, generation_proof
 from kubelet.volumes.local_path_store import DIVERGED, MIGRATED
@@ -88,6 +89,7 @@ def _switch(results: Mapping[str, VolumeStatus], volume: Volume) -> Obj | None:
     chosen = {result.generation - 1: result.node} if result.copy == LIVE else {}
     history = dict(sorted({**chosen, **old.history, old.generation: volume.node}.items())[-MAX_HISTORY:])
     record = replace(old, generation=result.generation, origin=result.copy, history=history, replica=None)
+    record = replace(record, switchTime=int(SystemClock().now()))
     return volume.patch(replace(record, stopped=False, hold=Hold.NONE, message=""), result.node, result.path)
 
 

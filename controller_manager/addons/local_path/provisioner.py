@@ -315,7 +315,6 @@ def _create_volume(
 ) -> Create:
     name = volume_name(claim)
     policy = storage_class.reclaimPolicy
-    requirement = {"key": HOSTNAME_LABEL, "operator": "In", "values": [node_name]}
     meta: Obj = {"name": name, "annotations": {volumes.PROVISIONED_BY: PROVISIONER}}
     if policy == "Delete":
         meta["finalizers"] = [FINALIZER]
@@ -327,7 +326,7 @@ def _create_volume(
         "storageClassName": storage_class.metadata.name,
         "volumeMode": claim.spec.volumeMode,
         "local": {"path": path},
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [requirement]}]}},
+        "nodeAffinity": local_path_volumes.node_affinity_for(node_name),
     }
     on_success = ("ProvisioningSucceeded", f"Successfully provisioned volume {name}")
     body = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": meta, "spec": spec}

@@ -15,6 +15,7 @@ from component_base.tasks import wait_for_first
 from contracts import storage_operations as api
 from contracts import volume_groups, volume_records, volumes
 from contracts.incarnation import SUSPENDED_KEY
+from contracts.local_path_volumes import node_affinity_for
 from contracts.pod_network import SETTINGS
 from contracts.storage_operations import ClusterBackup, Operation, Phase, VolumeTransfer, oldest_first
 from contracts.volume_records import JsonStruct, VolumeRecord
@@ -35,6 +36,8 @@ from kubeclient.rest import JSON_PATCH, MERGE_PATCH
 CLUSTER = "/"
 #: One tenant must not take all of the control plane's transfers.
 MAX_REPLICATIONS_PER_NAMESPACE = 2
+#: The cache of transfers may lag behind that of volumes.
+ORPHANED_LOCK_SECONDS = 60.0
 TRANSFER_TTL_SECONDS = 7 * 86_400.0
 
 
@@ -55,6 +58,8 @@ class StorageOperationsController(Controller):
         self._nodes: dict[str, StorageNode] = {}
         #: By collection; empty until the CRDs are served.
         self._operations: dict[str, Informer[Any]] = {}
+        #: By volume: a lock whose transfer has ended, and since when that is so.
+        self._orphaned_locks: dict[str, tuple[str, float]] = {}
         self._has_crds = asyncio.Event()
         self._enqueue: Callable[[str], None] = lambda key: None
 
@@ -141,13 +146,27 @@ class StorageOperationsController(Controller):
             node = self._nodes.get(node_of_volume(own[group[0]])) if self._may_start_operations else None
             if node and (transfer := replication.next_transfer(records, policy, node, pods, earlier, now)):
                 planned.append((*transfer, earlier))
-        delay = None
+        actions += [action for volume in own.values() for action in self._unlock_orphan(volume, transfers, now)]
+        delay = ORPHANED_LOCK_SECONDS if own.keys() & self._orphaned_locks.keys() else None
         for due, spec, earlier in sorted(planned, key=lambda entry: entry[0]):
             if due > now:
                 delay = min_delay(delay, due - now)
             elif spec.type != "Replicate" or (slots := slots - 1) >= 0:
                 actions.append(_create(VolumeTransfer, spec, f"{spec.type.lower()}-{spec.volumes[0].name}", earlier))
         return Plan(requeue_after=delay, independent=[[[action]] for action in actions])
+
+    def _unlock_orphan(self, volume: PersistentVolume, transfers: Sequence[VolumeTransfer], now: float) -> list[Action]:
+        """Unlocks a volume whose transfer is gone, as after the removal of its finalizer."""
+        name, record = volume.metadata.name, VolumeRecord.parse(volume.metadata.annotations)
+        lock, since = self._orphaned_locks.pop(name, ("", now))
+        is_running = any(t.metadata.uid in record.transfer and not t.status.phase.is_final for t in transfers)
+        if not record.transfer or is_running or not self._operations:
+            return []
+        since = since if lock == record.transfer else now
+        self._orphaned_locks[name] = record.transfer, since
+        patch = replace(record, transfer="", stopped=False).patch(volume.metadata.resourceVersion)
+        patch["spec"] = {"nodeAffinity": node_affinity_for(node_of_volume(volume))}
+        return [Patch(volume.path, patch, MERGE_PATCH)] if now - since >= ORPHANED_LOCK_SECONDS else []
 
     def _groups(self, own: Mapping[str, PersistentVolume]) -> list[list[str]]:
         """Volumes without pods stay in the group with which they were last replicated."""

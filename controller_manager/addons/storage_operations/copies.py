@@ -28,7 +28,7 @@ class StorageNode:
     def parse(cls, node: Node) -> "StorageNode":
         annotations = node.metadata.annotations
         reports = dict.fromkeys(stored_volumes.decode(annotations), DiskReport(isLive=True))
-        has_reported = annotations.get(stored_volumes.ANNOTATION) != stored_volumes.UNKNOWN
+        has_reported = annotations.get(volume_records.REPORTS_ANNOTATION) != stored_volumes.UNKNOWN
         taint = next((taint.value for taint in node.spec.taints if taint.key == OUT_OF_SERVICE_TAINT), None)
         return cls(node, reports | volume_records.parse_reports(annotations), has_reported, taint)
 
@@ -55,7 +55,7 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
     if record.hold == Hold.UNVERIFIED and silent:
         message = (
             f"the datastore was restored, and node {', '.join(silent[:5])} may have newer data; "
-            "start it, or run `skiff node remove` if it is gone"
+            "start or upgrade it, or run `skiff node remove` if it is gone"
         )
         return replace(record, message=message)
     return replace(record, hold=Hold.NONE, message="")

@@ -67,8 +67,9 @@ def next_transfer(
     now: float,
 ) -> tuple[float, TransferSpec] | None:
     """Returns the next transfer of a group and when it is due. `earlier` has its transfers, oldest first."""
-    is_busy = any(not transfer.status.phase.is_final for transfer in earlier)
-    if not policy.interval or is_busy or any(record.hold for record in records.values()):
+    running = {transfer.spec.type for transfer in earlier if not transfer.status.phase.is_final}
+    # A replication may still be queued, and must not delay a failover or a drain.
+    if not policy.interval or running - {"Replicate"} or any(record.hold for record in records.values()):
         return None
     volumes, source = tuple(map(TransferVolume, records)), node.node.metadata.name
     oldest = min(record.replica.time if record.replica else 0.0 for record in records.values())
@@ -81,6 +82,8 @@ def next_transfer(
         spec = TransferSpec("Failover", volumes, source=source, maxAgeSeconds=max_age)
     elif node.node.spec.unschedulable and active and all(map(_is_unschedulable, active)):
         spec = TransferSpec("Migrate", volumes, source=source)
+    elif running:
+        return None
     else:
         spec = TransferSpec("Replicate", volumes, source=source)
         due = oldest + policy.interval if oldest <= now + policy.interval else 0.0

@@ -55,7 +55,7 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
         return
     by_name = {body["metadata"]["name"]: body for body in nodes}
     volumes = [body for body in volumes if is_local_path_volume(body) and body["status"].get("phase") == "Bound"]
-    findings = list(evaluate_volumes(volumes, by_name, pods))
+    findings = list(evaluate_volumes(volumes, by_name, pods, clock.now()))
     if not is_suspended:
         findings += evaluate_replicas(volumes, by_name, clock.now())
         for schedule in msgspec.convert(planned, list[ClusterBackupSchedule]):
@@ -64,7 +64,9 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
         yield finding
 
 
-def evaluate_volumes(volumes: Sequence[Obj], nodes: Mapping[str, Obj], unscheduled: Sequence[Obj]) -> Iterator[Finding]:
+def evaluate_volumes(
+    volumes: Sequence[Obj], nodes: Mapping[str, Obj], unscheduled: Sequence[Obj], now: float
+) -> Iterator[Finding]:
     """Yields a problem for each volume on which no pod can start."""
     waiting = {claim for pod in unscheduled for claim in inventory.pod_pvc_keys(pod)}
     for volume in volumes:
@@ -76,6 +78,9 @@ def evaluate_volumes(volumes: Sequence[Obj], nodes: Mapping[str, Obj], unschedul
         elif node is None or not is_condition_true(node, "Ready"):
             detail = f"PVC {claim} is stranded on node {name}, which is {'not Ready' if node else 'not in the cluster'}"
             yield Finding(SUBJECT, False, detail, volume_records.how_to_rescue(claim, name, False))
+        elif volume_records.lacks_current_copy(volume["metadata"]["name"], record, node, now):
+            detail = f"node {name} lacks the current data of PVC {claim}"
+            yield Finding(SUBJECT, False, detail, volume_records.how_to_choose(claim))
         elif record.stopped:
             yield Finding(SUBJECT, False, f"PVC {claim} is being transferred", "`kubectl get volumetransfers`", False)
         elif node["spec"].get("unschedulable") and claim in waiting:

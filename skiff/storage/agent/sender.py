@@ -13,6 +13,7 @@ import msgspec
 
 from component_base.durability import make_directories, rename, write_private
 from component_base.processes import read_text_or_empty
+from component_base.safe_paths import disk_usage
 from contracts import pod_pause
 from contracts.volume_records import Copy, how_to_choose
 from kubelet.volumes.volume_copies import VolumeCopies
@@ -62,6 +63,7 @@ class _Outgoing:
             raise CaptureError("it has directories that are nested too deeply to be copied")
         if self.had_files and len(self.scan.entries) == 1 and not self.scan.is_too_large:
             raise CommandError(f"{self.copies.live} is empty, unlike its replica; if that is right, put a file in it")
+        self.had_files = False  # from now on the source is known to be there, and its application may empty it
         if self.scan.is_too_large:
             self.round = Round(None, True, 0 if is_final else self.scan.allocated_bytes, is_final)
         else:
@@ -75,6 +77,10 @@ class _Outgoing:
 class Sender:
     _session: Session
     _volumes: dict[str, _Outgoing] = field(default_factory=dict)
+
+    def size(self, volumes: list[str]) -> int:
+        """Returns the bytes that the volumes take on disk."""
+        return sum(disk_usage(VolumeCopies(self._session.store, volume).live)[0] for volume in volumes)
 
     def begin(self, volume: str, replica: str, has_files: bool) -> None:
         """Adds a volume to the group. `replica` is the one that the other node has, if any.

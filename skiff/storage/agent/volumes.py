@@ -111,9 +111,6 @@ class NodeVolumes:
         volume_data.reject_mount_points([self._session.lock(volume).live])
         return self.inspect(volume)
 
-    def spare_bytes(self) -> int:
-        return self._session.spare_bytes()
-
     def wait_until_unused(self, volume: str) -> None:
         """Waits until no pod has the volume. One that was force-deleted is gone from the API before that."""
         clock = SystemClock()

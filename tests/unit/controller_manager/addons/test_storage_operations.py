@@ -52,7 +52,7 @@ class Harness(Caches):
 
     def node(self, name: str, report: DiskReport | None, ready: str = "True", stored: str = "", **spec: Any) -> None:
         reports = msgspec.json.encode({"pvc-1": report} if report else {}).decode()
-        annotations = {records.REPORTS_ANNOTATION: reports, stored_volumes.ANNOTATION: stored}
+        annotations = {records.REPORTS_ANNOTATION: stored or reports}
         status = {"conditions": [condition("Ready", ready)]}
         self.put(NODES, {"metadata": {"name": name, "annotations": annotations}, "spec": spec, "status": status})
 
@@ -204,3 +204,18 @@ def test_new_nodes_are_backed_up_at_once_and_failed_ones_again() -> None:
     assert [harness.created(CLUSTER, after) for after in (100, 101, 1000)] == [[], [{"nodes": ["b"]}], [{}]]
     harness.settings({"suspended": "true"})
     assert not harness.created(CLUSTER, 1000)
+
+
+def test_a_lock_without_its_transfer_is_released_after_a_while() -> None:
+    harness = Harness(transfer="gone/uid-gone/1", stopped=True)
+    assert harness.plan().is_empty
+    [patch] = patches(harness.plan(after=60))
+    assert VolumeRecord.parse(patch.body["metadata"]["annotations"]) == VolumeRecord()
+
+
+def test_a_queued_replication_does_not_delay_a_failover() -> None:
+    harness = Harness(OPTED_IN | {records.FAILOVER_MAX_AGE: "1h"}, replica=Replica("b", NOW - 400))
+    harness.finish("x", 0, "Pending")
+    assert not harness.created(after=10)
+    harness.node("a", LIVE, "Unknown", taints=[TAINT])
+    assert [spec["type"] for spec in harness.created()] == ["Failover"]

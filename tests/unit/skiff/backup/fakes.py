@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery import Obj
-from contracts.local_path_volumes import PROVISIONER
+from contracts.local_path_volumes import PROVISIONER, node_affinity_for
 from contracts.volumes import PROVISIONED_BY
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.backup import archive, catalog, datastore, file_move_journal, inventory, node_backup, restore_phases
@@ -84,7 +84,7 @@ def persistent_volume(name: str, claim: str, node: str) -> Obj:
             "local": {"path": f"/{node}/{name}"},
             "capacity": {"storage": "1Gi"},
             "claimRef": {"namespace": namespace, "name": claim_name},
-            "nodeAffinity": inventory.node_affinity_for(node),
+            "nodeAffinity": node_affinity_for(node),
             "persistentVolumeReclaimPolicy": "Delete",
         },
         "status": {"phase": "Bound"},

@@ -10,8 +10,9 @@ import pytest
 from click.testing import CliRunner
 
 from component_base.clock import SystemClock
+from contracts.local_path_volumes import node_affinity_for
 from contracts.revocations import Revocation
-from skiff.backup import inventory, node_backup, restore, worker_passwords
+from skiff.backup import node_backup, restore, worker_passwords
 from skiff.backup import restore_phases as phases
 from skiff.backup.catalog import NodeBackup
 from skiff.backup.restic import RepositoryAccess, Restic
@@ -97,7 +98,7 @@ def test_a_workers_repository_counts_only_for_its_own_volumes(tmp_path: Path, mo
             "spec": {
                 "claimRef": {"namespace": "a", "name": node},
                 "capacity": {"storage": "1Gi"},
-                "nodeAffinity": inventory.node_affinity_for(node),
+                "nodeAffinity": node_affinity_for(node),
             },
         }
         for name, node in (("pvc-1", "w"), ("pvc-2", "x"))

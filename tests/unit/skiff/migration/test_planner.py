@@ -10,8 +10,8 @@ import pytest
 
 from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
+from contracts.local_path_volumes import node_affinity_for
 from kinds.resources import RESOURCES
-from skiff.backup.inventory import node_affinity_for
 from skiff.errors import CommandError
 from skiff.migration import objects, planner, skip_rules, source_cluster, verification, volumes
 from skiff.migration.objects import ImportPlan

@@ -25,6 +25,7 @@ from kubelet.volumes.projected_files import VolumeError
 from skiff.backup.inventory import HOSTNAME
 from skiff.errors import CommandError
 from skiff.storage import transfer
+from skiff.storage.agent.receiver import Receiver
 from skiff.storage.agent.volumes import NodeVolumes, Session
 from skiff.storage.cluster import NODES, Cluster, Volume
 from skiff.storage.copying import GroupCopy
@@ -94,7 +95,7 @@ class FakeCluster(Cluster):
     async def agent(self, name: str, node: Obj | None, report: object = None) -> AsyncIterator[Any]:
         async def call(method: Callable[..., object], *arguments: object) -> object:
             await self._step()
-            return method(service, *arguments)
+            return None if method is Receiver.check_space else method(service, *arguments)
 
         with ExitStack() as cleanup:
             service = NodeVolumes(Session(self.hosts[name].layout, Mock(), cleanup))

@@ -111,7 +111,7 @@ class VolumeManager:
         return self._claimed.get(uid, {})
 
     async def set_up(self, pod: Pod, pod_ips: tuple[str, ...], is_running: bool = False) -> None:
-        """Mounts a pod's volumes and refreshes their contents. `is_running` says whether its sandbox is ready.
+        """Mounts a pod's volumes and refreshes their contents. `is_running` says whether one of its containers runs.
 
         Raises VolumeError, but updates the other volumes first: tokens must not expire because a ConfigMap is missing.
         """

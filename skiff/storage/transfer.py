@@ -104,9 +104,8 @@ async def _complete(
         await (await agents.get(node)).call(NodeVolumes.promote, volume.name, volume.record, proof, volume.claim)
     if previous != node and is_ready((await cluster.nodes()).get(previous)):
         reason = MIGRATED if operation.object.spec.type == "Migrate" else DIVERGED
+        agent = await agents.get(previous)
         for volume in volumes:
-            await (await agents.get(previous)).call(
-                NodeVolumes.retire, volume.name, volume.record.generation, node, reason
-            )
-        operation.report(f"the old copy is in the trash of node {previous}")
+            if await agent.call(NodeVolumes.retire, volume.name, volume.record.generation, node, reason):
+                operation.report(f"the old copy of PVC {volume.claim} is in the trash of node {previous}")
     operation.report(f"{describe_claims(volumes)} is on node {node}")

@@ -129,6 +129,10 @@ class NodeVolumes:
             raise CommandError(f"PVC {claim} is not current here: {mismatch}; {how_to_choose(str(claim))}")
         self._session.store.record_claim(volume, claim)
 
-    def retire(self, volume: str, generation: int, successor: str, reason: str) -> None:
+    def retire(self, volume: str, generation: int, successor: str, reason: str) -> bool:
+        """Returns whether a live copy has gone to the trash."""
         self.wait_until_unused(volume)
-        VolumeCopies(self._session.store, volume).retire(generation, successor, reason, SystemClock().now())
+        copies = VolumeCopies(self._session.store, volume)
+        was_live = copies.live.exists()
+        copies.retire(generation, successor, reason, SystemClock().now())
+        return was_live and not copies.live.exists()

@@ -89,7 +89,10 @@ async def _publish(layout: Layout, planned: RepositorySchedule, client: RestClie
 
 
 async def carry_over(layout: Layout, report: Reporter, client: RestClient) -> None:
-    """Publishes this control-plane node's schedule if an earlier version wrote it, or a restore has lost it."""
+    """Publishes this control-plane node's schedule if an earlier version wrote it, or a restore has lost it.
+
+    Nodes that are upgraded later keep theirs as their own, since their passwords and credentials may differ.
+    """
     stored = schedules.load(layout)
     if stored is None or stored.is_chosen or stored.revision == schedules.RESTORED_REVISION:
         return
@@ -97,8 +100,3 @@ async def carry_over(layout: Layout, report: Reporter, client: RestClient) -> No
     if spec is None or stored.revision > spec.credentialsRevision:
         await _publish(layout, stored, client)
         report(f"all nodes are backed up to {stored.access}")
-    elif stored.is_own and not spec.suspend:
-        shared = replace(for_node(spec, stored), last=stored.last)
-        has_same_policy = (shared.every_seconds, shared.retention) == (stored.every_seconds, stored.retention)
-        if has_same_policy and str(stored.access) == spec.repository:
-            schedules.save(layout, shared)

@@ -12,7 +12,7 @@ import pytest
 from skiff.backup import schedules, worker_passwords
 from skiff.node.config.settings import Layout
 from skiff.storage.cluster import Volume
-from tests.e2e.test_disaster_recovery import deploy, join, kubectl, repository_flags, shell, skiff
+from tests.e2e.test_disaster_recovery import deploy_movable, join, kubectl, repository_flags, shell, skiff
 from tests.support.hosts.host import Host
 from tests.support.hosts.network import lan_hosts
 from tests.support.restic_repository import create_repository
@@ -56,10 +56,7 @@ def test_one_key_of_config_yaml_also_covers_nodes_that_join_later(hosts: list[Ho
     join(a, b, "--control-plane")
     join(a, worker)
     for node in (b, worker):
-        deploy(a, node)
-        kubectl(
-            a, "patch", "-n", node.name, "statefulset/app", "-p", '{"spec":{"template":{"spec":{"nodeSelector":null}}}}'
-        )
+        deploy_movable(a, node)
     for node in (b, worker):
         wait_for_backup(a, node.name)
     assert subprocess.run(["grep", "-qsF", PASSWORD, *worker.directory.glob("*.json")], check=False).returncode == 1

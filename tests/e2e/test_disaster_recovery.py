@@ -175,6 +175,14 @@ def deploy(control_plane: Host, node: Host) -> None:
     shell(control_plane, "echo saved | tee /data/file", node.name)
 
 
+def deploy_movable(control_plane: Host, node: Host) -> None:
+    """Like `deploy`, but then only its volume keeps the application on that node."""
+    deploy(control_plane, node)
+    patch = '{"spec":{"template":{"spec":{"nodeSelector":null}}}}'
+    kubectl(control_plane, "patch", "-n", node.name, "statefulset/app", "-p", patch)
+    kubectl(control_plane, "rollout", "status", "-n", node.name, "statefulset/app")
+
+
 def join(control_plane: Host, node: Host, *token_flags: str) -> None:
     output = control_plane.skiff("token", "create", *token_flags).stdout
     skiff(node, *output[output.index("join --") :].splitlines()[0].split(), "--no-kubeconfig", node.cgroup_flag)

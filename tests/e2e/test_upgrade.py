@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -19,8 +20,11 @@ import pytest
 from skiff.node.config.settings import Layout
 from skiff.node.supervisor import status
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, kubectls
+from tests.e2e.test_backup import APPLICATION
+from tests.e2e.test_disaster_recovery import repository_flags, shell
 from tests.e2e.test_self_healing import ready_pods, web
 from tests.support.hosts.host import SKIFF
+from tests.support.restic_repository import create_repository
 
 FROM = Path(os.environ.get("SKIFF_TEST_UPGRADE", ""))
 
@@ -118,3 +122,24 @@ def test_rollback_and_upgrade_do_not_disrupt_pods_or_clients(earlier: Cluster) -
     earlier.skiff("kubeconfig", "revoke", "--user=kubernetes-admin")
     assert "must be logged in" in kubectl(old_admin, "get", "nodes", check=False).stderr
     kubectl("get", "nodes")
+
+
+@pytest.mark.timeout(1200)
+def test_an_earlier_backup_schedule_becomes_the_clusters_and_its_backups_restore(earlier: Cluster) -> None:
+    kubectl = Kubectl(earlier, kubectls()[-1])
+    repository = earlier.directory.with_name("repository")
+    repository.with_name("password").write_text("main")
+    create_repository(repository, "main")
+    kubectl("apply", "-f", "-", input=APPLICATION)
+    shell(earlier, "echo saved | tee /data/file")
+    flags = *repository_flags(earlier, repository), f"--state-dir={earlier.directory}"
+    output = earlier.run(FROM / ".venv/bin/skiff", "backup", *flags, "--every=6h", "--keep=3", timeout=300).stdout
+    [snapshot] = re.findall(r"backup (\w+) is in", output)
+    shell(earlier, "echo later | tee /data/file")
+
+    earlier.skiff("upgrade", timeout=600)
+    spec = kubectl.json("get", "clusterbackupschedule/default")["spec"]
+    assert (spec["repository"], spec["intervalSeconds"], spec["keep"]) == (str(repository), 6 * 3600, 3)
+    eventually(lambda: "Succeeded" in kubectl("get", "clusterbackups").stdout, "the next backup", seconds=300, pause=3)
+    earlier.skiff("restore", "--pvc=default/data-app-0", f"--snapshot={snapshot}", "--overwrite-volumes")
+    assert shell(earlier, "cat /data/file") == "saved"

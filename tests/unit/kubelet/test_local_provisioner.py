@@ -220,3 +220,13 @@ def test_each_of_several_volumes_returns_from_the_trash(tmp_path: Path) -> None:
     for name in reversed(names):
         assert store.locate(name) == tmp_path / name
     assert store.names() == names
+
+
+async def test_a_diverged_copy_outlasts_disk_pressure(bench: ProvisionerHarness, tmp_path: Path) -> None:
+    await bench.ask(MAKE)
+    assert bench.directories._trash_copies(bench.path.name, "retire 0 b")
+    assert bench.path.exists(), "only a later generation supersedes it"
+    assert bench.directories._trash_copies(bench.path.name, "retire 1 b")
+    assert not await bench.directories.reclaim(tmp_path)
+    assert [entry.reason for entry in bench.volumes.trashed()] == ["diverged"]
+    assert bench.volumes.locate(bench.path.name) is None

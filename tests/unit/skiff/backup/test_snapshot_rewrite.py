@@ -10,10 +10,12 @@ from apimachinery import Obj
 from contracts import bootstrap_tokens, revocations, stored_volumes
 from contracts.incarnation import ID_KEY, SUSPENDED_KEY
 from contracts.revocations import Revocation, RevocationList
+from contracts.volume_records import REPORTS_ANNOTATION, VolumeRecord
 from skiff.backup import snapshot_rewrite
 from skiff.backup.isolation import SETTINGS_KEY
 from skiff.node.membership import node_versions
 from skiff.pki import shared_keys
+from tests.unit.skiff.backup.fakes import persistent_volume
 
 NODES, LEASES = "/registry/minions/", "/registry/leases/kube-node-lease/"
 TOKENS, KEYS = (f"/registry/secrets/kube-system/{module.PREFIX}" for module in (bootstrap_tokens, shared_keys))
@@ -83,3 +85,22 @@ async def test_only_a_copy_is_detached_and_suspended(snapshot: Snapshot, is_copy
     for node in (snapshot.get(NODES + name) for name in "abc"):
         assert ("addresses" in node["status"]) != is_copy
         assert node["metadata"]["annotations"] == {stored_volumes.ANNOTATION: stored_volumes.UNKNOWN}
+
+
+@pytest.mark.parametrize(("incarnation", "held"), [("", "ab"), ("copy", "b")])
+async def test_volumes_wait_for_the_nodes_and_no_operation_runs_again(
+    snapshot: Snapshot, incarnation: str, held: str
+) -> None:
+    transfers, volumes = "/registry/storage.skiff.dev/volumetransfers/", "/registry/persistentvolumes/"
+    for name, status in zip("abc", ({}, {"phase": "Switching"}, {"phase": "Succeeded"}), strict=True):
+        snapshot.put(transfers + name, "VolumeTransfer", status=status)
+    for node in "ab":
+        volume = persistent_volume("pvc-1", "shop/data", node)
+        volume["metadata"]["annotations"] |= VolumeRecord(transfer="b/uid/1", stopped=True).annotations()
+        snapshot.put(volumes + node, **volume)
+    await rewrite(incarnation=incarnation)
+    assert snapshot.names(transfers) == "c"
+    for node in "ab":
+        record = VolumeRecord.parse(snapshot.get(volumes + node)["metadata"]["annotations"])
+        assert (record.transfer, record.stopped, bool(record.hold)) == ("", False, node in held)
+        assert snapshot.get(NODES + node)["metadata"]["annotations"][REPORTS_ANNOTATION] == stored_volumes.UNKNOWN

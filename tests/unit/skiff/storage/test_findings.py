@@ -1,0 +1,65 @@
+"""What `skiff status` says about the cluster's volumes, replicas and backups."""
+
+from typing import Any
+
+import pytest
+
+from apimachinery import Obj, timestamps
+from contracts import storage_operations as api
+from contracts.volume_records import REPORTS_ANNOTATION, Hold, Replica, VolumeRecord
+from kubeclient.views import Meta
+from skiff.node.health import cluster_storage
+from tests.unit.skiff.backup.fakes import persistent_volume, shop_pod
+
+NOW = 100_000
+
+
+def volume(**record: Any) -> Obj:
+    body = persistent_volume("pvc-1", "shop/data", "a")
+    body["metadata"]["annotations"] |= VolumeRecord(**record).annotations()
+    return body
+
+
+def node(ready: str = "True", **spec: bool) -> Obj:
+    status = {"conditions": [{"type": "Ready", "status": ready}]}
+    return {"metadata": {"annotations": {REPORTS_ANNOTATION: "{}"}}, "spec": spec, "status": status}
+
+
+@pytest.mark.parametrize(
+    ("record", "nodes", "command"),
+    [
+        ({}, {"a": node()}, ""),
+        ({}, {}, "failover a"),
+        ({}, {"a": node("Unknown")}, "failover a"),
+        ({}, {"a": node(unschedulable=True)}, "migrate shop/data"),
+        ({"hold": Hold.CONFLICT}, {"a": node()}, "use shop/data"),
+        ({"generation": 1, "switchTime": NOW - 30}, {"a": node()}, ""),
+        ({"generation": 1, "switchTime": NOW - 300}, {"a": node()}, "copies shop/data"),
+    ],
+)
+def test_an_unusable_volume_is_named_with_its_command(record: Obj, nodes: Obj, command: str) -> None:
+    findings = cluster_storage.evaluate_volumes([volume(**record)], nodes, [shop_pod("data")], NOW)
+    assert [f"skiff volumes {command}" in finding.hint for finding in findings] == [True] * bool(command)
+
+
+@pytest.mark.parametrize(
+    ("holder", "age", "error", "ok"),
+    [("b", 900, "", True), ("b", 901, "", False), ("b", 1, "full", False), ("c", 1, "", False)],
+)
+def test_replicas(holder: str, age: int, error: str, ok: bool) -> None:
+    replicated = volume(replicationSeconds=300, replicationError=error, replica=Replica(holder, NOW - age))
+    [finding] = cluster_storage.evaluate_replicas([replicated], {"a": node(), "b": node()}, NOW)
+    assert finding.ok == ok
+
+
+def test_a_nodes_failure_shows_until_its_retry_succeeds_and_the_next_backup_is_overdue() -> None:
+    def backup(time: int, nodes: tuple[str, ...], *problems: str) -> api.ClusterBackup:
+        status = api.OperationStatus(api.Phase.INCOMPLETE, nodes=(api.NodeStatus("a", problems=problems),))
+        metadata = Meta(creationTimestamp=timestamps.format(time))
+        return api.ClusterBackup(metadata=metadata, spec=api.BackupSpec(nodes), status=status)
+
+    schedule = api.ClusterBackupSchedule(Meta(), api.ScheduleSpec("/nas", 3600, 1))
+    backups = backup(NOW, (), "no NAS"), backup(NOW + 1, ("a",))
+    for count, age, ok in ((0, 0, False), (1, 0, False), (2, 0, True), (2, 9000, False)):
+        [finding] = cluster_storage.evaluate_backups(schedule, backups[:count], {"a": node()}, NOW + age)
+        assert finding.ok == ok

@@ -6,7 +6,8 @@ ID_KEY = "incarnation"
 SUSPENDED_KEY = "suspended"
 RESUME_COMMAND = "`skiff restore --resume`"
 SUSPENDED_NOTICE = (
-    "notifications, scheduled backups, their retention, ACME orders and load balancer announcements are suspended"
+    "notifications, scheduled backups, their retention, replication, "
+    "ACME orders and load balancer announcements are suspended"
 )
 #: The reason in the 503 response to a component of an earlier incarnation.
 NOT_ADOPTED = "NodeNotAdopted"

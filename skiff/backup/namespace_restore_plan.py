@@ -188,7 +188,10 @@ def select_claim(objects: Sequence[SavedObject], name: str) -> list[SavedObject]
     wanted = VOLUMES, claim.body["spec"].get("volumeName") if claim else None
     volume = next((saved for saved in objects if (saved.resource, saved.name) == wanted), None)
     if claim is None or volume is None or not is_local_path_volume(volume.body):
-        raise CommandError(f"this backup has no PVC {objects[0].name}/{name} with a `standard` volume")
+        raise CommandError(
+            f"this backup has no PVC {objects[0].name}/{name} with a `standard` volume; "
+            "pass an older --snapshot from `skiff backup --list --repository ...`"
+        )
     claim.body["metadata"].pop("ownerReferences", None)
     return [objects[0], volume, claim]
 

@@ -108,6 +108,9 @@ class BackupRun:
             if self._generation(name) != generations[name]:
                 stored[name] = VolumeBackup()
                 self.problems.append(f"PVC {claims[name]} was replaced by another copy during the backup")
+        # A node whose volumes have all migrated has lost nothing, and a ClusterBackup keeps their last backups.
+        if not stored and (self.checks_other_nodes or not any(map(is_local_path_volume, bound))):
+            self._defects.add("no-volumes")
         self._export_images(staging / IMAGES)
         backup = NodeBackup(
             node=config.node_name,
@@ -316,8 +319,6 @@ class BackupRun:
                 self.problems += hooks.run_backup_hooks(hooks.POST, own_pods, config, layout, self._progress)
         for warning in self.warnings:
             self._progress(f"warning: {warning}")
-        if not stored:
-            self._defects.add("no-volumes")
         return stored
 
     def _has_directory(self, name: str, claim: str) -> bool:

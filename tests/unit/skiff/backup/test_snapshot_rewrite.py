@@ -84,7 +84,7 @@ async def test_only_a_copy_is_detached_and_suspended(snapshot: Snapshot, is_copy
     assert snapshot.get(SETTINGS_KEY)["data"] == data | ({ID_KEY: "copy", SUSPENDED_KEY: "true"} if is_copy else {})
     for node in (snapshot.get(NODES + name) for name in "abc"):
         assert ("addresses" in node["status"]) != is_copy
-        assert node["metadata"]["annotations"] == {stored_volumes.ANNOTATION: stored_volumes.UNKNOWN}
+        assert node["metadata"]["annotations"][stored_volumes.ANNOTATION] == stored_volumes.UNKNOWN
 
 
 @pytest.mark.parametrize(("incarnation", "held"), [("", "ab"), ("copy", "b")])

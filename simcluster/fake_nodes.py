@@ -52,7 +52,7 @@ class FakeNodes:
         has_events: bool = False,
         checks_references: bool = True,
     ) -> None:
-        """With `has_events`, failing pods get the Events that a kubelet would record.
+        """With `has_events`, pods get the Events that a kubelet would record.
 
         With `checks_references`, pods wait for the Secrets, ConfigMaps and PVCs that they use.
         """
@@ -215,6 +215,12 @@ class FakeNodes:
         lifecycle = self._lifecycles.get(pod.metadata.uid)
         return pod_behavior.resolve_behavior(pod, self.rules, lifecycle.inferred if lifecycle is not None else {})
 
+    def fail_pod(self, pod: pod_behavior.Pod) -> None:
+        """Lets a pod's containers exit with an error, unless the test has configured their state."""
+        if lifecycle := self._lifecycles.get(pod.metadata.uid):
+            lifecycle.inferred = {**lifecycle.inferred, "state": "Failed"}
+            self._start_simulation(lifecycle)
+
     async def wait_until_stopped(self, pod: pod_behavior.Pod) -> None:
         """Waits until the pod no longer runs."""
 
@@ -291,15 +297,20 @@ class FakeNodes:
                 self.local_containers.sync(lifecycle, config)
             if not lifecycle.state or not await self._report_status(lifecycle):  # no state: nothing to report yet
                 return
-            if self._has_events and (events := lifecycle.events()):
-                node = lifecycle.pod.spec.nodeName
-                if node not in self._recorders:
-                    self._recorders[node] = EventRecorder(self._client, "kubelet", node, self._clock)
-                    spawn(self._recorders[node].run(), f"events of {node}")
-                reference = build_object_reference("v1", "Pod", lifecycle.pod.metadata)
-                reference["fieldPath"] = f"spec.containers{{{lifecycle.pod.spec.containers[0].name}}}"
-                for event in events:
-                    self._recorders[node].event(reference, *event)
+            if self._has_events:
+                for container, reason, message in lifecycle.start_events():
+                    self._record_event(lifecycle.pod, container, "Normal", reason, message)
+                for event in lifecycle.events():
+                    self._record_event(lifecycle.pod, lifecycle.pod.spec.containers[0].name, *event)
+
+    def _record_event(self, pod: pod_behavior.Pod, container: str, event_type: str, reason: str, message: str) -> None:
+        node = pod.spec.nodeName
+        if node not in self._recorders:
+            self._recorders[node] = EventRecorder(self._client, "kubelet", node, self._clock)
+            spawn(self._recorders[node].run(), f"events of {node}")
+        field = "initContainers" if any(item.name == container for item in pod.spec.initContainers) else "containers"
+        reference = build_object_reference("v1", "Pod", pod.metadata) | {"fieldPath": f"spec.{field}{{{container}}}"}
+        self._recorders[node].event(reference, event_type, reason, message)
 
     async def _resolve_config(self, lifecycle: PodLifecycle) -> "PodConfig | None":
         """Checks the objects that a pod needs before its containers start. Returns None if there is no need to."""
@@ -370,15 +381,18 @@ class FakeNodes:
                 self._start_simulation(lifecycle)
 
     async def _terminate(self, pod: pod_behavior.Pod) -> None:
+        await self._wait_until_node_up(pod)
+        if self._has_events and self.is_running(pod):
+            for container in pod.spec.containers:
+                self._record_event(pod, container.name, "Normal", "Killing", f"Stopping container {container.name}")
         if seconds := self.behavior_of(pod).shutdown_delay:
             await self._clock.sleep_exactly(seconds)
         await self._wait_until_node_up(pod)
         if self.local_containers is not None:
             self.local_containers.stop(pod.metadata.uid)
-        # A finalizer keeps the pod, and its Job may be waiting for a terminal phase.
-        if pod.metadata.finalizers and pod.status.phase not in TERMINAL_PHASES:
+        if pod.status.phase not in TERMINAL_PHASES:
             lifecycle = self._lifecycles.get(pod.metadata.uid) or self._new_lifecycle(pod)
-            lifecycle.kill(self._clock.now())
+            lifecycle.shut_down(self._clock.now())
             await self._report_status(lifecycle)
         delete_options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}
         await self._write(self._client.delete, pod.metadata.path(PODS), delete_options)

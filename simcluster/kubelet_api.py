@@ -23,6 +23,7 @@ from simcluster.pod_ports import ADDRESS, PodPorts
 from simcluster.same_process_auth import own_process_only
 
 COMMAND_NOT_FOUND = 127
+REAL_CONTAINERS = "`skiff dev --containers` and `pytest --skiff-containers` run real containers."
 #: How often `kubectl logs -f` looks for new output of a local container, in seconds.
 FOLLOW_INTERVAL = 0.1
 
@@ -130,18 +131,25 @@ class FakeKubeletApi:
                 return (result, "") if isinstance(result, int) else (0, result)
             if toolbox := await self._fake_nodes.toolbox_container(pod, container):
                 hint = f"; it emulates {toolbox_commands.SUPPORTED}. `skiffctl trace` tests connections"
-                return toolbox.run(request.command) or (COMMAND_NOT_FOUND, f"{unknown}{hint}\n")
-        return COMMAND_NOT_FOUND, f"{unknown}\n"
+                return toolbox.run(request.command) or (COMMAND_NOT_FOUND, f"{unknown}{hint}. {REAL_CONTAINERS}\n")
+        return COMMAND_NOT_FOUND, f"{unknown}. {REAL_CONTAINERS}\n"
 
     async def attach(self, request: StreamRequest, channels: CommandChannels) -> int:
-        """Shows the log until the client leaves or the pod ends."""
-        pod = self._fake_nodes.pod(*request.target.split("/")[:2])
+        """Shows the log until the client leaves or the pod ends. Ends at once if the client has input to send."""
+        namespace, name, container = request.target.split("/")
+        pod = self._fake_nodes.pod(namespace, name)
         if pod is None:
             return 0
         if channels.stdout is not None:
-            await channels.stdout(
-                (self._fake_nodes.container_log(pod, pod.spec.containers[0].name, False) or "").encode()
-            )
+            await channels.stdout((self._fake_nodes.container_log(pod, container, False) or "").encode())
+        if self._fake_nodes.is_running_locally(pod, container) is None:
+            if write := channels.stderr or channels.stdout:
+                await write(f"This node is simulated, so the container runs no command. {REAL_CONTAINERS}\r\n".encode())
+            if channels.stdin is not None and not self._fake_nodes.behavior_of(pod).exits:
+                # `kubectl run -i` goes on to wait for the exit code of such a pod.
+                if pod.spec.restartPolicy != "Always" and any(item.stdinOnce for item in pod.spec.containers):
+                    self._fake_nodes.fail_pod(pod)
+                return 0
         await wait_for_first(channels.disconnected.wait(), self._fake_nodes.wait_until_stopped(pod))
         return 0
 

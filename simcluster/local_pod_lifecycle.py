@@ -88,6 +88,13 @@ class LocalPodLifecycle(PodLifecycle):
         if self.phase not in TERMINAL_PHASES:
             self._finish("Failed", now)
 
+    def shut_down(self, now: float) -> None:
+        for lifecycle in self.containers.values():
+            if lifecycle.is_running:
+                lifecycle.shut_down(now)
+        has_succeeded = all(self.containers[item.name].phase == "Succeeded" for item in self.pod.spec.containers)
+        self._finish("Succeeded" if has_succeeded else "Failed", now)
+
     def _finish(self, phase: str, now: float) -> None:
         self.phase = phase
         self.is_ready = False

@@ -48,6 +48,7 @@ class Container(msgspec.Struct):
     image: str = ""
     restartCount: int = 0
     restartPolicy: str = ""
+    stdinOnce: bool = False
     env: list[dict[str, Any]] = []
     envFrom: list[dict[str, Any]] = []
 

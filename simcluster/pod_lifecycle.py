@@ -55,6 +55,8 @@ class PodLifecycle:
     config_errors: dict[str, str] = field(default_factory=dict)
     #: The (resource, namespace, name) of the objects that the pod needs in order to start.
     references: set[tuple[str, str, str]] = field(default_factory=set)
+    #: By container name, the restart count of the last run that `start_events` has reported.
+    announced: dict[str, int] = field(default_factory=dict)
 
     @property
     def is_initialized(self) -> bool:
@@ -121,6 +123,30 @@ class PodLifecycle:
     def kill(self, now: float) -> None:
         if self.phase not in TERMINAL_PHASES:
             self._exit_containers(PodBehavior("Failed", exit_code=KILLED), now)
+
+    def shut_down(self, now: float) -> None:
+        """Stops the containers of a deleted pod. A server exits with 0; work that has not completed is killed."""
+        if self.is_running and self.pod.spec.restartPolicy == "Always":
+            self._exit_containers(PodBehavior("Completed"), now)
+        else:
+            self.kill(now)
+
+    def start_events(self) -> list[tuple[str, str, str]]:
+        """Returns (container, reason, message) of the Events for containers that have started since the last call."""
+        events = []
+        for container in (*self.pod.spec.initContainers, *self.pod.spec.containers):
+            name = container.name
+            status_of = self._container_status if container in self.pod.spec.containers else self._init_container_status
+            status = status_of(container)
+            if status["containerID"] and self.announced.get(name) != status["restartCount"]:
+                self.announced[name] = status["restartCount"]
+                present = "already present on machine and can be accessed by the pod"
+                events += [
+                    (name, "Pulled", f'Container image "{container.image}" {present}'),
+                    (name, "Created", "Container created"),
+                    (name, "Started", "Container started"),
+                ]
+        return events
 
     def events(self) -> list[tuple[str, str, str]]:
         """Returns the (type, reason, message) of each Event that a kubelet would record for the current failure."""

@@ -4,6 +4,7 @@ import re
 
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
+from diagnostics.trace.sockets import is_simulated
 from diagnostics.why import crashes, environment, files, images, log_errors, messages, probes, scheduling
 from diagnostics.why.container import Container, containers_of
 from diagnostics.why.evidence import Evidence
@@ -32,6 +33,8 @@ _HARMLESS_EVENTS = ("FailedScheduling", "Unhealthy", "BackOff", "DNSConfigFormin
 
 def check_pod(pod: Obj, evidence: Evidence) -> list[Finding]:
     status = field(pod, "status", {})
+    if is_simulated(pod):
+        evidence.note("the node is simulated and does not run images; `skiff dev --containers` does")
     if status.get("phase") == "Succeeded":
         return []
     if not pod["spec"].get("nodeName"):

@@ -13,9 +13,10 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from apimachinery import Obj
@@ -23,6 +24,7 @@ from component_base import subprocesses
 from component_base.durability import synced_cache
 from component_base.file_locks import file_lock
 from component_base.safe_paths import disk_usage, remove_tree
+from cri_shim.images.image_build import blob_path
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import ImageStore
 from cri_shim.images.registry_hosts import DOCKER_HUB, RegistryEndpoint, RegistryHosts
@@ -40,6 +42,12 @@ _VARIABLE = re.compile(r"\$(?:\{(\w+)(?::-([^}]*))?\}|(\w+))")
 
 class ImageBuildError(Exception):
     """An image build failed. The message says what to do; buildah's output has already been printed."""
+
+
+class _BaseImage(NamedTuple):
+    #: Empty if the ID does not show that buildah has the image, because the Dockerfile names a manifest's digest.
+    id: str
+    descriptor: Obj
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,29 +77,43 @@ class BuildahImageBuilder:
         `build_args` holds the `--build-arg` values; `options` are additional flags.
         """
         text = await asyncio.to_thread(dockerfile.read_text)
+        name = str(parse_reference(name))
         bases = {}
+        # Not the layers of all images: one that a tenant has pulled may give a wrong blob for a diff ID.
+        known_layers = await images.layers(name)
         for base in referenced_images(text, dict(arg.partition("=")[::2] for arg in build_args)):
             with contextlib.suppress(ValueError):  # the name has a variable that only buildah knows
-                if (descriptor := await images.descriptor(base)) is not None:
+                if (image := await images.find(base)) and (descriptor := await images.descriptor(image.id)):
                     reference = parse_reference(base)
                     # buildah finds an image by its digest if it has some tag of the repository.
-                    bases[f"{reference.name}:{reference.digest[7:19] or reference.tag}"] = descriptor
+                    tag = f"{reference.name}:{reference.digest[7:19] or reference.tag}"
+                    bases[tag] = _BaseImage("" if reference.digest else image.id, descriptor)
+                    known_layers |= await images.layers(image.id)
         flags = [f"--file={dockerfile}", *(f"--build-arg={arg}" for arg in build_args), *options, context]
-        with tempfile.TemporaryDirectory(prefix="image-") as work_dir:
+        with self._open_cache(), tempfile.TemporaryDirectory(prefix="image-", dir=self._cache_mounts_dir) as work_dir:
             try:
-                await asyncio.to_thread(self._build, str(parse_reference(name)), bases, flags, Path(work_dir))
+                built = await asyncio.to_thread(self._run_build, name, bases, flags, Path(work_dir))
             except ImageBuildError as error:
                 hint = ". Here-documents (`<<`) need buildah 1.35 or newer" if _HERE_DOCUMENT.search(text) else ""
                 raise ImageBuildError(f"{error}{hint}") from None
-            return await images.load(f"{work_dir}/image.tar")
+
+            async def export(omitted: Sequence[str]) -> Path:
+                return await asyncio.to_thread(self._export, built["FromImageID"], Path(work_dir), omitted)
+
+            if "--no-cache" in options:
+                await images.load_and_repair(name, built["Config"].encode(), {}, export)
+            else:
+                await images.load_new_layers(name, built["Config"].encode(), known_layers, export)
+        return [name]
 
     @property
     def _cache_mounts_dir(self) -> Path:
         """The directory for `RUN --mount=type=cache` data, which buildah creates under TMPDIR."""
         return self.directory / "tmp"
 
-    def _build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], work_dir: Path) -> None:
-        """Builds the image into `work_dir`. `bases` holds the manifest descriptors of base images on this node."""
+    @contextlib.contextmanager
+    def _open_cache(self) -> Iterator[None]:
+        """Protects the build cache from pruning during a `with` block, and keeps it within its limits."""
         if shutil.which("buildah") is None:
             raise ImageBuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
         self._cache_mounts_dir.mkdir(parents=True, exist_ok=True)
@@ -103,7 +125,7 @@ class BuildahImageBuilder:
                 file_lock(self.directory / "prune.lock", shared=True),
                 synced_cache(self.directory, self._discard_cache),
             ):
-                self._run_build(name, bases, flags, work_dir)
+                yield
         finally:
             self._enforce_cache_limit()
 
@@ -134,27 +156,44 @@ class BuildahImageBuilder:
         remove_tree(self._cache_mounts_dir)
         self._cache_mounts_dir.mkdir()
 
-    def _run_build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], work_dir: Path) -> None:
+    def _run_build(self, name: str, bases: Mapping[str, _BaseImage], flags: Sequence[str], work_dir: Path) -> Obj:
+        """Builds the image in the cache, and returns the output of `buildah inspect` for it."""
         # An OCI layout whose blobs are containerd's own files.
         (layout := work_dir / "layout").mkdir()
         (layout / "blobs").symlink_to(self.containerd / "io.containerd.content.v1.content" / "blobs")
         (layout / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
-        for base, descriptor in bases.items():
+        listing = json.loads(self._buildah("images", "--json", "--no-trunc") or "[]") if bases else []
+        cached = {image["id"].removeprefix("sha256:"): image["names"] or () for image in listing or ()}
+        for base, (image_id, descriptor) in bases.items():
+            if base in cached.get(image_id.removeprefix("sha256:"), ()):
+                continue
             (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [descriptor]}))
             # buildah derives an image name from the path, so the path must be valid as a name.
             self._buildah("tag", self._buildah("pull", "--quiet", "oci:layout", cwd=work_dir), base)
         hosts = RegistryHosts(self.mirrors)
         (work_dir / "registries.conf").write_text(registries_conf(hosts))
         # On the host's network: a bridge with rules of its own would stay on the node.
-        base_flags = ("--layers", "--force-rm", "--format=docker", "--network=host")
+        base_flags = ["--layers", "--force-rm", "--format=docker", "--network=host"]
+        if not any(flag.startswith("--pull") for flag in flags):
+            base_flags.append("--pull=missing")  # older versions would query the registry about a local base
         self._buildah("build", *base_flags, f"--registries-conf={work_dir}/registries.conf", f"--tag={name}", *flags)
-        self._buildah("push", "--quiet", name, f"docker-archive:{work_dir}/image.tar:{name}")
+        return dict(json.loads(self._buildah("inspect", "--type=image", name)))
+
+    def _export(self, image_id: str, work_dir: Path, omitted: Sequence[str]) -> Path:
+        """Writes an image as an OCI layout without the layers whose diff IDs are `omitted`, and returns its path."""
+        layout = work_dir / "export"
+        (layout / "blobs/sha256").mkdir(parents=True)
+        for diff_id in omitted:
+            (layout / blob_path(diff_id)).touch()  # buildah skips a blob whose file exists
+        self._buildah("push", "--quiet", "--disable-compression", image_id, "oci:export", cwd=work_dir)
+        return layout
 
     def _buildah(self, command: str, *arguments: str, cwd: Path | None = subprocesses.CURRENT_DIRECTORY) -> str:
         """Runs buildah and returns its stdout. Build output and errors go to the terminal. Raises ImageBuildError."""
         argv = ("buildah", f"--root={self.directory}", f"--runroot={self.run}", command, *arguments)
         stdout = sys.stderr if command == "build" else subprocess.PIPE
-        environment = {**os.environ, "TMPDIR": str(self._cache_mounts_dir)}
+        # buildah prefers crun if that is installed, even where only runc, which runs the pods, works.
+        environment = {"BUILDAH_RUNTIME": "runc", **os.environ, "TMPDIR": str(self._cache_mounts_dir)}
         result = subprocesses.run(argv, stdout=stdout, text=True, env=environment, cwd=cwd, check=False)
         if result.returncode:
             raise ImageBuildError(f"`buildah {command}` failed, see above")

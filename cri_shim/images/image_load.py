@@ -8,7 +8,7 @@ import subprocess
 import tarfile
 import tempfile
 import zlib
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from itertools import product
@@ -166,6 +166,36 @@ class ImageLoader:
             config_digest = await self._content.unpack(image.manifest, lease)
             await self._set_names(image.manifest, [str(parse_reference(image.name)), config_digest], lease)
             return config_digest
+
+    async def load_incrementally(
+        self,
+        name: str,
+        config: bytes,
+        known: Mapping[str, Mapping[str, Any]],
+        export: Callable[[Sequence[str]], Awaitable[Path]],
+    ) -> None:
+        """Imports an image without reading the layers that containerd has already.
+
+        `known` has descriptors of such layers, by diff ID. `export` gets the diff IDs that it may omit, and returns an
+        OCI layout directory with the image. Raises ArchiveError.
+        """
+        diff_ids = json.loads(config)["rootfs"].get("diff_ids") or []
+        async with self._content.lease() as lease:
+            layers = {
+                diff_id: known[diff_id]
+                for diff_id in diff_ids
+                if diff_id in known and await self._content.lease_if_present(known[diff_id]["digest"], lease)
+            }
+            if layers.keys() != set(diff_ids):
+                files = DirectoryFiles(await export(list(layers)))
+                (entry,) = json.loads(read_document(files, "index.json"))["manifests"]
+                exported = json.loads(read_document(files, blob_path(entry["digest"])))["layers"]
+                for diff_id, blob in zip(diff_ids, exported, strict=True):
+                    if diff_id not in layers:
+                        layers[diff_id] = await self._store_file(files, blob_path(blob["digest"]), lease)
+            await self._content.write_bytes(config, lease)
+            manifest = encode_manifest(config, [layers[diff_id] for diff_id in diff_ids])
+            await self._set_names(manifest, [name, await self._content.unpack(manifest, lease)], lease)
 
     async def load_archive(self, path: str, name: str = "") -> list[str]:
         """Imports all images of an archive into containerd, or none on failure, and returns their names.

@@ -13,6 +13,7 @@ from component_base.rpc import RUNTIME_MESSAGE_BYTES
 from cri_shim.containerd_client import ContainerdClient
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, pause_image, toolbox_image
 from cri_shim.images.content_store import ContentStore
+from cri_shim.images.image_build import LAYER_TYPE
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_load import ImageLoader
 from cri_shim.images.image_pull import ImagePuller
@@ -31,6 +32,10 @@ class ImageStore:
         self._catalog = ImageCatalog(content, self.architecture)
         loader = ImageLoader(content, self.architecture)
         self.load, self.load_built, self.all = loader.load_archive, loader.load_built, self._catalog.list
+        self.find = self._catalog.find
+        self.load_and_repair = loader.load_incrementally
+        self._content = ContentStore(containerd, SystemClock(), system_rng())
+        self.load_new_layers = ImageLoader(self._content, self.architecture).load_incrementally
         puller = ImagePuller(content, self.architecture, RegistryHosts(mirrors or {}))
         self.pull = puller.pull
         self.pull_progress = puller.progress
@@ -39,6 +44,19 @@ class ImageStore:
         """Returns the OCI descriptor of an image's manifest; None if the image is not on this node."""
         image = await self._catalog.find(name)
         return await self._catalog.descriptor(image) if image is not None else None
+
+    async def layers(self, name: str) -> dict[str, dict[str, Any]]:
+        """Returns OCI descriptors of an image's layers by diff ID; empty if the image is not on this node."""
+        image = await self._catalog.find(name)
+        if image is None or not image.chain_id:
+            return {}
+        manifest = await self._content.read_json((await self._catalog.descriptor(image))["digest"])
+        layers = {}
+        for diff_id, layer in zip(image.config["rootfs"]["diff_ids"], manifest["layers"], strict=False):
+            # Docker's media types are not valid in an OCI manifest.
+            suffix = "" if layer["digest"] == diff_id else "+zstd" if "zstd" in layer.get("mediaType", "") else "+gzip"
+            layers[diff_id] = {"mediaType": LAYER_TYPE + suffix, "digest": layer["digest"], "size": layer["size"]}
+        return layers
 
     async def container_images(self) -> set[str]:
         """Returns the image names of all containers, including stopped ones."""

@@ -432,6 +432,29 @@ async def test_the_build_cache_is_bounded_and_can_be_pruned(
     unmount_below(tmp_path)
 
 
+@pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
+@pytest.mark.not_on_docker("`docker build` does it")
+async def test_a_build_exports_only_new_layers(shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    exported_bytes = []
+    export = BuildahImageBuilder._export
+
+    def measure(builder: BuildahImageBuilder, image_id: str, work_dir: Path, omitted: list[str]) -> Path:
+        layout = export(builder, image_id, work_dir, omitted)
+        exported_bytes.append(sum(blob.stat().st_size for blob in layout.glob("blobs/*/*")))
+        return layout
+
+    monkeypatch.setattr(BuildahImageBuilder, "_export", measure)
+    (context := tmp_path / "context").mkdir()
+    (context / "Dockerfile").write_text("FROM skiff.local/toolbox\nCOPY Dockerfile /")
+    builder = BuildahImageBuilder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
+    async with open_images(f"unix://{shim.containerd_socket}") as images:
+        for options in ([], ["--no-cache"]):  # the second verifies all layers
+            await builder.build(images, "incremental:1", context / "Dockerfile", str(context), [], options)
+        await images.remove("incremental:1")
+    unmount_below(tmp_path)
+    assert exported_bytes[0] < 50_000 < exported_bytes[1]
+
+
 @pytest.mark.not_on_docker("Docker removes its images itself")
 async def test_shared_layers_survive_concurrent_removal(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -91,7 +91,7 @@ async def create_namespaces(
                 _libc.sethostname(encoded, ctypes.c_size_t(len(encoded))), f"set the host name {hostname}"
             )
         for name, value in (sysctls or {}).items():
-            Path(f"/proc/sys/{name}").write_text(value, "utf-8")
+            _set_sysctl(name, value)
         for kind, path in paths.items():
             if kind != "user":
                 mount(f"/proc/self/task/{threading.get_native_id()}/ns/{kind}", path, "none", MS_BIND)
@@ -102,6 +102,13 @@ async def create_namespaces(
         for path in paths.values():
             remove_namespace(path)
         raise
+
+
+def _set_sysctl(name: str, value: str) -> None:
+    try:
+        Path(f"/proc/sys/{name}").write_text(value, "utf-8")
+    except OSError as error:
+        raise OSError(error.errno, f"set sysctl {name.replace('/', '.')} to {value!r}: {error.strerror}") from error
 
 
 async def anonymous_netns() -> int:

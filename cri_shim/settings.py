@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from component_base import mount_table, subprocesses
+from component_base import id_maps, mount_table, subprocesses
 from cri_shim.oci import apparmor_profile
 from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
@@ -93,7 +93,8 @@ def detect_host_features(*, systemd_cgroup: bool, restrict_device_files: bool = 
     effective = int(proc_status["CapEff"], 16)
     bounding = int(proc_status["CapBnd"], 16)
     version = 2 if os.path.exists(f"{CGROUPS}/cgroup.controllers") else 1
-    oom_floor = None if effective >> CAP_SYS_RESOURCE & 1 else int(Path("/proc/self/oom_score_adj").read_text())
+    may_lower_oom_score = effective >> CAP_SYS_RESOURCE & 1 and not id_maps.in_user_namespace()
+    oom_floor = None if may_lower_oom_score else int(Path("/proc/self/oom_score_adj").read_text())
     if version == 2:
         hugetlb = "hugetlb" in Path(CGROUPS, "cgroup.controllers").read_text().split()
         swap = os.path.exists("/proc/swaps")
@@ -111,6 +112,7 @@ def detect_host_features(*, systemd_cgroup: bool, restrict_device_files: bool = 
         architecture=platform.machine(),
         capabilities=frozenset(name for bit, name in enumerate(ALL_CAPABILITIES) if bounding >> bit & 1),
         oom_score_floor=oom_floor,
+        gid_count=min(2**31, max(ids.stop for ids in id_maps.mapped_ids("gid"))),
         swap_accounting=swap,
         hugetlb=hugetlb,
         recursive_read_only="rro" in features.get("mountOptions", []),
@@ -118,5 +120,5 @@ def detect_host_features(*, systemd_cgroup: bool, restrict_device_files: bool = 
         apparmor=has_apparmor,
         apparmor_default=apparmor_profile.load_default() if has_apparmor else "",
         volatile_layers=kernel_version() >= VOLATILE_SINCE,
-        user_namespaces=has_user_namespaces(features),
+        user_namespaces=has_user_namespaces(features) and not id_maps.in_user_namespace(),
     )

@@ -38,3 +38,10 @@ def docker_logins(image: str, root: Path, environ: Mapping[str, str]) -> list[tu
 
     logins = docker_login.find_docker_credentials(image, root, environ)
     return [(login.username, login.password, login.identity_token, login.registry_token) for login in logins]
+
+
+def is_safe_sysctl(name: str) -> bool:
+    """Returns whether pods may set a sysctl without --allowed-unsafe-sysctls."""
+    from kubelet.containers.sysctls import SAFE_SYSCTLS
+
+    return name in SAFE_SYSCTLS

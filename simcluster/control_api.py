@@ -6,8 +6,6 @@ from collections import Counter, deque
 from dataclasses import astuple
 from typing import Any
 
-import msgspec
-
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import parse_labels
@@ -29,8 +27,6 @@ OWNER = "skiff-testing"
 #: `advance_clock` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it
 #: moves in steps, so that periodic checks run. The steps grow with the elapsed time.
 STEP_SECONDS, STEP_FRACTION, MIN_STEP_SECONDS = 1.0, 0.05, 0.1
-REPORTED_EVENTS = 40
-WHY_SECONDS = 20.0
 #: An operator is idle if it sends no request this long after the last event or response; kopf waits 0.1 s for more.
 QUIET_SECONDS = 0.3
 #: If `wait_until_idle` times out, it samples requests this long to name the busy clients.
@@ -162,12 +158,6 @@ class ControlApi(ObjectClient):
 
     # External clients
 
-    async def service_account_token(self, namespace: str, name: str) -> str:
-        """Returns a token that outlasts any advance of the clock."""
-        path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token"
-        response = await self._client.create(path, {"spec": {"expirationSeconds": pod_behavior.TOKEN_SECONDS}})
-        return str(response["status"]["token"])
-
     async def rbac_records(self) -> list[Record]:
         """Returns the permissions that clients were granted, used and denied."""
         return sorted(self._rbac_recorder.records) if self._rbac_recorder else []
@@ -214,27 +204,9 @@ class ControlApi(ObjectClient):
 
     # After a failure
 
-    async def why(self, reference: str, namespace: str, probe: bool) -> Obj:
-        """Returns an object's diagnosis as JSON data, with the formatted text under "report"."""
-        # Imported here because passing tests rarely need it.
-        from diagnostics.client import Reader
-        from diagnostics.why import diagnose, format_diagnosis
-
-        obj = await self._client.get(await self._path(reference, namespace))
-        diagnosis = await diagnose(Reader(self._client, timeout=WHY_SECONDS), obj, self._clock.now(), probe, "/")
-        return {**msgspec.to_builtins(diagnosis), "report": format_diagnosis(diagnosis)}
-
     async def diagnostics(self) -> str:
         """Returns recent Events and log lines for a failed test, newest last."""
-        events = (await self._client.get("/api/v1/events")).get("items") or []
-        events.sort(key=lambda event: event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])
-        lines = []
-        for item in events[-REPORTED_EVENTS:]:
-            involved = item.get("involvedObject") or {}
-            name = "/".join(filter(None, (involved.get("namespace"), involved.get("name"))))
-            lines.append(
-                f"  {item.get('type')} {item.get('reason')} {involved.get('kind')} {name}: {item.get('message')}"
-            )
+        lines = await self._recent_events()
         chaos = [f"Repeat the chaos with cluster.chaos(seed={seed})" for seed in self._chaos_seeds]
         warnings = self._log.lines or ["  none"]
         failed = self._fake_nodes.local_containers.failures.values() if self._fake_nodes.local_containers else ()

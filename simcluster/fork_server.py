@@ -8,7 +8,6 @@ A snapshot is a fork of such a cluster, which stops running and becomes a fork s
 
 import asyncio
 import importlib
-import json
 import logging
 import os
 import select
@@ -16,19 +15,16 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from apimachinery import features, schema
-from apimachinery.errors import StatusError
 from apimachinery.schema import definitions
 from apimachinery.schema.nodes import ObjectNode
 from component_base import logs
-from component_base.lazy_httpx import httpx
 from component_base.portability import exit_with_parent
-from component_base.tasks import spawn
 from kubeclient.rest import RestClient
 from simcluster.bootstrap_cache import BootstrapCache
 from simcluster.clock import ClusterClock
@@ -36,11 +32,8 @@ from simcluster.control_api import ControlApi, RecentLogHandler
 from simcluster.control_plane import ADDRESS, ControlPlane, freeze_gc
 from simcluster.fake_nodes import NODE_NETWORK, POD_NETWORK, FakeNodes
 from simcluster.memory_transport import ForkableEventLoop
-from simcluster.object_client import InvalidRequestError
+from simcluster.object_client import serve_calls
 from simcluster.pod_ports import PodPorts
-
-#: A test may apply large files.
-MAX_LINE_BYTES = 64 * 1024 * 1024
 
 
 class TemplateCluster:
@@ -148,28 +141,14 @@ class TemplateCluster:
 
     async def _serve_connection(self, connection: socket.socket) -> None:
         port = await self.plane.listen()
-        reader, writer = await asyncio.open_connection(sock=connection, limit=MAX_LINE_BYTES)
         files = {
             name: (self.plane.directory / name).read_text()
             for name in ("ca.crt", "admin.crt", "admin.key", "server.crt", "server.key")
         }
-        writer.write(_line({"server": f"https://{ADDRESS}:{port}", "version": features.version(), **files}))
-
-        async def respond(number: int, name: str, arguments: dict[str, Any]) -> None:
-            try:
-                method = self._snapshot if name == "snapshot" else getattr(self.control_api, name)
-                writer.write(_line([number, await _call_result(method(**arguments))]))
-            except Exception as error:  # noqa: BLE001 - a bug: it is raised below, and the test shows it
-                reader.set_exception(error)
-
-        calls: set[asyncio.Task[None]] = set()
-        try:
-            while request := await reader.readline():
-                calls = {call for call in calls if not call.done()}
-                calls.add(spawn(respond(*json.loads(request)), "control API call"))
-        finally:
-            for call in calls:
-                call.cancel()
+        greeting = {"server": f"https://{ADDRESS}:{port}", "version": features.version(), **files}
+        await serve_calls(
+            connection, greeting, lambda name: self._snapshot if name == "snapshot" else getattr(self.control_api, name)
+        )
 
 
 def _run_and_exit(work: Callable[[], None]) -> NoReturn:
@@ -203,19 +182,6 @@ async def start_fake_nodes(
     loop.redirect(NODE_NETWORK.removesuffix("0.0"), lambda host, port: loop.loopback_port("kubelet", start_kubelet_api))
     loop.redirect(POD_NETWORK.removesuffix("0.0"), ports.port_for_ip)
     return fake_nodes
-
-
-async def _call_result(call: Coroutine[Any, Any, Any]) -> dict[str, Any]:
-    try:
-        return {"result": await call}
-    except StatusError as error:
-        return {"error": error.message, "reason": error.reason, "code": error.code}
-    except (InvalidRequestError, TimeoutError, httpx.HTTPError) as error:
-        return {"error": str(error) or type(error).__name__, "reason": "", "code": 0}
-
-
-def _line(value: Any) -> bytes:
-    return json.dumps(value).encode() + b"\n"
 
 
 def quiet_logs() -> None:

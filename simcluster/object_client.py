@@ -2,7 +2,10 @@
 
 import asyncio
 import json
+import socket
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from typing import Any
 
 import msgspec
 
@@ -10,14 +13,21 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.schema.json_body import BodySyntaxError
 from component_base.clock import SystemClock
+from component_base.lazy_httpx import httpx
+from component_base.tasks import spawn
 from diagnostics.client import Reader
 from kubeclient.discovery import Resource, fetch_discovery_documents
 from kubeclient.rest import APPLY_PATCH, MERGE_PATCH, RestClient
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError, build_rest_mapper
+from simcluster import pod_behavior
 
 #: How long the apiserver may take to serve a new CustomResourceDefinition.
 ESTABLISH_SECONDS = 10.0
 POLL_SECONDS = 0.1
+REPORTED_EVENTS = 40
+WHY_SECONDS = 20.0
+#: The limit for one call, in which a test may apply large files.
+MAX_LINE_BYTES = 64 * 1024 * 1024
 
 
 class InvalidRequestError(Exception):
@@ -105,6 +115,36 @@ class ObjectClient:
         except model.TraceError as error:
             raise InvalidRequestError(str(error)) from None
         return msgspec.json.decode(msgspec.json.encode(result))
+
+    async def service_account_token(self, namespace: str, name: str) -> str:
+        """Returns a token that outlasts any advance of the clock."""
+        path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token"
+        response = await self._client.create(path, {"spec": {"expirationSeconds": pod_behavior.TOKEN_SECONDS}})
+        return str(response["status"]["token"])
+
+    async def why(self, reference: str, namespace: str, probe: bool) -> Obj:
+        """Returns an object's diagnosis as JSON data, with the formatted text under "report"."""
+        # Imported here because passing tests rarely need it.
+        from diagnostics.why import diagnose, format_diagnosis
+
+        obj = await self._client.get(await self._path(reference, namespace))
+        diagnosis = await diagnose(self._new_why_reader(), obj, self._now(), probe, "/")
+        return {**msgspec.to_builtins(diagnosis), "report": format_diagnosis(diagnosis)}
+
+    async def _recent_events(self) -> list[str]:
+        events = (await self._client.get("/api/v1/events")).get("items") or []
+        events.sort(key=lambda event: event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])
+        lines = []
+        for item in events[-REPORTED_EVENTS:]:
+            involved = item.get("involvedObject") or {}
+            name = "/".join(filter(None, (involved.get("namespace"), involved.get("name"))))
+            lines.append(
+                f"  {item.get('type')} {item.get('reason')} {involved.get('kind')} {name}: {item.get('message')}"
+            )
+        return lines
+
+    def _new_why_reader(self) -> Reader:
+        return Reader(self._client, timeout=WHY_SECONDS)
 
     def _new_reader(self) -> Reader:
         return Reader(self._client)
@@ -227,3 +267,38 @@ def parse_manifests(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
 
 def _namespace(obj: Obj, default: str) -> str:
     return str((obj.get("metadata") or {}).get("namespace") or default)
+
+
+async def serve_calls(connection: socket.socket, greeting: Obj, find_method: Callable[[str], Any]) -> None:
+    """Sends the greeting to a `skiff.testing` client, and serves its calls until it closes the connection."""
+    reader, writer = await asyncio.open_connection(sock=connection, limit=MAX_LINE_BYTES)
+    writer.write(_line(greeting))
+
+    async def respond(number: int, name: str, arguments: dict[str, Any]) -> None:
+        try:
+            method = find_method(name)
+            writer.write(_line([number, await _call_result(method(**arguments))]))
+        except Exception as error:  # noqa: BLE001 - a bug: it is raised below, and the test shows it
+            reader.set_exception(error)
+
+    calls: set[asyncio.Task[None]] = set()
+    try:
+        while request := await reader.readline():
+            calls = {call for call in calls if not call.done()}
+            calls.add(spawn(respond(*json.loads(request)), "control API call"))
+    finally:
+        for call in calls:
+            call.cancel()
+
+
+async def _call_result(call: Coroutine[Any, Any, Any]) -> dict[str, Any]:
+    try:
+        return {"result": await call}
+    except StatusError as error:
+        return {"error": error.message, "reason": error.reason, "code": error.code}
+    except (InvalidRequestError, TimeoutError, httpx.HTTPError) as error:
+        return {"error": str(error) or type(error).__name__, "reason": "", "code": 0}
+
+
+def _line(value: Any) -> bytes:
+    return json.dumps(value).encode() + b"\n"

@@ -6,6 +6,7 @@ its own `scheduler` or `kinds`.
 
 import os
 import sys
+from collections.abc import MutableMapping
 
 if os.name == "nt":  # both commands import this module first
     sys.exit("skiff needs Linux or macOS; on Windows, use WSL")
@@ -15,12 +16,12 @@ if os.path.isdir(DIRECTORY) and DIRECTORY not in sys.path:
     sys.path.insert(0, DIRECTORY)
 
 
-def export_to_children() -> None:
+def export_to_children(environment: MutableMapping[str, str] = os.environ) -> None:
     """Adds the directory of the packages bundled in skiff's wheel to PYTHONPATH, so that component subprocesses can
     import them.
 
-    Never call it in a process that runs users' commands.
+    A process that runs users' commands must pass a copy of its environment.
     """
-    path = os.environ.get("PYTHONPATH", "")
+    path = environment.get("PYTHONPATH", "")
     if os.path.isdir(DIRECTORY) and DIRECTORY not in path.split(os.pathsep):
-        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (DIRECTORY, path)))
+        environment["PYTHONPATH"] = os.pathsep.join(filter(None, (DIRECTORY, path)))

@@ -128,7 +128,7 @@ class ContainerdSandboxes:
             if record.netns:
                 await linux_syscalls.create_namespaces({"net": record.netns, **userns}, id_map=id_map)
             return
-        sysctls = sysctl_files(sandbox_sysctls(config), kinds)
+        sysctls = sysctl_files(sandbox_sysctls(config, shim.traits), kinds)
         await self._records.save(record)
         hostname = config.hostname if "uts" in kinds else ""
         await linux_syscalls.create_namespaces(

@@ -5,7 +5,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from component_base import mount_table
+from component_base import id_maps, mount_table
 from component_base.isolated_io import run_isolated
 from cri_shim.backend import ContainerCreateRequest
 from cri_shim.containers import devices
@@ -68,6 +68,8 @@ async def container_inputs(
 
     `volumes` are the VOLUMEs that the image declares; `images` holds the directories of image volumes.
     """
+    id_maps.require_mapped("uid", user.uid)
+    id_maps.require_mapped("gid", user.gid, *user.groups)
     sandbox = request.sandbox
     config = request.config
     context = config.linux.security_context

@@ -20,6 +20,8 @@ class HostFeatures:
     architecture: str = "x86_64"
     capabilities: frozenset[str] = frozenset()
     oom_score_floor: int | None = None
+    #: The number of GIDs, which is lower on a rootless node.
+    gid_count: int = 2**31
     swap_accounting: bool = True
     hugetlb: bool = True
     seccomp: bool = True

@@ -113,7 +113,7 @@ def sandbox_spec(
         "namespaces": namespaces,
         "maskedPaths": list(MASKED_PATHS),
         "readonlyPaths": list(READONLY_PATHS),
-        "sysctl": sandbox_sysctls(config),
+        "sysctl": sandbox_sysctls(config, traits),
         **userns_mappings,
     }
     # Kubelets request a seccomp filter for every sandbox. The pause container runs no user code and can do without it.
@@ -132,7 +132,7 @@ def sandbox_spec(
     return spec
 
 
-def sandbox_sysctls(config: cri.PodSandboxConfig) -> dict[str, str]:
+def sandbox_sysctls(config: cri.PodSandboxConfig, traits: HostFeatures) -> dict[str, str]:
     """Returns the pod's own sysctls, and two that allow non-root containers to use low ports and ping, as in
     containerd.
     """
@@ -140,7 +140,7 @@ def sandbox_sysctls(config: cri.PodSandboxConfig) -> dict[str, str]:
     options = config.linux.security_context.namespace_options
     if options.network != NODE:
         sysctls.setdefault("net.ipv4.ip_unprivileged_port_start", "0")
-        gid_count = sum(mapping.length for mapping in options.userns_options.gids) or 2**31
+        gid_count = sum(mapping.length for mapping in options.userns_options.gids) or traits.gid_count
         sysctls.setdefault("net.ipv4.ping_group_range", f"0 {gid_count - 1}")
     return sysctls
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from kubelet.pod import Pod
 
 #: Safe parameters, with the first kernel version in which each network namespace has its own value.
-_SAFE_SYSCTLS: dict[str, tuple[int, int]] = {
+SAFE_SYSCTLS: dict[str, tuple[int, int]] = {
     "kernel.shm_rmid_forced": (0, 0),
     "net.ipv4.ip_local_port_range": (0, 0),
     "net.ipv4.tcp_syncookies": (0, 0),
@@ -77,7 +77,7 @@ def allowed_sysctls(kernel: str, unsafe: Sequence[str] = ()) -> AllowedSysctls:
     """
     match = re.match(r"(\d+)\.(\d+)", kernel)
     version = (int(match[1]), int(match[2])) if match else (0, 0)
-    names = {name: _namespace(name) for name, min_version in _SAFE_SYSCTLS.items() if version >= min_version}
+    names = {name: _namespace(name) for name, min_version in SAFE_SYSCTLS.items() if version >= min_version}
     prefixes: dict[str, str] = {}
     for pattern in unsafe:
         if len(pattern) > _MAX_LENGTH or not _PATTERN.fullmatch(pattern):

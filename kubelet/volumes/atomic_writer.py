@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from component_base import id_maps
 from component_base.safe_paths import remove_tree, walk_tree
 
 DATA_LINK = "..data"
@@ -89,6 +90,7 @@ def _matches_payload(directory: Path, payload: Mapping[str, FileProjection]) -> 
 
 
 def _write_file(payload_dir: Path, path: str, file: FileProjection, fs_group: int | None) -> None:
+    id_maps.require_mapped("uid", file.uid)
     full_path = payload_dir / path
     for parent in reversed(full_path.relative_to(payload_dir).parents[:-1]):
         directory = payload_dir / parent

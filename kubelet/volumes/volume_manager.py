@@ -18,6 +18,7 @@ from typing import Protocol
 from msgspec import structs
 
 from apimachinery.errors import StatusError
+from component_base import id_maps
 from component_base.clock import SystemClock
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.safe_paths import is_mount_point, remove_tree
@@ -237,6 +238,7 @@ class VolumeManager:
     def _prepare_volume(self, pod: Pod, volume: Volume) -> str:
         security = pod.spec.securityContext
         fs_group = security.fsGroup
+        id_maps.require_mapped("gid", fs_group)
         # The containers' directory tells whether the pod has started, also after a restart of the kubelet.
         is_first_start = pod.uid not in self._paths and not (self.pod_dir(pod.uid) / "containers").exists()
         if volume.hostPath is not None:

@@ -8,6 +8,7 @@ from typing import NoReturn
 import click
 
 from component_base.clock import Clock
+from skiff.commands import rootless_dispatch
 from skiff.node.config import oldest_version
 from skiff.node.config.settings import DEFAULT_STATE, Layout
 from skiff.node.supervisor import status
@@ -16,12 +17,13 @@ from skiff.node.supervisor import status
 class ProgressPrinter:
     """Prints progress lines with the seconds since the command started: `  1.3 s  apiserver is ready`."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, to_stderr: bool = False) -> None:
+        self._to_stderr = to_stderr
         self._clock = clock
         self._start = clock.monotonic()
 
     def report(self, text: str) -> None:
-        click.echo(f"{self._clock.monotonic() - self._start:6.1f} s  {text}")
+        click.echo(f"{self._clock.monotonic() - self._start:6.1f} s  {text}", err=self._to_stderr)
 
 
 def fail(message: str, code: int = 1) -> NoReturn:
@@ -44,7 +46,7 @@ def confirm_deletion(question: str) -> None:
 def _check_state_dir(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
     if context.resilient_parsing:  # shell completion
         return directory
-    directory = status.canonical_state_dir(directory)
+    directory = status.canonical_state_dir(rootless_dispatch.resolve_state_dir(context, directory))
     command = str(context.command.name)
     group = context.parent.command.name if context.parent else ""
     # These commands explain why they need root, and `skiff image` may not need it.

@@ -10,7 +10,7 @@ import click
 from component_base.clock import SystemClock
 from kubelet.volumes import volume_copies
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, confirm_deletion
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, confirm_deletion, fail
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources, directories, node_file_removal, preflight, storage_checks, systemd
@@ -19,6 +19,8 @@ from skiff.node.phases import teardown
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 from skiff.node.supervisor import launch
+from skiff.rootless import lifecycle as rootless
+from skiff.rootless.directory import NodeDirectory
 
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 GRACE_PERIOD = click.option(
@@ -40,6 +42,11 @@ def down(state_dir: Path, purge: bool, grace_period: int | None, yes: bool) -> N
     report = ProgressPrinter(SystemClock()).report
     if purge:
         remove(layout, grace_period, yes)
+    elif (node := NodeDirectory(state_dir)).exists():
+        if grace_period is not None:
+            fail("--grace-period does not apply to a rootless cluster")
+        report(f"stopping the rootless cluster in {state_dir}")
+        report("stopped" if rootless.stop(node) else "it was not running")
     elif not _node_exists(layout):
         click.echo(f"There is no cluster in {layout.state}.")
     elif systemd.is_exec_stop(layout):
@@ -58,12 +65,24 @@ def delete(state_dir: Path, grace_period: int | None, yes: bool) -> None:
 
 
 def remove(layout: Layout, grace_period: int | None, yes: bool) -> None:
+    if (node := NodeDirectory(layout.state)).exists():
+        _remove_rootless(node, yes)
+        return
     if not (_node_exists(layout) or directories.has_leftovers(layout) or systemd.is_installed(layout)):
         click.echo(f"There is no cluster in {layout.state}.")
         return
     if not yes:
         _confirm_deletion(layout)
     teardown.delete_node(layout, ProgressPrinter(SystemClock()).report, grace_period)
+
+
+def _remove_rootless(node: NodeDirectory, yes: bool) -> None:
+    if not yes:
+        confirm_deletion(f"Permanently delete the rootless cluster in {node.path}, with its volumes and images?")
+    rootless.stop(node)
+    if not rootless.delete(node):
+        fail(f"the cluster in {node.path} is still in use; nothing was deleted")
+    click.echo(f"Deleted the rootless cluster in {node.path}.")
 
 
 def _node_exists(layout: Layout) -> bool:

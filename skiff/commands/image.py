@@ -29,7 +29,7 @@ from cri_shim.images.image_store import ImageStore, open_images
 from cri_shim.images.registry_types import RegistryCredentials, RegistryError
 from kubeclient.rest import RestClient
 from kubelet.entry import docker_logins
-from skiff.commands import image_targets
+from skiff.commands import image_targets, outdated_workloads
 from skiff.commands.cluster import ENGINE, complete_cluster
 from skiff.commands.conventions import STATE_DIR, confirm_deletion, fail
 from skiff.commands.image_targets import Target
@@ -183,8 +183,7 @@ def _load_from_engine(target: Target, source: str, name: str) -> None:
 
 def _load_archive(target: Target, archive: Path, name: str) -> None:
     if target.is_local:
-        for loaded in _with_store(target, lambda images: images.load(str(archive), name)):
-            click.echo(loaded)
+        _add_images(target, lambda images: images.load(str(archive), name))
     elif archive.is_dir():
         with _temporary_file(archive.resolve().name) as packed:
             with tarfile.open(packed, "w") as file:
@@ -215,9 +214,15 @@ def _load_archive(target: Target, archive: Path, name: str) -> None:
     help="Path of the Dockerfile. Default: CONTEXT/Dockerfile.",
 )
 @click.option("--build-arg", "build_args", multiple=True, metavar="NAME=VALUE", help="Set an ARG; can be repeated.")
+@click.option("--restart-hints/--no-restart-hints", default=True, help="Name the workloads that run the old image.")
 @with_target
 def build(
-    target: Target, arguments: tuple[str, ...], tag: str, dockerfile: Path | None, build_args: tuple[str, ...]
+    target: Target,
+    arguments: tuple[str, ...],
+    tag: str,
+    dockerfile: Path | None,
+    build_args: tuple[str, ...],
+    restart_hints: bool,
 ) -> None:
     """Build an image into this node's containerd and print its name.
 
@@ -225,7 +230,7 @@ def build(
     --target, --secret and --no-cache, are passed to buildah. RUN uses the host network. Base images may be local.
     Without CONTEXT, builds the toolbox image from this host's busybox.
 
-    Without root, and for a cluster from `skiff cluster create`, Docker or Podman builds the image instead.
+    For root's cluster without sudo, and for one from `skiff cluster create`, Docker or Podman builds the image instead.
     """
     if not arguments:
         return _build_toolbox(target, tag or TOOLBOX_IMAGE)
@@ -240,8 +245,24 @@ def build(
             target, tag, [f"--file={file}", *(f"--build-arg={arg}" for arg in build_args), *arguments]
         )
     builder = _builder(target)
-    names = _with_store(target, lambda images: builder.build(images, tag, file, context, build_args, options))
-    return click.echo("\n".join(names))
+    return _add_images(
+        target, lambda images: builder.build(images, tag, file, context, build_args, options), restart_hints
+    )
+
+
+def _add_images(
+    target: Target, add: Callable[[ImageStore], Coroutine[Any, Any, list[str]]], restart_hints: bool = True
+) -> None:
+    """Builds or loads images. Prints their names, and the workloads that run earlier images of these names."""
+
+    async def run(images: ImageStore) -> None:
+        names = await add(images)
+        click.echo("\n".join(names))
+        if restart_hints:
+            for line in await outdated_workloads.describe(Layout.of(target.state_dir), names, await images.all()):
+                click.echo(line, err=True)
+
+    _with_store(target, run)
 
 
 def _build_toolbox(target: Target, tag: str) -> None:

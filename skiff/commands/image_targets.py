@@ -5,7 +5,6 @@ That applies to container clusters, and to this host's cluster when the user is 
 
 import json
 import os
-import socket
 import subprocess
 import uuid
 from collections.abc import Iterator, Sequence
@@ -21,10 +20,13 @@ from component_base import subprocesses
 from component_base.portability import IS_LINUX
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from kubeclient.kubeconfig import KubeConfigError
+from skiff.commands import rootless_dispatch
 from skiff.commands.cluster import engine_for
 from skiff.commands.conventions import fail, require_state_dir_access
 from skiff.container_cluster import contexts, lifecycle
 from skiff.node.config import user_kubeconfig
+from skiff.node.host.local_node import is_this_host
+from skiff.rootless.directory import NodeDirectory, enclosing_node
 
 SKIFFCTL = subprocesses.python_command("skiff.ctl", f"--context={user_kubeconfig.CONTEXT}", "--namespace=kube-system")
 #: Ends the helper pod even if this process is killed.
@@ -33,15 +35,23 @@ HELPER_SECONDS = 3600
 
 @dataclass(frozen=True, slots=True)
 class RemoteNode:
-    """A node on which `skiff` runs through the command `prefix`."""
+    """A node on which `skiff` runs through the command `prefix`, or in the namespaces of `rootless`."""
 
     name: str
     prefix: Sequence[str]
+    rootless: NodeDirectory | None = None
 
     def run(self, *arguments: str, stdin: IO[bytes] | None = None, quiet: bool = False) -> None:
         """Runs `skiff image` with `arguments`. If that fails, it has printed why, and this process exits."""
+        command = [*self.prefix, "image", *arguments]
+        environment = None
+        if self.rootless:
+            from skiff.rootless import namespaces  # needs Linux
+
+            command, environment = namespaces.skiff_command(self.rootless, command)
         result = subprocesses.run(
-            [*self.prefix, "image", *arguments],
+            command,
+            env=environment,
             cwd=subprocesses.CURRENT_DIRECTORY,
             stdin=stdin or subprocess.DEVNULL,
             stdout=subprocess.DEVNULL if quiet else None,
@@ -64,6 +74,8 @@ class Target:
 
     def remote_nodes(self) -> AbstractContextManager[list[RemoteNode]]:
         """Connects to the nodes of a target that is not local. The control-plane node comes first."""
+        if self.cluster is None and NodeDirectory(self.state_dir).exists():
+            return nullcontext([RemoteNode(str(self.state_dir), (), NodeDirectory(self.state_dir))])
         if self.cluster is None:
             return _helper_pod(self.state_dir)
         engine = engine_for(self.cluster, self.program)
@@ -82,7 +94,12 @@ def resolve(state_dir: Path, cluster: str | None, program: str | None) -> Target
     source = click.get_current_context().get_parameter_source("state_dir")
     if cluster is not None and source is ParameterSource.COMMANDLINE:
         raise click.UsageError("pass either --cluster or --state-dir")
-    if cluster is None and source is ParameterSource.DEFAULT:
+    if cluster is None and (node := NodeDirectory(state_dir)).exists():
+        # The user's Docker or Podman, from which `load` may export, is not reachable in the node's namespaces.
+        if click.get_current_context().command.name != "load":
+            rootless_dispatch.run_inside(node)
+        return Target(state_dir, None, program, is_local=False)
+    if cluster is None and source is ParameterSource.DEFAULT and not enclosing_node():
         with suppress(KubeConfigError):
             if cluster := contexts.current_cluster():
                 click.echo(f"Using cluster {cluster}, from the current context.", err=True)
@@ -117,18 +134,6 @@ def _skiffctl(*arguments: str, stdin: str = "") -> str:
     return result.stdout
 
 
-def _is_this_host(node: dict[str, Any]) -> bool:
-    status = node.get("status", {})
-    if status.get("nodeInfo", {}).get("bootID") != Path("/proc/sys/kernel/random/boot_id").read_text().strip():
-        return False
-    # Nodes in containers and network namespaces share the boot ID.
-    for address in (entry["address"] for entry in status.get("addresses", []) if entry["type"] == "InternalIP"):
-        with suppress(OSError), socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
-            probe.bind((address, 0))
-            return True
-    return False
-
-
 def _helper_manifest(name: str, node: str) -> dict[str, Any]:
     container = {
         "name": "helper",
@@ -157,7 +162,7 @@ def _helper_pod(state_dir: Path) -> Iterator[list[RemoteNode]]:
     The apiserver authorizes and audits it, so this grants no permissions beyond those of the user's kubeconfig.
     """
     nodes = json.loads(_skiffctl("get", "nodes", "-o=json"))["items"]
-    matches = [item["metadata"]["name"] for item in nodes if _is_this_host(item)]
+    matches = [item["metadata"]["name"] for item in nodes if is_this_host(item)]
     if len(matches) > 1:  # each node reports its own status, and could copy this host's to receive the images
         fail(f"several nodes claim to be this host ({', '.join(matches)}); run the command with sudo")
     if not matches:

@@ -10,6 +10,7 @@ from kubeclient.rest import RestClient
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.commands.token import call_api, require_control_plane
 from skiff.ctl.printing.columns import print_table
+from skiff.rootless.directory import enclosing_node
 
 
 @click.command(short_help="Print the URLs of a Service.")
@@ -30,6 +31,14 @@ def service(name: str, state_dir: Path, namespace: str, only_urls: bool, https: 
         return service_object, (await client.get("/api/v1/nodes"))["items"]
 
     endpoints = service_addresses(*call_api(layout, read))
+    if rootless := enclosing_node():
+        endpoints = [
+            (str(port.requested), f"127.0.0.1:{port.host_port}")
+            for port in rootless.read().ports
+            if (port.namespace, port.owner, port.protocol) == (namespace, f"service/{name}", "tcp")
+        ]
+        if not endpoints:
+            fail(f"Service {namespace}/{name} has no TCP port on localhost; its type must be NodePort or LoadBalancer")
     if not endpoints:
         fail(f"Service {namespace}/{name} has no address: it is headless or of type ExternalName")
     scheme = "https" if https else "http"

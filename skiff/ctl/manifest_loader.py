@@ -117,5 +117,6 @@ def flatten_items(document: Any, source: str) -> list[dict[str, Any]]:
         return [obj for item in document["items"] for obj in flatten_items(item, source)]
     for key in ("apiVersion", "kind"):
         if not document.get(key):
-            raise CommandError(f'error validating "{source}": error validating data: {key} not set')
+            hint = "; run a Compose file with `skiff compose up`" if "services" in document else ""
+            raise CommandError(f'error validating "{source}": error validating data: {key} not set{hint}')
     return [document]

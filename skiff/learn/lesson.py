@@ -102,7 +102,7 @@ class Lesson:
         for need in self.needs:
             if need == "containers":
                 if is_simulated(cluster):
-                    return "real containers, which a cluster of `skiff up` has"
+                    return "real containers, which `skiff dev --containers` and `skiff up` have"
             elif need == "gateway-api":
                 if not is_simulated(cluster) and not _has_gateway_class(cluster):
                     return "the GatewayClass skiff, which `skiff addons enable gateway` creates"

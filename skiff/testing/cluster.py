@@ -31,6 +31,7 @@ WAIT_TIMEOUT = 30.0
 IDLE_TIMEOUT = 120.0
 #: `wait` checks this often, in seconds, whether an operator has failed.
 WAIT_SLICE = 0.5
+_NEEDS_CONTAINERS = "this needs real containers: use @pytest.mark.skiff_containers or pytest --skiff-containers"
 
 
 class RecordedRequest(NamedTuple):
@@ -132,7 +133,10 @@ class Cluster:
         self.close()
 
     def _attach(self, connection: socket.socket, directory: Path) -> None:
-        self._control = ControlConnection(connection)
+        self._use(ControlConnection(connection), directory)
+
+    def _use(self, control: ControlConnection, directory: Path) -> None:
+        self._control = control
         self._checks: list[operators.Check] = []
         self._numbers = itertools.count(1)
         self._runtime: LocalRuntime | None = None
@@ -141,10 +145,11 @@ class Cluster:
         self.kubernetes_version = credentials["version"]
         self.namespace = "default"
         self.kubeconfig = directory / "kubeconfig"
-        self.tls_cert_file = directory / "tls.crt"
-        self.tls_key_file = directory / "tls.key"
-        self.tls_cert_file.write_text(credentials["server.crt"])
-        self.tls_key_file.write_text(credentials["server.key"])
+        if "server.crt" in credentials:
+            self.tls_cert_file = directory / "tls.crt"
+            self.tls_key_file = directory / "tls.key"
+            self.tls_cert_file.write_text(credentials["server.crt"])
+            self.tls_key_file.write_text(credentials["server.key"])
         self.ca_bundle = _base64(credentials["ca.crt"])
         admin = {
             "client-certificate-data": _base64(credentials["admin.crt"]),
@@ -268,7 +273,7 @@ class Cluster:
                 expected = condition if isinstance(condition, str) else f"accepted by {predicate}"
                 message = f"{resource} is not {expected} after {timeout:g} s; its status: {status}"
                 problems = self._problems(resource, namespace)
-                raise AssertionError(f"{message}\n{problems}{rbac.format_denials(self.permissions())}".rstrip())
+                raise AssertionError(f"{message}\n{problems}{self._denials()}".rstrip())
             since = obj["metadata"]["resourceVersion"] if obj else ""
             step = min(remaining, WAIT_SLICE)
             obj = self._call("wait_for_change", reference=resource, namespace=namespace, since=since, timeout=step)
@@ -399,6 +404,29 @@ class Cluster:
             self._owned.callback(self._runtime.close)
         return self._runtime
 
+    # Real containers
+
+    def build_image(self, tag: str, context: str | Path = ".", *options: str) -> None:
+        """Builds a Dockerfile into the node's images, with the `options` of `skiff image build`.
+
+        Needs real containers. Images stay between tests and runs, and unchanged layers are reused.
+        """
+        self._run_skiff("image", "build", f"--tag={tag}", *options, str(context))
+
+    def load_image(self, source: str | Path) -> None:
+        """Loads an image archive, or an image of Docker or Podman by its name. Needs real containers."""
+        self._run_skiff("image", "load", str(source))
+
+    def service_url(self, name: str, namespace: str = "") -> str:
+        """Returns `http://127.0.0.1:PORT` for the first TCP port of a NodePort or LoadBalancer Service.
+
+        Needs real containers. Ingresses are served by `service_url("ingress", "skiff-ingress")`.
+        """
+        raise ClusterError(_NEEDS_CONTAINERS)
+
+    def _run_skiff(self, *arguments: str) -> None:
+        raise ClusterError(_NEEDS_CONTAINERS)
+
     # Operators and RBAC
 
     @contextlib.contextmanager
@@ -525,7 +553,10 @@ class Cluster:
         The plugin adds this to a failed test's report.
         """
         problems = self._problems(f"namespace/{self.namespace}", self.namespace)
-        return f"{rbac.format_denials(self.permissions())}\n{problems}{self._call('diagnostics')}".lstrip()
+        return f"{self._denials()}\n{problems}{self._call('diagnostics')}".lstrip()
+
+    def _denials(self) -> str:
+        return rbac.format_denials(self.permissions())
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
         return self._control.call(method, arguments)

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 import os
 from collections.abc import Generator, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from skiff.testing import rbac, versions
-from skiff.testing.cluster import Cluster
+from skiff.testing.cluster import Cluster, ClusterError
+from skiff.testing.containers import RootlessNode
 from skiff.testing.factory import ClusterFactory
 from skiff.testing.fork_server import ForkServer
 from skiff.testing.releases import resolve_version
@@ -30,10 +32,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     help_text = "show the smallest roles that each ServiceAccount needed, and the granted rules that it never used"
     group.addoption("--skiff-rbac-report", action="store_true", help=help_text)
     group.addoption("--skiff-rbac-report-file", metavar="PATH", help="write that report to a YAML file")
+    help_text = "run pods in real containers, on one rootless node for the whole run"
+    group.addoption("--skiff-containers", action="store_true", help=help_text)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     versions.configure(config)
+    config.addinivalue_line("markers", "skiff_containers(enabled=True): whether `cluster` runs real containers")
     config.pluginmanager.register(_Session(config), _SESSION_PLUGIN)
 
 
@@ -47,7 +52,12 @@ def cluster_factory(pytestconfig: pytest.Config, kubernetes_version: str) -> Clu
     session = pytestconfig.pluginmanager.get_plugin(_SESSION_PLUGIN)
     assert isinstance(session, _Session)
     permissions = session.permissions if session.reports_rbac else None
-    factory = ClusterFactory(session.fork_server(kubernetes_version), permissions)
+    factory = ClusterFactory(
+        partial(session.fork_server, kubernetes_version),
+        partial(session.rootless_node, kubernetes_version),
+        permissions,
+        pytestconfig.getoption("--skiff-containers"),
+    )
     session.factories.append(factory)
     return factory
 
@@ -63,13 +73,23 @@ def cluster_snapshot() -> Snapshot | None:
 
 @pytest.fixture
 def cluster(
-    cluster_factory: ClusterFactory, cluster_snapshot: Snapshot | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cluster_factory: ClusterFactory,
+    cluster_snapshot: Snapshot | None,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    request: pytest.FixtureRequest,
 ) -> Iterator[Cluster]:
     """A cluster with one node, or a copy of `cluster_snapshot`. KUBECONFIG points to it while the test runs."""
     # If the test patches the variable too, monkeypatch must restore the original value, not this cluster's.
     monkeypatch.setenv("KUBECONFIG", os.environ.get("KUBECONFIG", ""))
-    with cluster_factory(cluster_snapshot, tmp_path) as new_cluster:
+    with cluster_factory(cluster_snapshot, tmp_path, containers=_uses_containers(request.node)) as new_cluster:
         yield new_cluster
+
+
+def _uses_containers(item: pytest.Item) -> bool:
+    if marker := item.get_closest_marker("skiff_containers"):
+        return bool(marker.args[0] if marker.args else marker.kwargs.get("enabled", True))
+    return bool(item.config.getoption("--skiff-containers"))
 
 
 class _Session:
@@ -79,6 +99,7 @@ class _Session:
         self._config = config
         #: By Kubernetes version.
         self.servers: dict[str, ForkServer] = {}
+        self._node: RootlessNode | None = None
         self.factories: list[ClusterFactory] = []
         self.permissions: set[rbac.Permission] = set()
         self._report_file = config.getoption("--skiff-rbac-report-file")
@@ -91,13 +112,21 @@ class _Session:
             self.servers[version] = ForkServer(run, version, versions.feature_gates(self._config))
         return self.servers[version]
 
+    def rootless_node(self, version: str) -> RootlessNode:
+        if resolve_version(version) != resolve_version(""):
+            raise ClusterError(f"Kubernetes {version} needs a simulated cluster; real nodes run {resolve_version('')}")
+        if self.reports_rbac:
+            raise ClusterError("the RBAC report needs simulated clusters; deselect the tests with real containers")
+        self._node = self._node or RootlessNode(versions.feature_gates(self._config))
+        return self._node
+
     def pytest_itemcollected(self, item: pytest.Item) -> None:
         """Starts the first cluster while pytest still collects tests, unless the test may be deselected."""
         option = self._config.option
         if self.servers or option.collectonly or option.keyword or option.markexpr or not hasattr(os, "fork"):
             return
         definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {}).get("cluster_factory")
-        if definitions and definitions[-1].func.__module__ == __name__:
+        if definitions and definitions[-1].func.__module__ == __name__ and not _uses_containers(item):
             self.fork_server(getattr(getattr(item, "callspec", None), "params", {}).get("kubernetes_version", ""))
 
     @pytest.hookimpl(hookwrapper=True)  # `wrapper` would need pluggy 1.1
@@ -130,3 +159,5 @@ class _Session:
     def pytest_unconfigure(self) -> None:
         for server in self.servers.values():
             server.close()
+        if self._node:
+            self._node.close()

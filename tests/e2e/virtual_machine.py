@@ -85,11 +85,14 @@ class Machine(Cluster):
 
         return str(eventually(boot, "a boot"))
 
-    def up(self) -> str:
-        """By README's command."""
+    def boot(self) -> None:
         if self.process is None:
             self.process = subprocess.Popen(qemu(), cwd=DISK)
             self.booted()
+
+    def up(self) -> str:
+        """By README's command."""
+        self.boot()
         log.info("make up")
         # Twice, since the controllers that a node needs may end and start again if an emulated machine is too busy.
         output = self.inside("make up || make up")

@@ -37,6 +37,7 @@ WRITES_IN_PLACE = {
     "kubelet/containers/cgroups.py": KERNEL,
     "kubelet/node/network.py": KERNEL,
     "skiff/node/host/fallback_address.py": KERNEL,
+    "skiff/rootless/cgroups.py": KERNEL,
     "cri_shim/images/dockerfile_build.py": TEMPORARY,
     "serving/client_ca.py": TEMPORARY,
     "skiff/backup/images.py": TEMPORARY,

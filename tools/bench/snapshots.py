@@ -10,6 +10,7 @@ from contextlib import closing
 
 from apimachinery import Obj
 from skiff.testing import Cluster, ClusterFactory
+from skiff.testing.containers import RootlessNode
 from skiff.testing.fork_server import ForkServer
 
 CRDS, OBJECTS = 50, 500
@@ -51,7 +52,7 @@ def main() -> None:
     rounds = parser.parse_args().rounds
     seconds: dict[str, list[float]] = {"install": [], "copy": []}
     with closing(ForkServer()) as server:
-        factory = ClusterFactory(server)
+        factory = ClusterFactory(lambda: server, RootlessNode)
         with factory() as cluster:
             install(cluster)
             snapshot = cluster.snapshot()

@@ -29,6 +29,8 @@ Tests and development:
   SKIFF_FAILPOINTS: Injects faults in crash tests; see `component_base/failpoints.py`.
 Internal (do not set):
   SKIFF_ENVTEST_RBAC_DIR: Passes RBAC objects and records between `skiff envtest` and its clusters.
+  SKIFF_ROOTLESS_NODE: Marks the processes in a rootless node's namespaces.
+  SKIFF_ROOTLESS_COMMAND: Passes a command into that node's cgroups.
   SKIFF_WORKER: Identifies an apiserver worker process.
   SKIFF_UNIX_LISTENERS: Passes listening sockets to a component.
   SKIFF_AUDIT_LOG_BROKER: Connects the sandboxed apiserver to its audit log.

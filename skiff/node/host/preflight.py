@@ -62,17 +62,21 @@ class Finding:
         return "problem" if self.fatal else "warning"
 
 
-def _locate_tools(pods: bool) -> dict[str, str | None]:
+def _locate_tools(pods: bool, path: str | None = None) -> dict[str, str | None]:
     """Returns the path of each required tool, or None if it is missing."""
     plugins = next((str(directory) for directory in CNI_DIRECTORIES if (directory / "bridge").exists()), None)
     tools = [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
-    return {tool: plugins if tool == "CNI plugins" else shutil.which(tool) for tool in tools}
+    return {tool: plugins if tool == "CNI plugins" else shutil.which(tool, path=path) for tool in tools}
+
+
+def missing_tools(pods: bool, path: str | None = None) -> dict[str, str]:
+    """Returns the Debian package of each required tool that is not in the search path, by default $PATH."""
+    return {tool: TOOLS[tool] for tool, found in _locate_tools(pods, path).items() if found is None}
 
 
 def require_tools(pods: bool) -> None:
     """Raises CommandError listing the missing tools. Container tools are only required if `pods` is set."""
-    missing = {tool: TOOLS[tool] for tool, path in _locate_tools(pods).items() if path is None}
-    if missing:
+    if missing := missing_tools(pods):
         packages = " ".join(sorted(set(missing.values())))
         raise CommandError(
             f"missing on this host: {', '.join(missing)}; on Debian or Ubuntu: apt-get install {packages}"

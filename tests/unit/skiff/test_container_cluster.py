@@ -123,7 +123,7 @@ def test_images_are_not_sent_to_a_node_that_poses_as_this_host(
 ) -> None:
     listing = json.dumps({"items": [{"metadata": {"name": name}} for name in ("impostor", "laptop")]})
     monkeypatch.setattr(image_targets, "_skiffctl", lambda *_, **__: listing)
-    monkeypatch.setattr(image_targets, "_is_this_host", lambda _: True)
+    monkeypatch.setattr(image_targets, "is_this_host", lambda _: True)
     with pytest.raises(SystemExit), image_targets.Target(tmp_path, None, None, is_local=False).remote_nodes():
         pass
     assert "several nodes" in capsys.readouterr().err

@@ -1,0 +1,52 @@
+"""Lets the commands for a node also manage a rootless one, by running them again in its namespaces."""
+
+import os
+import sys
+from pathlib import Path
+from typing import NoReturn
+
+import click
+from click.core import ParameterSource
+
+from component_base import subprocesses
+from skiff.errors import CommandError
+from skiff.node.config.settings import DEFAULT_STATE
+from skiff.rootless.directory import NodeDirectory, enclosing_node, from_kubeconfig
+
+#: These commands handle a rootless node themselves, from outside.
+RUN_OUTSIDE = ("down", "stop", "delete", "image")
+RUN_INSIDE = (
+    "status", "doctor", "logs", "dashboard", "service", "addons", "volumes", "kubeconfig", "support-bundle", "alerts",
+)  # fmt: skip
+
+
+def resolve_state_dir(context: click.Context, directory: Path) -> Path:
+    """Returns the state directory on which a command acts. Does not return if the command runs in a rootless node.
+
+    Without --state-dir, $KUBECONFIG can select a rootless node. Raises CommandError.
+    """
+    if enclosing_node():
+        return DEFAULT_STATE
+    command = context.find_root().invoked_subcommand
+    is_supported = command in (*RUN_OUTSIDE, *RUN_INSIDE)
+    node = NodeDirectory(Path(os.path.realpath(directory)))
+    if is_supported and context.get_parameter_source("state_dir") is ParameterSource.DEFAULT:
+        node = from_kubeconfig() or node
+    if not node.exists():
+        return directory
+    node.require_owner()
+    if not is_supported:
+        raise CommandError(f"{directory} holds a cluster of `skiff dev --containers`, which has no `skiff {command}`")
+    if command in RUN_INSIDE:
+        run_inside(node)
+    return node.path
+
+
+def run_inside(node: NodeDirectory) -> NoReturn:
+    """Replaces this process by the same command in the node's namespaces. Raises CommandError."""
+    from skiff.rootless import namespaces  # needs Linux
+
+    command, environment = namespaces.skiff_command(node, sys.argv[1:], os.getcwd())
+    os.environ.clear()
+    os.environ.update(environment)
+    subprocesses.replace_process(["/usr/bin/env", *command])

@@ -1,0 +1,69 @@
+"""The Kubernetes objects of a Compose project, each with an explanation for readers of `skiff compose convert`."""
+
+import textwrap
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+import yaml
+
+from apimachinery import Obj
+from apimachinery.schema.yaml_body import Dumper
+from skiff.compose.project import Project
+
+PROJECT_LABEL = "skiff.dev/compose-project"
+SERVICE_LABEL = "app.kubernetes.io/name"
+#: The API version and resource of each kind, in the order in which they are applied.
+KINDS = {
+    "Namespace": ("v1", "namespaces"),
+    "Secret": ("v1", "secrets"),
+    "ConfigMap": ("v1", "configmaps"),
+    "PersistentVolumeClaim": ("v1", "persistentvolumeclaims"),
+    "NetworkPolicy": ("networking.k8s.io/v1", "networkpolicies"),
+    "Service": ("v1", "services"),
+    "Deployment": ("apps/v1", "deployments"),
+    "Job": ("batch/v1", "jobs"),
+}
+
+
+class Document(NamedTuple):
+    """A manifest and its comment. `service` is the Compose service to which it belongs, if any."""
+
+    manifest: Obj
+    comment: str
+    service: str = ""
+
+    @property
+    def kind(self) -> str:
+        return str(self.manifest["kind"])
+
+    @property
+    def name(self) -> str:
+        return str(self.manifest["metadata"]["name"])
+
+    @property
+    def path(self) -> str:
+        return f"{collection(self.kind, self.manifest['metadata'].get('namespace', ''))}/{self.name}"
+
+
+def collection(kind: str, namespace: str) -> str:
+    """Returns the API path of one of KINDS."""
+    version, resource = KINDS[kind]
+    prefix = "/api/v1" if version == "v1" else f"/apis/{version}"
+    return f"{prefix}/namespaces/{namespace}/{resource}" if namespace else f"{prefix}/{resource}"
+
+
+def new_object(project: Project, kind: str, name: str, **fields: Any) -> Obj:
+    """Returns a manifest with the project's namespace and label."""
+    namespace = {} if kind == "Namespace" else {"namespace": project.namespace}
+    metadata = {"name": name, **namespace, "labels": {PROJECT_LABEL: project.label}}
+    return {"apiVersion": KINDS[kind][0], "kind": kind, "metadata": metadata, **fields}
+
+
+def to_yaml(documents: Iterable[Document]) -> str:
+    """Formats the documents as one YAML stream with comments."""
+    return "---\n".join(
+        textwrap.fill(document.comment, 100, initial_indent="# ", subsequent_indent="# ", break_on_hyphens=False)
+        + "\n"
+        + yaml.dump(document.manifest, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=120)
+        for document in documents
+    )

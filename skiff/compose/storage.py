@@ -1,0 +1,130 @@
+"""Converts the volumes, bind mounts, secrets and configs of a Compose service. No I/O."""
+
+import base64
+import posixpath
+import re
+import shlex
+
+from apimachinery import Obj
+from cri_shim.images.builtin_images import TOOLBOX_IMAGE
+from skiff.compose.containers import byte_quantity, compact
+from skiff.compose.documents import Document, new_object
+from skiff.compose.project import Project, object_name
+
+#: Compose has no sizes, and the class `standard` does not enforce them.
+VOLUME_SIZE = "1Gi"
+FILL_CONTAINER = "fill-new-volumes"
+
+
+class PodStorage:
+    """Adds a service's mounts to its pod spec, and collects the objects that they need in `documents`."""
+
+    def __init__(self, project: Project, name: str, spec: Obj) -> None:
+        self.documents: list[Document] = []
+        self._project = project
+        self._name = name
+        self._spec = spec
+        #: For each volume that starts with the image's files: their directory.
+        self._filled: dict[str, str] = {}
+
+    def convert(self) -> None:
+        service = self._project.services[self._name]
+        for mount in service.get("volumes", ()):
+            if mount["type"] == "volume":
+                self._add_claim(mount)
+            elif mount["type"] == "bind":
+                self._add_bind(mount)
+            else:
+                self._add_tmpfs(mount["target"], byte_quantity(mount.get("tmpfs", {}).get("size")))
+        for entry in service.get("tmpfs", ()):
+            target, _, options = entry.partition(":")
+            size = re.search(r"\bsize=(\d+)([kmg])\b", options, re.IGNORECASE)
+            if options != (size[0] if size else ""):
+                self._project.warnings.append(f"services.{self._name}.tmpfs: only a size in k, m or g is honoured")
+            self._add_tmpfs(target, f"{size[1]}{size[2].upper()}i" if size else None)
+        if "shm_size" in service:
+            self._add_tmpfs("/dev/shm", byte_quantity(service["shm_size"]))
+        for section in ("secrets", "configs"):
+            for use in service.get(section, ()):
+                self._add_file(section, use)
+        if self._filled:
+            self._add_fill_container()
+
+    def _volume(self, name: str, source: Obj) -> str:
+        """Adds a volume unless the pod has it already, and returns its name."""
+        volumes = self._spec.setdefault("volumes", [])
+        name = object_name(name) or "root"
+        while {"name": name, **source} not in volumes:
+            if any(volume["name"] == name for volume in volumes):
+                name = object_name(f"{name}-2")
+            else:
+                volumes.append({"name": name, **source})
+        return name
+
+    def _mount(self, volume: str, target: str, **options: object) -> None:
+        if not target.startswith("/"):
+            self._project.errors.append(f"services.{self._name}.volumes: {target} is not an absolute path")
+        mounts = self._spec["containers"][0].setdefault("volumeMounts", [])
+        mounts.append(compact(name=volume, mountPath=target, **options))
+
+    def _add_claim(self, mount: Obj) -> None:
+        source = mount.get("source")
+        definition = self._project.model["volumes"][source] if source else {}
+        if definition.get("external"):
+            claim = object_name(definition["name"])
+            self._project.warnings.append(f"volumes.{source}.external: the PVC {claim} must exist in the namespace")
+        else:
+            claim = object_name(source or f"{self._name}{mount['target']}")
+            spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": VOLUME_SIZE}}}
+            origin = f"The volume {source}" if source else f"The anonymous volume of {self._name} at {mount['target']}"
+            manifest = new_object(self._project, "PersistentVolumeClaim", claim, spec=spec)
+            self.documents.append(Document(manifest, f"{origin}. Its data stays until this claim is deleted."))
+        volume = self._volume(claim, {"persistentVolumeClaim": {"claimName": claim}})
+        options = mount.get("volume", {})
+        self._mount(volume, mount["target"], readOnly=mount.get("read_only"), subPath=options.get("subpath"))
+        if not options.get("nocopy") and not options.get("subpath"):
+            self._filled.setdefault(volume, mount["target"])
+
+    def _add_bind(self, mount: Obj) -> None:
+        if mount["source"].endswith("/docker.sock"):
+            self._project.errors.append(f"services.{self._name}.volumes: a cluster has no Docker socket")
+        volume = self._volume(mount["target"], {"hostPath": {"path": mount["source"]}})
+        self._mount(volume, mount["target"], readOnly=mount.get("read_only"))
+
+    def _add_tmpfs(self, target: str, size: str | None) -> None:
+        self._mount(self._volume(target, {"emptyDir": compact(medium="Memory", sizeLimit=size)}), target)
+
+    def _add_file(self, section: str, use: Obj) -> None:
+        key = use["source"]
+        name = object_name(key)
+        content = self._project.contents.get((section, key), b"")
+        encoded = {key: base64.b64encode(content).decode()}
+        mode = compact(defaultMode=int(use["mode"], 8) if isinstance(use.get("mode"), str) else use.get("mode"))
+        if section == "secrets":
+            manifest = new_object(self._project, "Secret", name, data=encoded)
+            comment = f"The secret {key}. Base64 is no encryption: keep this out of version control."
+            volume = self._volume(name, {"secret": {"secretName": name, **mode}})
+        else:
+            try:
+                manifest = new_object(self._project, "ConfigMap", name, data={key: content.decode()})
+            except UnicodeDecodeError:
+                manifest = new_object(self._project, "ConfigMap", name, binaryData=encoded)
+            comment = f"The config {key}."
+            volume = self._volume(name, {"configMap": {"name": name, **mode}})
+        self.documents.append(Document(manifest, comment))
+        target = posixpath.join("/run/secrets" if section == "secrets" else "/", use.get("target") or key)
+        self._mount(volume, target, subPath=key, readOnly=True)
+
+    def _add_fill_container(self) -> None:
+        """Copies the image's files and owner into each empty volume, as Docker does. The image may have no shell."""
+        container = self._spec["containers"][0]
+        source = {"reference": container["image"], "pullPolicy": container["imagePullPolicy"]}
+        mounts = [{"name": self._volume("image", {"image": source}), "mountPath": "/image"}]
+        script = ""
+        for volume, target in self._filled.items():
+            mounts.append({"name": volume, "mountPath": f"/volumes/{volume}"})
+            files = shlex.quote(f"/image{target}")
+            script += f"if [ -d {files} ] && ! ls -A /volumes/{volume} | grep -q .; then\n"
+            script += f"  cp -a {files}/. /volumes/{volume}\nfi\n"
+        fill = {"name": FILL_CONTAINER, "image": TOOLBOX_IMAGE, "imagePullPolicy": "IfNotPresent"}
+        self._spec["initContainers"] = [{**fill, "command": ["sh", "-ec", script], "volumeMounts": mounts}]

@@ -1,0 +1,103 @@
+"""Selects the cluster for a Compose project, starts a rootless one if needed, and checks what the cluster can do."""
+
+import os
+import subprocess
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from apimachinery import Obj
+from component_base import subprocesses
+from skiff.compose import networking
+from skiff.compose.project import Project
+from skiff.container_cluster import contexts
+from skiff.ctl.session import GlobalFlags, load_merged_kubeconfig
+from skiff.errors import CommandError
+from skiff.node.host.local_node import is_this_host
+from skiff.rootless import init, lifecycle, namespaces, prerequisites
+from skiff.rootless.directory import NodeDirectory, from_kubeconfig, user_directory
+
+POLL_SECONDS = 0.1
+
+
+@dataclass(frozen=True)
+class Target:
+    """A rootless cluster, or else the user's current context."""
+
+    rootless: NodeDirectory | None
+    context: str = lifecycle.CONTEXT
+
+    @property
+    def flags(self) -> GlobalFlags:
+        return GlobalFlags(kubeconfig=str(self.rootless.kubeconfig) if self.rootless else None, context=self.context)
+
+
+def _current_context() -> str:
+    return str(load_merged_kubeconfig(GlobalFlags()).get("current-context", ""))
+
+
+def select(state_dir: Path | None) -> Target:
+    """Returns the cluster in `state_dir`, else the current context, else the user's cluster for Compose projects."""
+    if state_dir:
+        return Target(NodeDirectory(state_dir.resolve()))
+    if node := from_kubeconfig():
+        return Target(node)
+    if context := _current_context():
+        return Target(None, context)
+    if os.environ.get("KUBECONFIG"):
+        raise CommandError("$KUBECONFIG has no current context; unset it, or pass --state-dir for a rootless cluster")
+    return Target(NodeDirectory(user_directory("XDG_STATE_HOME", ".local/state") / "compose"))
+
+
+def ensure_running(target: Target, report: Callable[[str], None]) -> None:
+    """Starts a stopped or new rootless cluster in the background, and waits for it. Raises CommandError."""
+    node = target.rootless
+    if node is None or namespaces.is_running(node):
+        return
+    prerequisites.require()
+    report(f"starting a rootless cluster in {node.path}")
+    command = subprocesses.python_command("skiff", "dev", "--containers", f"--state-dir={node.path}")
+    # Files, not pipes, since the cluster outlives this process.
+    with tempfile.NamedTemporaryFile() as log, open(log.name) as progress, tempfile.TemporaryFile("a+") as errors:
+        quiet = subprocess.DEVNULL
+        process = subprocesses.start(command, stdin=quiet, stdout=log, stderr=errors, start_new_session=True)
+        while not namespaces.is_running(node):  # `skiff up` has the timeouts
+            for line in progress:
+                report(line.partition(" s  ")[2].strip())
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(POLL_SECONDS)
+                errors.seek(0)
+                raise CommandError(errors.read().strip().removeprefix("skiff: ") or "the cluster has exited")
+    report(f"it keeps running until `skiff down --state-dir={node.path}`")
+
+
+def check(project: Project, target: Target, nodes: list[Obj]) -> None:
+    """Adds errors and warnings for keys that this cluster cannot honour. Raises CommandError if it is simulated."""
+    if any("simcluster://" in str(node.get("status")) for node in nodes):
+        raise CommandError("this cluster's nodes are simulated; use `skiff dev --containers`, or pass --state-dir")
+    if not target.rootless and _current_context() != target.context:  # `skiff image` would follow it
+        raise CommandError(f"the current context is no longer {target.context}")
+    is_local = bool(target.rootless) or any(map(is_this_host, nodes))
+    is_only_node = is_local and len(nodes) == 1
+    for name, service in project.services.items():
+        if "build" in service and not (is_local or contexts.current_cluster()):
+            project.errors.append(f"services.{name}.build: this host is no node of the cluster; push an image instead")
+        if {"build", "image"} <= service.keys() and is_local and not is_only_node:
+            project.errors.append(f"services.{name}.image: other nodes would keep an old build of this name; omit it")
+        for port in service.get("ports", ()):
+            address = port.get("host_ip", "127.0.0.1")
+            if target.rootless and address != "127.0.0.1":
+                project.warnings.append(f"services.{name}.ports: a rootless cluster uses 127.0.0.1, not {address}")
+            elif networking.is_bound_to_address(port) and not is_only_node:
+                hint = "use `expose` and `kubectl port-forward`"
+                project.errors.append(f"services.{name}.ports: {address} needs this host to be the only node; {hint}")
+    for name, mount in project.bind_mounts():
+        source = mount["source"]
+        if not is_only_node:
+            project.errors.append(f"services.{name}.volumes: binding {source} needs this host to be the only node")
+        elif target.rootless and not init.is_host_path_visible(Path(source).resolve()):
+            project.errors.append(f"services.{name}.volumes: a rootless node does not see the host's {source}")
+        elif not os.path.exists(source) and ("bind" not in mount or mount["bind"].get("create_host_path") is False):
+            project.errors.append(f"services.{name}.volumes: {source} does not exist")

@@ -1,0 +1,176 @@
+"""Returns a test cluster's objects to an earlier state, through the API."""
+
+import asyncio
+from contextlib import suppress
+
+from apimachinery import Obj
+from apimachinery.errors import StatusError, tolerate
+from component_base.tasks import for_each_concurrently
+from kubeclient.discovery import Resource, fetch_discovery_documents
+from kubeclient.rest import MERGE_PATCH, RestClient
+from kubeclient.rest_mapper import build_rest_mapper
+
+#: Objects by their API paths.
+Objects = dict[str, Obj]
+TIMEOUT_SECONDS = 120.0
+POLL_SECONDS = 0.2
+CONCURRENT_REQUESTS = 8
+#: Copies and records that follow other objects.
+_DERIVED = ("events.events.k8s.io", "ipaddresses.networking.k8s.io")
+#: These finalizers are left to the cluster. The controllers of all others may have ended with the test.
+_BUILT_IN_FINALIZERS = (
+    "customresourcecleanup.apiextensions.k8s.io",
+    "kubernetes.io/pvc-protection",
+    "kubernetes.io/pv-protection",
+    "external-provisioner.volume.kubernetes.io/finalizer",
+)
+#: The field managers of the cluster itself.
+_COMPONENTS = {
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+    "kubelet",
+    "kube-proxy",
+    "skiff",
+    "skiff-supervisor",
+}
+#: The cluster binds these to a node or to each other, which cannot be undone.
+_BOUND_KINDS = ("Pod", "PersistentVolumeClaim", "PersistentVolume")
+
+
+async def read_objects(client: RestClient) -> Objects:
+    """Returns all objects that can be deleted."""
+    objects = {}
+
+    async def read(resource: Resource) -> None:
+        with tolerate(404, 500, 503):  # its CRD is being deleted, or its conversion webhook or API server is gone
+            for item in (await client.get(resource.path("")))["items"]:
+                path = resource.path(item["metadata"].get("namespace", ""), item["metadata"]["name"])
+                objects[path] = {"apiVersion": resource.api_version, "kind": resource.kind, **item}
+
+    resources: dict[str, Resource] = {}
+    for resource in build_rest_mapper(await fetch_discovery_documents(client)).types:
+        if {"list", "delete"} <= set(resource.verbs) and resource.group_resource not in _DERIVED:
+            resources.setdefault(resource.group_resource, resource)
+    await for_each_concurrently(list(resources.values()), read, CONCURRENT_REQUESTS)
+    return objects
+
+
+def differences(saved: Objects, current: Objects) -> dict[str, Obj | None]:
+    """Returns, by path, the saved objects that have to be restored, and None for each object to delete.
+
+    What controllers maintain for the cluster or for saved objects, such as a Deployment's pods, is left to them.
+    """
+    paths = {obj["metadata"]["uid"]: path for path, obj in current.items()}
+    changes: dict[str, Obj | None] = {}
+    for path, obj in current.items():
+        if path in saved or _has_saved_owner(obj, saved, current, paths) or _is_system_object(obj, saved):
+            continue
+        if obj["kind"] != "PersistentVolume" or paths.get(obj["spec"].get("claimRef", {}).get("uid")) not in saved:
+            changes[path] = None
+    for path, obj in saved.items():
+        metadata = obj["metadata"]
+        if (
+            obj["kind"] in ("Event", "Lease", "Endpoints")
+            or metadata.get("ownerReferences")
+            or metadata.get("deletionTimestamp")
+        ):
+            continue
+        now = current.get(path)
+        if now is None:
+            if obj["kind"] not in ("Job", *_BOUND_KINDS):  # their results and data are lost
+                changes[path] = obj
+        elif now["metadata"].get("deletionTimestamp"):
+            changes[path] = None  # first; the next pass creates it again
+        elif _content(now) != _content(obj) and obj["kind"] not in _BOUND_KINDS:
+            changes[path] = obj
+    return changes
+
+
+def _has_saved_owner(obj: Obj, saved: Objects, current: Objects, paths: dict[str, str]) -> bool:
+    visited = set()
+    while (owners := obj["metadata"].get("ownerReferences")) and (path := paths.get(owners[0]["uid"])):
+        if path in visited or not owners[0].get("controller"):
+            break
+        if path in saved:
+            return True
+        visited.add(path)
+        obj = current[path]
+    return False
+
+
+def _is_system_object(obj: Obj, saved: Objects) -> bool:
+    """Returns whether the cluster has made the object for itself, which it may do at any time after its start."""
+    metadata = obj["metadata"]
+    if obj["kind"] == "ServiceAccount":
+        subject = {"kind": "ServiceAccount", "namespace": metadata["namespace"], "name": metadata["name"]}
+        is_controller = any(subject in item.get("subjects", ()) and not _user_fields(item) for item in saved.values())
+        return is_controller or metadata["name"] == "default"
+    if obj["kind"] in ("Event", *_BOUND_KINDS):
+        return False
+    return bool(metadata.get("managedFields")) and not _user_fields(obj) and not metadata.get("ownerReferences")
+
+
+def _user_fields(obj: Obj) -> list[Obj]:
+    return [entry for entry in obj["metadata"].get("managedFields", ()) if entry.get("manager") not in _COMPONENTS]
+
+
+def _content(obj: Obj) -> Obj:
+    metadata = {key: obj["metadata"].get(key) for key in ("name", "namespace", "labels", "annotations", "finalizers")}
+    return {key: value for key, value in obj.items() if key != "status"} | {"metadata": metadata}
+
+
+async def roll_back(client: RestClient, saved: Objects) -> None:
+    """Deletes new objects and waits until they are gone, and restores changed and deleted ones.
+
+    Raises TimeoutError, which names the objects that remain.
+    """
+    pending: dict[str, Obj | None] = {}
+    others: list[str] = []
+    errors: dict[str, str] = {}
+    #: Each is written once: controllers may change it again, as they do a Deployment's revision.
+    restored: set[str] = set()
+
+    async def undo(path: str) -> None:
+        try:
+            if (obj := pending[path]) is None:
+                await _delete(client, path, current[path])
+            else:
+                await _restore(client, path, obj, current.get(path))
+                restored.add(path)
+        except StatusError as error:  # a webhook may deny it until this pass has deleted the webhook
+            errors[path] = error.message
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            while True:
+                current = await read_objects(client)
+                pending = {path: obj for path, obj in differences(saved, current).items() if path not in restored}
+                # Events go last, and only once: objects that stay may cause more of them.
+                others = [path for path in pending if current.get(path, {}).get("kind") != "Event"]
+                others.sort(key=lambda path: not path.startswith("/apis/admissionregistration.k8s.io/"))
+                await for_each_concurrently(others or list(pending), undo, CONCURRENT_REQUESTS)
+                if not others:
+                    return
+                await asyncio.sleep(POLL_SECONDS)
+    remaining = "; ".join(f"{path} {errors.get(path, '')}".strip() for path in others[:10])
+    raise TimeoutError(f"the cluster was not reset within {TIMEOUT_SECONDS:g} s: {remaining}")
+
+
+async def _delete(client: RestClient, path: str, obj: Obj) -> None:
+    # With a grace period of 0, a pod would be gone before its containers are.
+    grace = {"gracePeriodSeconds": 1} if obj["kind"] == "Pod" else {}
+    if grace or not obj["metadata"].get("deletionTimestamp"):
+        await client.delete(path, {"propagationPolicy": "Background", **grace})
+    finalizers = obj["metadata"].get("finalizers", [])
+    if (kept := [name for name in finalizers if name in _BUILT_IN_FINALIZERS]) != finalizers:
+        await client.patch(path, {"metadata": {"finalizers": kept}}, MERGE_PATCH)
+
+
+async def _restore(client: RestClient, path: str, saved: Obj, current: Obj | None) -> None:
+    body = _content(saved)
+    if current is None:
+        await client.create(path.rpartition("/")[0], body)
+    else:
+        body["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"]
+        await client.replace(path, body)

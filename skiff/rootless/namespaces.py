@@ -1,0 +1,58 @@
+"""Runs skiff's commands in the namespaces of a running rootless node."""
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from component_base import subprocesses
+from component_base.processes import read_text_or_empty, start_ticks
+from skiff import bundled_packages
+from skiff.errors import CommandError
+from skiff.rootless import cgroups, prerequisites
+from skiff.rootless.directory import INSIDE_VARIABLE, NodeDirectory, NodeRecord
+
+#: Variables that would point the node to the files of another cluster.
+_HOST_VARIABLES = ("KUBECONFIG", "SKIFF_STATE_DIR", "SKIFF_HOST_RECORD_DIR", "SUDO_USER")
+
+
+def boot_id() -> str:
+    return read_text_or_empty(Path("/proc/sys/kernel/random/boot_id"))
+
+
+def is_alive(record: NodeRecord, process: tuple[int, str]) -> bool:
+    """Returns whether a process of the record still runs."""
+    pid, ticks = process
+    return bool(ticks) and record.boot_id == boot_id() and start_ticks(pid) == ticks
+
+
+def is_running(node: NodeDirectory) -> bool:
+    """Returns whether the node has started completely, and has not exited since."""
+    record = node.read()
+    return is_alive(record, record.init)
+
+
+def environment(node: NodeDirectory) -> dict[str, str]:
+    """Returns the environment for processes in the node's namespaces."""
+    variables = {name: value for name, value in os.environ.items() if name not in _HOST_VARIABLES}
+    bundled_packages.export_to_children(variables)
+    return variables | {"PATH": prerequisites.search_path(), INSIDE_VARIABLE: str(node.path)}
+
+
+def skiff_command(
+    node: NodeDirectory, arguments: Sequence[str], directory: str = "/"
+) -> tuple[list[str], dict[str, str]]:
+    """Returns the command line and environment that run `skiff ARGUMENTS` on the node, in a working directory.
+
+    Raises CommandError if the node is not running.
+    """
+    record = node.read()
+    if not is_alive(record, record.init):
+        start = f"skiff dev --containers --state-dir={node.path}"
+        raise CommandError(f"the rootless cluster in {node.path} is not running; `{start}` starts it")
+    pid = record.init[0]
+    kinds = ("--user", "--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup")
+    command = [
+        *(prerequisites.program("nsenter"), f"--target={pid}", "--preserve-credentials", *kinds),
+        *("env", f"--chdir={directory}", *subprocesses.python_command("skiff", *arguments)),
+    ]
+    return cgroups.wrap(command, environment(node) | {"SKIFF_SERVER": record.server}, cgroups.of_node(node.name, pid))

@@ -1,0 +1,96 @@
+"""The conversion of Compose projects, from the model that `docker-compose config` prints."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from apimachinery import Obj
+from skiff.compose import manifests, target, watch
+from skiff.compose.documents import to_yaml
+from skiff.compose.project import Project
+from skiff.errors import CommandError
+from skiff.rootless.directory import NodeDirectory
+
+LOOPBACK = {"target": 80, "published": "8000", "host_ip": "127.0.0.1"}
+
+
+def project_of(**services: Obj) -> Project:
+    return Project({"name": "shop", "services": services, "volumes": {"my_data": {}, "my-data": {}}})
+
+
+def objects_of(**services: Obj) -> dict[str, Any]:
+    printed = to_yaml(manifests.convert(project_of(**services)))
+    return {f"{obj['kind']}/{obj['metadata']['name']}": obj.get("spec") for obj in yaml.safe_load_all(printed)}
+
+
+@pytest.mark.parametrize(
+    ("service", "expected"),
+    [
+        ({"command": ["a"]}, {"command": None, "args": ["a"]}),
+        ({"entrypoint": ["a"], "command": ["$(b) $c $$"]}, {"command": ["a"], "args": ["$$(b) $c $$$"]}),
+        ({"entrypoint": [], "command": ["a"]}, {"command": ["a"], "args": None}),
+        ({"environment": {"A": "no", "B": None}}, {"env": [{"name": "A", "value": "no"}]}),
+        ({"user": "root:0"}, {"securityContext": {"runAsUser": 0, "runAsGroup": 0}}),
+        ({"mem_limit": str(3 << 20)}, {"resources": {"limits": {"memory": "3Mi"}, "requests": {"memory": "0"}}}),
+        ({"healthcheck": {"test": ["CMD", "a"], "disable": True}}, {"readinessProbe": None}),
+        ({"ports": [LOOPBACK]}, {"ports": [{"containerPort": 80, "hostIP": "127.0.0.1", "hostPort": 8000}]}),
+    ],
+)
+def test_container(service: Obj, expected: Obj) -> None:
+    (container,) = objects_of(web=service)["Deployment/web"]["template"]["spec"]["containers"]
+    assert {key: container.get(key) for key in expected} == expected
+
+
+def test_a_loopback_port_is_in_no_service_or_policy() -> None:
+    ports = [{"target": 90, "published": "9000"}, LOOPBACK, {"target": 70, "host_ip": "127.0.0.1"}]
+    objects = objects_of(web={"ports": ports, "networks": {"a": None}}, db={"networks": {"b": None}})
+    assert [port["targetPort"] for spec in objects.values() if spec for port in spec.get("ports", ())] == [90]
+    assert objects["NetworkPolicy/web"]["ingress"][1:] == [{"ports": [{"port": 90}]}]
+
+
+def test_an_awaited_service_is_a_job() -> None:
+    objects = objects_of(seed={}, web={"depends_on": {"seed": {"condition": "service_completed_successfully"}}})
+    assert {"Job/seed", "Deployment/web"} <= objects.keys()
+
+
+def test_all_keys_that_cannot_be_honoured_are_named_at_once() -> None:
+    volumes = [{"type": "volume", "source": name, "target": f"/{name}"} for name in ("my_data", "my-data")]
+    project = project_of(
+        my_db={"network_mode": "host", "logging": {"driver": "none"}, "x-mine": 1, "future": 0, "volumes": volumes},
+        web={"deploy": {"resources": {"limits": {"pids": 5}}}, "environment": {"URL": "sql://my_db/x"}, "user": "www"},
+    )
+    with pytest.raises(CommandError) as error:
+        manifests.convert(project)
+    expected = ["network_mode", "future", "limits.pids", "connect to my-db", "web.user", "Claim my-data"]
+    assert [text for text in expected if text in str(error.value)] == expected
+    assert len(project.errors) == len(expected)
+    assert project.warnings == ["services.my_db.logging is ignored: use `kubectl logs`"]
+
+
+@pytest.mark.parametrize(("nodes", "errors"), [([True], 0), ([False], 3), ([False, True], 2)])
+def test_local_features_need_a_local_node(
+    nodes: list[bool], errors: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "none"))
+    monkeypatch.setattr(target, "is_this_host", lambda node: node["local"])
+    project = project_of(web={"build": {}, "ports": [LOOPBACK], "volumes": [{"type": "bind", "source": str(tmp_path)}]})
+    target.check(project, target.Target(None, ""), [{"local": is_local} for is_local in nodes])
+    assert len(project.errors) == errors
+
+
+def test_a_rootless_node_does_not_bind_its_own_files_for_the_hosts(tmp_path: Path) -> None:
+    project = project_of(web={"volumes": [{"type": "bind", "source": "/var/log"}]})
+    target.check(project, target.Target(NodeDirectory(tmp_path)), [{}])
+    assert project.errors == ["services.web.volumes: a rootless node does not see the host's /var/log"]
+
+
+def test_what_containers_write_is_not_watched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("compose.yaml", "web/app.py", "web/uploads/file", "web/.git/index"):
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).touch()
+    mount = {"type": "bind", "source": f"{tmp_path}/web/uploads"}
+    project = project_of(web={"build": {"context": f"{tmp_path}/web"}, "volumes": [mount]})
+    assert {path.name for path in watch.scan(project, [])} == {"compose.yaml", "app.py"}

@@ -1,0 +1,109 @@
+"""The decisions of rootless clusters. tests/e2e/rootless runs real ones."""
+
+import os
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from apimachinery import Obj
+from component_base import id_maps
+from cri_shim.images.image_catalog import ImageInfo
+from skiff.commands import outdated_workloads
+from skiff.rootless import checkpoints, lifecycle, namespaces, prerequisites
+from skiff.rootless.directory import NodeDirectory, NodeRecord, PublishedPort
+from skiff.rootless.ports import PortPublisher
+
+DELEGATED = "sys/fs/cgroup/user.slice/user-1000.slice/user@1000.service/cgroup.controllers"
+RESTRICTED = {"proc/sys/kernel/apparmor_restrict_unprivileged_userns": "1"}
+READY_HOST = {
+    "etc/subuid": "bob:100000:65536\nann:165536:65536",
+    "etc/subgid": "1000:100000:65536",
+    "dev/net/tun": "",
+    "proc/sys/net/bridge": "",
+    "sys/fs/cgroup/cgroup.controllers": "",
+    DELEGATED: "cpu memory pids",
+    "bin/rootlesskit": "#!/bin/sh",
+}
+
+
+@pytest.mark.parametrize(
+    ("changes", "command"),
+    [
+        ({}, ""),
+        (RESTRICTED, ""),
+        (RESTRICTED | {"bin/rootlesskit": "#!/bin/sh\necho permission denied >&2; exit 1"}, "sudo apparmor_parser -r"),
+        ({"etc/subuid": "ann:100000:10\nbob:200000:65536"}, "sudo usermod --add-subuids 265536-331071 ann"),
+        ({DELEGATED: "memory pids"}, "Delegate=cpu memory pids"),
+        ({DELEGATED: None}, "sudo loginctl enable-linger ann"),
+        ({"proc/sys/user/max_user_namespaces": "0"}, "user.max_user_namespaces="),
+        ({"proc/sys/net/bridge": None}, "sudo modprobe br_netfilter"),
+    ],
+)
+def test_prerequisites(changes: Obj, command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    for name, text in (READY_HOST | changes).items():
+        if text is not None:
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text(text)
+            (tmp_path / name).chmod(0o755)
+    problems = prerequisites.inspect_host(tmp_path, "ann", 1000)
+    assert [command in problem.command for problem in problems] == ([True] if command else [])
+
+
+def test_a_reused_pid_is_not_signalled(tmp_path: Path) -> None:
+    node = NodeDirectory(tmp_path)
+    node.write(NodeRecord(namespaces.boot_id(), owner=(os.getpid(), "1")))
+    assert not lifecycle.stop(node)
+
+
+def test_an_unmapped_id_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(id_maps, "mapped_ids", lambda kind: (range(1), range(1, 65537)))
+    with pytest.raises(OSError, match=r"GID 65537 is not mapped .* highest is 65536"):
+        id_maps.require_mapped("gid", None, 0, 65536, 65537)
+
+
+def test_a_port_that_fails_is_reported_once_and_blocks_no_other() -> None:
+    bad, good = (PublishedPort("service/a", "default", "tcp", number, "10.96.0.5", 80) for number in (80, 81))
+    driver, save, report = Mock(), Mock(), Mock()
+    driver.add.side_effect = [OSError("no"), (7, 8081), OSError("no")]
+    publisher = PortPublisher(driver, save, report)
+    publisher.sync([bad, good])
+    assert [port.host_port for port in save.call_args.args[0]] == [8081]
+    publisher.sync([bad])
+    driver.remove.assert_called_once_with(7)
+    save.assert_called_with([])
+    assert report.call_count == 2
+
+
+def stored(uid: str, kind: str, owner: str = "", manager: str = "test", **fields: Any) -> dict[str, Obj]:
+    owners = [{"uid": owner, "controller": True}] if owner else []
+    metadata = {"uid": uid, "ownerReferences": owners, "managedFields": [{"manager": manager}]}
+    return {uid: {"kind": kind, "metadata": metadata, **fields}}
+
+
+def test_a_rollback_undoes_a_tests_changes_but_not_the_controllers() -> None:
+    saved = stored("app", "Deployment") | stored("edited", "Secret", data=1) | stored("deleted", "Secret")
+    current = stored("app", "Deployment", status=1) | stored("set", "ReplicaSet", "app") | stored("pod", "Pod", "set")
+    current |= stored("edited", "Secret", data=2) | stored("ca", "ConfigMap", manager="kube-controller-manager")
+    current |= stored("new", "Job") | stored("child", "Pod", "new") | stored("cycle", "Secret", "cycle")
+    restored = {name: saved[name] for name in ("edited", "deleted")}
+    assert checkpoints.differences(saved, current) == restored | dict.fromkeys(("new", "child", "cycle"))
+
+
+def test_outdated_workloads_are_named_without_a_tenants_text() -> None:
+    def pod(owner: str, image_id: str) -> Obj:
+        owners = [{"kind": "StatefulSet", "name": owner, "controller": True}]
+        return {
+            "metadata": {"name": "p", "namespace": "n", "ownerReferences": owners},
+            "spec": {"containers": [{"name": "a", "image": "NOT VALID"}, {"name": "b", "image": "app"}]},
+            "status": {"containerStatuses": [{"name": "b", "imageID": image_id}]},
+        }
+
+    tags = ["docker.io/library/app:latest"]
+    pods = [pod("current", "new"), pod("db", "old"), pod("two words", "old")]
+    assert list(outdated_workloads.find(pods, tags, [ImageInfo("new", {}, "", 0, tags)])) == [
+        "statefulset/db still runs the old app: kubectl rollout restart -n n statefulset/db",
+        "pod/p in n still runs the old app; recreate it",
+    ]

@@ -138,6 +138,8 @@ def _add_directives(block: ServerBlock, directives: list[_Directive], files: Map
                     block.max_ttl = _number(arguments[0], MAX_TTL_SECONDS) if arguments else BARE_CACHE_TTL_SECONDS
                 case ["errors" | "loop" | "loadbalance"] | ["loadbalance", "round_robin"] | ["reload", *_]:
                     pass  # always on
+                case ["log", *_]:
+                    pass  # there is no query log, but many examples have this line
                 case words:
                     raise ValueError(f"`{' '.join(words)}` is not supported; use hosts, rewrite name, forward or cache")
             if len(block.hosts) + len(block.rewrites) + len(block.forwards) > MAX_RULES:

@@ -1,27 +1,45 @@
 """Finds what is imported or left behind unchanged, but needs the user's attention."""
 
 import re
+from contextlib import suppress
+
+import msgspec
 
 from apimachinery import Obj
+from cluster_dns.entry import ConfigError, parse_config
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
 from skiff.migration.skip_rules import FLANNEL
 from skiff.migration.source_cluster import control_plane_flags
-from skiff.migration.volumes import HOSTNAME
 from skiff.node import restrictions
 from skiff.node.config.settings import ClusterSettings
 
-#: Labels and taints that Kubernetes or the distribution sets.
-_SYSTEM_KEYS = re.compile(
-    r"((beta|node|node\.cloudprovider)\.)?kubernetes\.io/.*|node-role\.kubernetes\.io/(control-plane|master|etcd)"
-    r"|(.*\.)?k3s\.(cattle\.)?io/.*"
+#: Labels that the new kubelet sets.
+_KUBELET_LABELS = re.compile(r"(beta\.)?kubernetes\.io/(hostname|os|arch)")
+#: Labels that describe the distribution, as `KEY=VALUE`. kubeadm's exclusion would leave one node without Ingresses.
+_DISTRIBUTION_LABELS = re.compile(
+    r"([^=]*\.)?k3s\.(cattle\.)?io/.*|(beta|node)\.kubernetes\.io/instance-type=(k3s|rke2)"
+    r"|node\.kubernetes\.io/exclude-from-external-load-balancers=.*"
 )
+CONDITION_TAINTS = re.compile(
+    r"node\.kubernetes\.io/(not-ready|unreachable|unschedulable|network-unavailable|out-of-service|\w+-pressure)"
+    r"|node\.cloudprovider\.kubernetes\.io/.*"
+)
+_ROLE_TAINTS = re.compile(r"node-role\.kubernetes\.io/(control-plane|master|etcd)")
+#: Annotations in which the source's components keep their state.
+_STATE_ANNOTATIONS = re.compile(r"(.*\.)?(kubernetes\.io|k3s\.io|k3s\.cattle\.io|coreos\.com|skiff\.dev)/.*")
 _BUILT_IN_FINALIZERS = re.compile(
     r"orphan|foregroundDeletion|((batch|resource)\.)?kubernetes\.io/.*|networking\.k8s\.io/.*|customresourcecleanup\..*"
 )
-_NOTABLE_FLAGS = re.compile(
-    r"oidc-issuer-url|audit-policy-file|(authentication|authorization)-config|admission-control-config-file"
-    r"|feature-gates|runtime-config|kube.*-arg|tls-san|flannel-backend|private-registry"
+#: Flags that are imported, or that only connect the source's components. Every other one is reported.
+_HANDLED_FLAGS = re.compile(
+    r"(service|cluster)-cidr|service-cluster-ip-range|cluster-(domain|init|name)|service-node-port-range"
+    r"|disable-network-policy|node-(name|label|taint)|server|(agent-)?token(-file)?|(authentication-|authorization-)?kubeconfig"
+    r"|(etcd-(ca|cert|key)|(client|root|trusted)-ca-|tls-(cert|private-key)-|cert-|key-|service-account-.*key-)file"
+    r"|(requestheader|proxy-client|kubelet-client|cluster-signing|peer|listen|initial|advertise)-.*|etcd-servers|name"
+    r"|allocate-node-cidrs|allow-privileged|client-cert-auth|enable-bootstrap-token-auth|leader-elect"
+    r"|use-service-account-credentials|kubelet-preferred-address-types"
 )
+_FLAG_HINTS = {"default-local-storage-path": "use --volumes-dir", "tls-san": "use --apiserver-name"}
 LOST_POD_SECURITY = (
     "The source's default Pod Security level is not imported, so these namespaces will admit privileged pods; before "
     "--source-stopped, label them or run `skiff up --profile=hardened`"
@@ -33,17 +51,43 @@ _WARNINGS_BY_KIND = {
 
 
 def custom_labels(node: SourceObject) -> dict[str, str]:
-    return {key: value for key, value in node.labels.items() if not _SYSTEM_KEYS.fullmatch(key)}
+    """Returns the labels that a node keeps."""
+    return {
+        key: value
+        for key, value in node.labels.items()
+        if not (_KUBELET_LABELS.fullmatch(key) or _DISTRIBUTION_LABELS.fullmatch(f"{key}={value}"))
+    }
 
 
 def custom_taints(node: SourceObject) -> list[Obj]:
-    return [taint for taint in node.spec.get("taints") or () if not _SYSTEM_KEYS.fullmatch(taint["key"])]
+    """Returns the taints that a node keeps."""
+    taints = node.spec.get("taints") or ()
+    return [
+        item for item in taints if not (CONDITION_TAINTS.fullmatch(item["key"]) or _ROLE_TAINTS.fullmatch(item["key"]))
+    ]
+
+
+def _dropped_settings(node: SourceObject) -> list[str]:
+    """Names what a Node loses. Values are left out, since they may be credentials."""
+    dropped = [f"label {key}" for key, value in node.labels.items() if _DISTRIBUTION_LABELS.fullmatch(f"{key}={value}")]
+    dropped += [f"taint {item['key']}" for item in node.spec.get("taints") or () if _ROLE_TAINTS.fullmatch(item["key"])]
+    dropped += [f"annotation {key}" for key in node.annotations if not _STATE_ANNOTATIONS.fullmatch(key)]
+    dropped += ["the cordon"] if node.spec.get("unschedulable") else []
+    with suppress(msgspec.DecodeError):
+        variables = msgspec.json.decode(node.annotations.get("k3s.io/node-env", ""), type=dict[str, str])
+        dropped += [f"variable {name}" for name in variables if name not in ("K3S_DATA_DIR", "K3S_TOKEN", "K3S_URL")]
+    return dropped
 
 
 def inspect_source(plan: ImportPlan, replaced_node: str) -> None:
     """Adds warnings about objects that are going to be skipped."""
-    for name in filter(_NOTABLE_FLAGS.fullmatch, control_plane_flags(plan, plan.of_kind("Node"))):
-        plan.warnings["These flags of the source are not imported; see `skiff up --help`"].append(f"--{name}")
+    flags = [
+        f"--{name} ({_FLAG_HINTS[name]})" if name in _FLAG_HINTS else f"--{name}"
+        for name in control_plane_flags(plan, plan.of_kind("Node"))
+        if not _HANDLED_FLAGS.fullmatch(name)
+    ]
+    if flags:  # in one entry, which the report does not shorten
+        plan.warnings["These flags of the source are not imported; see `skiff up --help`"].append(", ".join(flags))
     if _may_have_default_pod_security(plan):
         for namespace in plan.of_kind("Namespace"):
             if restrictions.ENFORCE not in namespace.labels and not namespace.name.startswith("kube-"):
@@ -51,6 +95,8 @@ def inspect_source(plan: ImportPlan, replaced_node: str) -> None:
     for node in plan.of_kind("Node"):
         entries = [f"{key}={value}" for key, value in custom_labels(node).items()]
         entries += [f"{taint['key']}={taint.get('value', '')}:{taint['effect']}" for taint in custom_taints(node)]
+        if dropped := _dropped_settings(node):
+            plan.warnings["These settings of nodes are not imported"].append(f"{node}: {', '.join(dropped)}")
         if entries and node.name != replaced_node:
             plan.warnings["Set these labels and taints when the nodes join"].append(f"{node}: {' '.join(entries)}")
 
@@ -66,7 +112,7 @@ def inspect_result(plan: ImportPlan, node: ClusterSettings) -> None:
     for addon in node.disabled_addons:
         plan.warnings["These add-ons of skiff are disabled, so other software must replace them"].append(addon)
     for obj in plan.objects.values():
-        if warning := _warning(plan, obj, node.node_name):
+        if warning := _warning(plan, obj):
             plan.warnings[warning].append(str(obj))
         if obj.metadata.get("deletionTimestamp"):
             plan.warnings["These were being deleted, and the deletion continues"].append(str(obj))
@@ -76,7 +122,7 @@ def inspect_result(plan: ImportPlan, node: ClusterSettings) -> None:
             plan.warnings["These finalizers stay, and block deletions unless their controllers run"].append(name)
 
 
-def _warning(plan: ImportPlan, obj: SourceObject, node_name: str) -> str:
+def _warning(plan: ImportPlan, obj: SourceObject) -> str:
     match obj.kind:
         case "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration":
             if any(webhook["failurePolicy"] == "Fail" for webhook in obj.body.get("webhooks") or ()):
@@ -93,11 +139,9 @@ def _warning(plan: ImportPlan, obj: SourceObject, node_name: str) -> str:
             return "Traefik keeps serving its Ingresses, but k3s no longer upgrades it"
         case "Pod" if handler := plan.lookup(f"RuntimeClass {obj.spec.get('runtimeClassName')}", "handler"):
             return f"These pods need the container runtime {handler} on their node"
-        case "Deployment" | "StatefulSet" | "DaemonSet":
-            template = lookup(obj.spec, "template", "spec")
-            pinned = lookup(template, "nodeName") or lookup(template, "nodeSelector", HOSTNAME)
-            if pinned and pinned != node_name:
-                return f"These workloads wait for a node named {pinned}"
-            if any(key.startswith("node-role.") and value for key, value in template.get("nodeSelector", {}).items()):
-                return 'Check these nodeSelectors: the label node-role.kubernetes.io/control-plane is "" in skiff'
+        case "ConfigMap" if str(obj) == "ConfigMap kube-system/coredns-custom":
+            try:
+                parse_config(obj.body.get("data") or {})
+            except ConfigError as error:
+                return f"Cluster DNS ignores each key with an error, such as {error}"
     return _WARNINGS_BY_KIND.get(obj.kind, "")

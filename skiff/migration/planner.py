@@ -6,7 +6,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from skiff.errors import CommandError
-from skiff.migration import plan_warnings, skip_rules, volumes
+from skiff.migration import placement, plan_warnings, skip_rules, volumes
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
 from skiff.migration.source_cluster import CONTROL_PLANE_ROLES
 from skiff.migration.volumes import HOSTNAME
@@ -27,6 +27,7 @@ def adapt(plan: ImportPlan, node: ClusterSettings, volumes_directory: Path) -> N
     renamed = {replaced: node.node_name} if replaced != node.node_name else {}
     _check_service_cidr(plan, node)
     plan_warnings.inspect_source(plan, replaced)
+    placement_check = placement.PlacementCheck(plan)
     skip_rules.apply(plan, replaced)
     volumes.adapt(plan, renamed, volumes_directory)
     for obj in list(plan.objects.values()):
@@ -46,6 +47,7 @@ def adapt(plan: ImportPlan, node: ClusterSettings, volumes_directory: Path) -> N
                 obj.body["status"] = {}
                 plan.changed["Devices are allocated again"].append(str(obj))
     _replace_cluster_id(plan)
+    placement_check.warn(replaced)
     plan_warnings.inspect_result(plan, node)
 
 
@@ -98,8 +100,8 @@ def _reset_node(plan: ImportPlan, obj: SourceObject, node: ClusterSettings) -> N
     """Keeps the Node's identity, and the labels and taints that users have set."""
     plan.changed["This host takes over the Node with its custom labels and taints, and runs pods"].append(str(obj))
     del plan.objects[str(obj)]
-    labels = plan_warnings.custom_labels(obj)
-    labels |= {HOSTNAME: node.node_name, "kubernetes.io/os": "linux", CONTROL_PLANE_ROLES[0]: ""}
+    labels = {CONTROL_PLANE_ROLES[0]: ""} | plan_warnings.custom_labels(obj)
+    labels |= {HOSTNAME: node.node_name, "kubernetes.io/os": "linux"}
     taints = plan_warnings.custom_taints(obj)
     metadata = {name: obj.metadata[name] for name in ("uid", "creationTimestamp") if name in obj.metadata}
     obj.key = obj.key.removesuffix(obj.name) + node.node_name

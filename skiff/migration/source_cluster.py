@@ -109,6 +109,8 @@ def detect_settings(
     if (ports := _allocation_range(values, "servicenodeports")) not in ("", DEFAULT_NODE_PORTS):
         offer("extra_config", {"apiserver.service-node-port-range": ports}, "the node port allocator")
     replaced = _replaced_addons(plan)
+    if "false" not in flags.get("disable-network-policy", "false").split(","):
+        replaced.setdefault("network-policy", "the control plane's --disable-network-policy")
     offer("disabled_addons", tuple(sorted(replaced)), ", ".join(dict.fromkeys(replaced.values())))
     return detected
 

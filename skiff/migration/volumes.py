@@ -17,6 +17,8 @@ HOSTNAME = "kubernetes.io/hostname"
 RANCHER_PROVISIONER = "rancher.io/local-path"
 #: On a PersistentVolume that became a `standard` volume: where its data are on the source's node.
 SOURCE_PATH = "import.skiff.dev/source-path"
+_K3S_STORAGE = PurePosixPath("/var/lib/rancher/k3s/storage")
+_VOLUMES_DIR_HINT = "for another disk, pass --volumes-dir"
 #: hostPath volumes below these directories give access to the node, and hold no application data.
 _SYSTEM_DIRECTORIES = (
     "/dev", "/proc", "/sys", "/run", "/tmp", "/lib", "/usr", "/var/run", "/var/log", "/var/lib/kubelet", "/etc/cni",
@@ -53,6 +55,9 @@ def adapt(plan: ImportPlan, renamed: dict[str, str], volumes_directory: Path) ->
                 plan.changed["The node affinity gets the node's new name"].append(str(volume))
         is_rancher = replaces_provisioner and volume.annotations.get(PROVISIONED_BY) == RANCHER_PROVISIONER
         if is_rancher and VOLUME_NAME.fullmatch(volume.name) and len(_nodes(spec)) == 1 and _path(spec):
+            if (parent := PurePosixPath(_path(spec)).parent) not in (_K3S_STORAGE, volumes_directory):
+                warning = f"These volumes move from {parent} to {volumes_directory}; {_VOLUMES_DIR_HINT}"
+                plan.warnings[warning].append(f"{volume} ({lookup(spec, 'capacity', 'storage')})")
             _convert_to_standard(volume, volumes_directory)
             plan.changed["local-path volumes get a path in skiff's volumes directory"].append(str(volume))
         elif "hostPath" in spec and "claimRef" in spec:
@@ -65,7 +70,9 @@ def adapt(plan: ImportPlan, renamed: dict[str, str], volumes_directory: Path) ->
     for storage_class in plan.of_kind("StorageClass"):
         if replaces_provisioner and storage_class.body["provisioner"] == RANCHER_PROVISIONER:
             storage_class.body["provisioner"] = PROVISIONER
-            storage_class.body.pop("parameters", None)
+            for key, value in (storage_class.body.pop("parameters", None) or {}).items():
+                warning = f"These parameters are dropped, and new volumes are in {volumes_directory}"
+                plan.warnings[f"{warning}; {_VOLUMES_DIR_HINT}"].append(f"{storage_class}: {key}={value}")
             plan.changed["New volumes come from skiff's provisioner"].append(str(storage_class))
     for claim in plan.of_kind("PersistentVolumeClaim"):
         stale = [name for name in claim.annotations if name.endswith(("io/storage-provisioner", "io/selected-node"))]

@@ -13,7 +13,7 @@ from apimachinery.protobuf import wire
 from contracts.local_path_volumes import node_affinity_for
 from kinds.resources import RESOURCES
 from skiff.errors import CommandError
-from skiff.migration import objects, planner, skip_rules, source_cluster, verification, volumes
+from skiff.migration import objects, placement, planner, skip_rules, source_cluster, verification, volumes
 from skiff.migration.objects import ImportPlan
 from skiff.node.config import component_processes
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -265,3 +265,63 @@ def test_namespaces_that_lose_the_default_pod_security_level_are_named() -> None
     assert not any("Pod Security" in text for text in plan_for(values).warnings)
     values |= stored("ConfigMap kube-system/skiff-settings", data={"profile": "hardened"})
     assert [names for text, names in plan_for(values).warnings.items() if "Pod Security" in text] == [["Namespace a"]]
+
+
+def requiring(key: str, *values: str) -> Obj:
+    term = {"matchExpressions": [{"key": key, "operator": "In", "values": values}]}
+    required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}
+    return {"template": {"spec": POD | {"affinity": {"nodeAffinity": required}}}}
+
+
+def test_labels_are_kept_or_the_workloads_that_need_them_are_named() -> None:
+    kept = {"kubernetes.io/role": "worker", "node.kubernetes.io/zigbee": "true"}
+    kept |= dict.fromkeys(source_cluster.CONTROL_PLANE_ROLES, "true")
+    labels = kept | {volumes.HOSTNAME: "old", "node.kubernetes.io/instance-type": "k3s"}
+    stopped = {"taints": [{"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}]}
+    plan = plan_for(
+        stored("Node old", {"labels": labels}, spec=stopped)
+        | stored("DaemonSet a/kept", spec={"template": {"spec": POD | {"nodeSelector": kept}}})
+        | stored("DaemonSet a/nowhere", spec=requiring("gpu", "true"))
+        | stored("Deployment a/host", spec=requiring(volumes.HOSTNAME, "old"))
+        | stored("StatefulSet a/name", spec={"template": {"spec": POD | {"nodeName": "old"}}})
+        | stored("CronJob a/type", spec={"jobTemplate": {"spec": requiring("node.kubernetes.io/instance-type", "k3s")}})
+    )
+    assert plan.objects["Node server"].labels.items() >= kept.items()
+    assert sorted(plan.warnings[placement.NO_NODE]) == [
+        "CronJob a/type: on node old, label node.kubernetes.io/instance-type is dropped",
+        "Deployment a/host: on node old, label kubernetes.io/hostname becomes 'server'",
+        "StatefulSet a/name: on node old, the name becomes server",
+    ]
+
+
+def test_workloads_of_other_nodes_and_lost_taints_are_named() -> None:
+    taint = {"key": source_cluster.CONTROL_PLANE_ROLES[0], "effect": "NoSchedule"}
+    plan = plan_for(
+        stored("Node server", CONTROL_PLANE, spec={"taints": [taint]})
+        | stored("Node worker", {"labels": {"disk": "ssd"}})
+        | stored("Deployment a/db", spec=requiring("disk", "ssd"))
+        | stored("DaemonSet a/agent", spec=WORKLOAD)
+    )
+    assert plan.warnings[placement.OTHER_NODES] == ["Deployment a/db: worker"]
+    assert plan.warnings[placement.MORE_NODES] == ["DaemonSet a/agent: server"]
+
+
+def test_each_setting_is_imported_or_named() -> None:
+    arguments = ["server", "--disable-network-policy", "--default-local-storage-path", "/mnt", "--new-flag=password"]
+    values = (
+        stored("Node a", {**CONTROL_PLANE, "annotations": {"k3s.io/node-args": json.dumps(arguments), "rack": "1"}})
+        | stored("Deployment kube-system/local-path-provisioner", k3s_addon("local-storage"), spec=WORKLOAD)
+        | stored("StorageClass big", provisioner=volumes.RANCHER_PROVISIONER, parameters={"nodePath": "/mnt/big"})
+        | stored("ConfigMap kube-system/coredns-custom", data={"a.override": "log", "b.override": "template ANY"})
+    )
+    assert detect(values)["disabled_addons"] == ("network-policy",)
+    warnings = str(plan_for(values).warnings)
+    for text in (
+        "storage-path (use --volumes-dir)",
+        "--new-flag",
+        "annotation rack",
+        "nodePath=/mnt/big",
+        "b.override",
+    ):
+        assert text in warnings
+    assert "password" not in warnings

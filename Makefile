@@ -104,7 +104,7 @@ compatibility: .venv/.ready      ## docs/compatibility.md from the results of te
 	-KUBECTLS=all $(PY) -m pytest -q -o faulthandler_timeout=0 --junitxml=build/results/clients.xml $(CLIENT_TESTS)
 	$(PY) tools/docs/compatibility.py build/results/clients.xml
 
-release: release-packages release-images release-artifacts  ## build all release artifacts from the last commit into dist/ (buildah, qemu-user-static)
+release: release-packages release-system-packages release-images release-artifacts  ## build all release artifacts from the last commit into dist/ (buildah, micromamba, qemu-user-static)
 
 build/%-tools/.ready: requirements/%.txt
 	python3 -m venv $(@D)
@@ -114,6 +114,10 @@ build/%-tools/.ready: requirements/%.txt
 release-packages: .venv/.ready build/release-tools/.ready   ## release step: the source archive, and wheels for the Python of .venv
 	@bash deploy/setup/system-packages.sh compiler
 	@bash tools/release/packages.sh $(VERSION) $(ADDRESS) $(IMAGE)
+
+release-system-packages: build/release-tools/.ready   ## release step: the .deb and the tarball, which include Python (micromamba)
+	@rm -f dist/*.deb dist/*.tgz
+	@for arch in $(PLATFORMS); do bash tools/release/system-package.sh $(VERSION)-$$(git log -1 --format=%ct) $$arch dist || exit; done
 
 release-images: build/release-tools/.ready   ## release step: the node image for x86_64 and arm64; BASE=base image
 	@BASE=$(BASE) PLATFORMS="$(PLATFORMS)" bash tools/release/images.sh $(VERSION)

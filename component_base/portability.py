@@ -12,6 +12,8 @@ from collections.abc import Iterator
 
 IS_LINUX: bool = sys.platform == "linux"
 _PR_SET_PDEATHSIG = 1
+#: Pythons that are built against old headers, such as conda-forge's, lack the name. The default is Linux's value.
+TCP_NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 #: A selector that a forked child can close. A kqueue, the default on macOS, is not inherited.
 ForkSafeSelector = selectors.DefaultSelector if IS_LINUX else selectors.PollSelector
 

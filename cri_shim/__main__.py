@@ -16,7 +16,7 @@ from cri_shim.images.registry_hosts import HOSTS_DIRECTORY
 from cri_shim.orphan_cleanup import remove_orphaned_runtime_files
 from cri_shim.runtime_service import RuntimeService
 from cri_shim.sandboxes import host_ports
-from cri_shim.settings import DEFAULT_PAUSE_IMAGE, NAMESPACE, ShimSettings
+from cri_shim.settings import CNI_BIN_DIRS, DEFAULT_PAUSE_IMAGE, NAMESPACE, ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.images import shared_pb2 as shared
 
@@ -35,7 +35,7 @@ def parse_flags(arguments: list[str] | None = None) -> FlagValues:
     flags.string("state", "/run/skiff/cri-shim", "directory for sockets, FIFOs and network namespaces")
     flags.string("netns-dir", "", "directory for network namespaces instead of --state, such as /run/netns")
     flags.string("cni-conf-dir", "/etc/cni/net.d", "CNI configuration directory; the first file is used")
-    flags.strings("cni-bin-dir", ["/opt/cni/bin", "/usr/lib/cni"], "directories with CNI plugins")
+    flags.strings("cni-bin-dir", list(CNI_BIN_DIRS), "directories with CNI plugins")
     flags.string("pod-infra-container-image", DEFAULT_PAUSE_IMAGE, "pause image; the default is built in")
     flags.boolean("restrict-device-files", False, "deny ordinary containers device files of their own; not with Docker")
     flags.boolean("systemd-cgroup", False, "use the systemd cgroup driver; the kubelet needs cgroupDriver systemd")

@@ -18,6 +18,7 @@ from cri_shim.oci.oci_resources import HostFeatures
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
 
 DEFAULT_PAUSE_IMAGE = "skiff.local/pause:1"
+CNI_BIN_DIRS = "/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"
 
 NAMESPACE = "k8s.io"
 CAP_SYS_RESOURCE = 24
@@ -32,7 +33,7 @@ IDMAPPED_TMPFS_SINCE = (6, 3)
 class ShimSettings:
     root: str = "/var/lib/skiff/cri"
     state: str = "/run/skiff/cri"
-    cni_bin_dirs: tuple[str, ...] = ("/opt/cni/bin", "/usr/lib/cni")
+    cni_bin_dirs: tuple[str, ...] = CNI_BIN_DIRS
     cni_conf_dir: str = "/etc/cni/net.d"
     #: A directory for network namespaces that other programs use too, such as /run/netns. Empty: below `state`.
     netns_dir: str = ""

@@ -31,7 +31,10 @@ jobs:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with: {pattern: packages-*, path: dist, merge-multiple: true}
       - run: sudo apt-get update -q && sudo apt-get install -y -q buildah qemu-user-static
-      - run: sudo --preserve-env=REPOSITORY make release-images release-artifacts VERSION="${GITHUB_REF_NAME#v}"
+      - run: |
+          "$CONDA/bin/conda" create -qy -p "$RUNNER_TEMP/micromamba" --override-channels -c conda-forge micromamba
+          sudo ln -s "$RUNNER_TEMP/micromamba/bin/micromamba" /usr/local/bin/
+      - run: sudo --preserve-env=REPOSITORY make release-system-packages release-images release-artifacts VERSION="${GITHUB_REF_NAME#v}"
       - run: sudo buildah login -u "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
         env: {TOKEN: "${{ github.token }}"}
       - run: sudo --preserve-env=REPOSITORY make publish-image VERSION="${GITHUB_REF_NAME#v}"

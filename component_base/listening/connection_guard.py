@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from component_base.listening.budget import EVICTIONS, CpuTokenBucket, Job, current_budget
+from component_base.portability import TCP_NOTSENT_LOWAT
 
 log = logging.getLogger(__name__)
 Result = TypeVar("Result")
@@ -102,7 +103,7 @@ class ConnectionGuard(asyncio.BufferedProtocol, asyncio.Transport):
         self._leave_budget()
         self._budget.flooding.discard(self.address)
         self._budget.charge(-self._cpu_seconds, self._loop.time())
-        self._set_option(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
+        self._set_option(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0)
         self.write = self._transport.write  # type: ignore[method-assign]
         self._loop.call_soon(self._detach)  # the caller may be in the middle of parsing
 
@@ -284,7 +285,7 @@ class ConnectionGuard(asyncio.BufferedProtocol, asyncio.Transport):
     def connection_made(self, transport: Any) -> None:
         started = time.thread_time()
         self._transport: asyncio.Transport = transport
-        self._set_option(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES)
+        self._set_option(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, _KERNEL_UNSENT_BYTES)
         self._protocol.connection_made(self)
         self._charge(started)
 

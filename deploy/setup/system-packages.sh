@@ -42,7 +42,7 @@ done
 if [[ $wanted == compiler ]]; then
   .venv/bin/python -c 'import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))' ||
     missing+=(python3-dev)
-elif [[ $wanted != browser && $wanted != only && ! -x /usr/lib/cni/bridge && ! -x /opt/cni/bin/bridge ]]; then
+elif [[ $wanted != browser && $wanted != only && ! -x /usr/lib/cni/bridge && ! -x /opt/cni/bin/bridge && ! -x /usr/libexec/cni/bridge ]]; then
   missing+=(containernetworking-plugins)
 fi
 ((${#missing[@]})) || exit 0

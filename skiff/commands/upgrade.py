@@ -12,7 +12,7 @@ from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.node import workflow
 from skiff.node.config import component_processes, protections, settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.node.host import preflight, storage_checks, systemd
+from skiff.node.host import installed_versions, preflight, storage_checks, systemd
 from skiff.node.membership import cluster_identity, node_versions
 from skiff.node.phases import post_start, startup
 from skiff.node.phases.upgrade import NodeUpgrade, UpgradeRolledBackError
@@ -51,6 +51,7 @@ def upgrade(state_dir: Path) -> None:
         fail("the upgrade failed (see above) and was rolled back to the previous version")
     except KeyboardInterrupt:
         fail("interrupted; run it again to complete it", 130)
+    installed_versions.prune()
     progress.report("upgrade complete")
 
 

@@ -37,7 +37,7 @@ FIRST_UID, LAST_UID, UID_STEP = 60901, 61180, 10
 #: Upstream's oom_score_adj for node daemons, and for node-critical pods such as kubeadm's control plane
 #: (pkg/kubelet/qos/policy.go).
 DAEMON_OOM_SCORE_ADJ, CRITICAL_OOM_SCORE_ADJ = -999, -997
-CNI_DIRECTORIES = (Path("/usr/lib/cni"), Path("/opt/cni/bin"))
+CNI_DIRECTORIES = (Path("/usr/lib/cni"), Path("/opt/cni/bin"), Path("/usr/libexec/cni"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ TOOLS = {
     "containerd-shim-runc-v2": "containerd",
     "runc": "runc",
     "nft": "nftables",
+    "iptables": "iptables",  # for the CNI plugin portmap
     "ip": "iproute2",
     "mount": "mount",
     "haproxy": "haproxy",
@@ -31,7 +32,7 @@ TOOLS = {
 #: interface.
 VIRTUAL_INTERFACES = (BRIDGE, "skiff-vxlan", "skiff-wg", "docker0", "cni0", "flannel.", fallback_address.LABEL)
 CGROUPS = Path("/sys/fs/cgroup")
-CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "mount", "haproxy", "CNI plugins")
+CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "iptables", "mount", "haproxy", "CNI plugins")
 
 
 @dataclass(frozen=True, slots=True)

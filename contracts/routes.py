@@ -300,6 +300,8 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     nginx: NginxPath | None = None
     #: An older Ingress of another namespace has the same path, and comes first wherever it applies.
     is_shadowed: bool = False
+    #: Its endpoints serve in place of a Service that has none.
+    fallback: RouteBackend | None = None
 
     @property
     def protection(self) -> Protection:

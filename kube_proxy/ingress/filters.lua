@@ -15,15 +15,16 @@ local function encoded(text, unsafe)
 end
 
 local function new_path(txn, change, rule, path)
-  local raw, value = txn.f:path(), encoded(change.value, "[%c ]")
+  local raw, value = txn.f:path(), encoded(change.value or "", "[%c ]")
   if change.kind == "full" then return value end
   if change.kind == "regex" then
     -- The mark tells a result from the unchanged path, which regsub returns at a limit of PCRE.
     local marked = txn.c:regsub(path, routes.expressions[rule.path].text, "!" .. change.value) or ""
     return marked:sub(1, 1) == "!" and encoded(marked:sub(2))
   end
-  local rest = raw:sub(#rule.path + 1)
-  if raw:sub(1, #rule.path) ~= rule.path then rest = encoded(path:sub(#rule.path + 1)) end
+  local prefix = rule.path or "" -- the table omits the empty prefix of the path /
+  local rest = raw:sub(#prefix + 1)
+  if raw:sub(1, #prefix) ~= prefix then rest = encoded(path:sub(#prefix + 1)) end
   local made = value:gsub("/$", "") .. rest
   return made:sub(1, 1) == "/" and made or "/" .. made
 end
@@ -52,7 +53,9 @@ local function location(txn, wanted, outside_port, rule, host, path)
   local port = wanted.port > 0 and wanted.port or wanted.scheme and DEFAULT_PORTS[scheme] or outside_port
   local place = scheme .. "://" .. (wanted.host or host) .. (port ~= DEFAULT_PORTS[scheme] and ":" .. port or "")
   local query = txn.f:query()
-  place = place .. (wanted.path and new_path(txn, wanted.path, rule, path) or txn.f:path())
+  local target = wanted.path and new_path(txn, wanted.path, rule, path) or txn.f:path()
+  -- A capture group must not become a part of the host.
+  place = place .. (target:byte(1) == SLASH and "" or "/") .. target
   return place .. (query and "?" .. query or "")
 end
 

@@ -2,7 +2,7 @@
 
 Each listener port has a frontend, and each combination of Service and connection settings a backend section. A
 frontend's rules are fixed: they look up the backend in the tables of `routing_tables.py`. So user input is never part
-of a rule.
+of a rule that selects a route. A backend section may have the rules of `native_filters.py`.
 """
 
 import re
@@ -130,10 +130,15 @@ class HaproxyConfig:
         """Returns a copy in which the named backends have their current endpoints; see `assign_slots`."""
         existing = [name for name in names if name in self.servers]
         changed = {
-            name: assign_slots(self.servers[name], get_endpoints(self.backends[name].backend), can_grow)
+            name: assign_slots(self.servers[name], _targets(self.backends[name], get_endpoints), can_grow)
             for name in existing
         }
         return replace(self, servers={**self.servers, **changed})
+
+
+def _targets(section: BackendSection, get_endpoints: EndpointsGetter) -> Sequence[str]:
+    targets = get_endpoints(section.backend)
+    return get_endpoints(section.fallback) if section.fallback and not targets else targets
 
 
 def build_config(
@@ -167,7 +172,7 @@ def build_config(
     for tls in filter(None, {section.backend.tls for section in sections.values()}):
         contents |= {f"{short_sha256(pem)}.pem": pem for pem in (tls.authorities, tls.client) if pem}
     servers = {
-        name: assign_slots(before.servers.get(name, ()), get_endpoints(section.backend))
+        name: assign_slots(before.servers.get(name, ()), _targets(section, get_endpoints))
         for name, section in sections.items()
     }
     return HaproxyConfig(contents, servers, sections, setup)
@@ -341,6 +346,7 @@ def _render_backend(name: str, slots: Slots, section: BackendSection, setup: Hap
             f"    server s0 {setup.internal_address('inside')}",
         ]
     lines.append(f"\nbackend {name} from {'services' if section.retry is None and not is_tcp else 'all'}")
+    lines += [f"    {rule}" for rule in section.rules]
     if is_tcp:
         lines += ["    mode tcp", "    no option abortonclose"]
     if section.timeout:

@@ -17,6 +17,7 @@ from msgspec.structs import asdict, replace
 from contracts import routes
 from contracts.hostname_ownership import EVERY_NAMESPACE, HostClaim, host_pattern, trusted_namespaces
 from contracts.nginx_locations import LocationList, location_lists
+from kube_proxy.ingress.native_filters import native_rules
 from kube_proxy.ingress.tenant_rules import TenantRules, hostless_listeners
 
 TABLE_FILE, PATH_MAP_FILE = "routes.table", "paths.map"
@@ -24,6 +25,10 @@ TABLE_FILE, PATH_MAP_FILE = "routes.table", "paths.map"
 EXACT_PATH_SUFFIX = "/../"
 #: Follows the backend in the map for rules of class nginx, whose requests lose more headers; see `haproxy.txt`.
 NGINX_SUFFIX = "~nginx"
+#: Follows a backend in the map whose section has the rules of `native_filters.py`.
+FILTERS_SUFFIX = "~filters"
+#: For one host. Each section makes every reload slower.
+MAX_FILTER_SECTIONS = 256
 #: HAProxy rejects a map with a line that does not fit its buffer.
 MAX_TOKEN_LENGTH = 8192
 #: Steps of PCRE for one value. A pattern cannot raise it, and no other request waits longer than some microseconds.
@@ -52,6 +57,9 @@ class BackendSection(Struct, frozen=True):
     limit: int = 0
     connect: int = 0
     cookie: str = ""
+    fallback: routes.RouteBackend | None = None
+    #: Lines from `native_filters.py`.
+    rules: tuple[str, ...] = ()
 
     @property
     def socket(self) -> str:
@@ -114,16 +122,20 @@ def build_routing_tables(documents: Iterable[routes.RoutesDocument], directory: 
                 locations = location_lists(virtual_host.host, ingress_rules) if key[:1] != "*" else []
                 site = _site_table(virtual_host.rules, locations, routing, patterns)
                 isolation, protected = _isolated_tables(virtual_host, locations, tenants[host], routing, patterns)
-                is_in_map = key[:1] not in ("", "*", "?") and not needs_certificate and not locations
+                is_in_map = key[:1] not in ("", "*", "?") and not needs_certificate
+                is_in_map &= _locations_change_nothing(rules, locations)
+                # Lua serves the requests for such a host that are not spelled as in the map.
+                needs_table = bool(locations) or any(rule.filters for rule in rules)
+                is_in_map &= not (needs_table and protected)
                 # A closed rule names no tenant, and may only be closed because of another one.
                 is_in_map &= not protected or (protected | {""}).isdisjoint(map(_tenant, rules))
                 is_in_map &= listener.protocol == "http"  # connections have no path to look up
                 is_in_map = (
                     is_in_map
                     and _matching_listener(port, key) is listener
-                    and _add_to_path_map(f"{number}:{key}", rules, paths)
+                    and _add_to_path_map(f"{number}:{key}", rules, paths, routing.backends)
                 )
-                if not is_in_map or shared or protected:
+                if not is_in_map or shared or protected or needs_table:
                     sites[key] = site | isolation
             listeners[host] = {
                 "sites": sites,
@@ -368,12 +380,21 @@ def _add_backend_sections(rule: routes.RouteRule, sections: dict[str, BackendSec
     # The proxy's own responses, such as 503, must also come from an inner section, so that error pages apply to them.
     limit = (request or MAX_MILLISECONDS) if errors is not None else request if rule.retry is not None else 0
     template = BackendSection(
-        routes.INVALID_BACKEND, timeout, rule.retry, limit, round(rule.connect_timeout * 1000), safe_token(rule.cookie)
+        routes.INVALID_BACKEND,
+        timeout,
+        rule.retry,
+        limit,
+        round(rule.connect_timeout * 1000),
+        safe_token(rule.cookie),
+        rule.fallback,
     )
     suffix = "" if template == BackendSection(routes.INVALID_BACKEND) else f":{short_sha256(repr(template))}"
     for weighted in (b for b in rule.shares if b.backend != routes.INVALID_BACKEND):
         section = backend_name(weighted.backend) + suffix
-        sections[f"{section}{PER_ATTEMPT_SUFFIX}" if limit else section] = replace(template, backend=weighted.backend)
+        fallback = None if weighted.backend == routes.MISSING_BACKEND else rule.fallback  # a closed rule stays closed
+        sections[f"{section}{PER_ATTEMPT_SUFFIX}" if limit else section] = replace(
+            template, backend=weighted.backend, fallback=fallback
+        )
     for filters in filter(None, (rule.filters, *(weighted.filters for weighted in rule.shares))):
         extra_backends = [mirror.backend for mirror in filters.mirrors]
         extra_backends += [filters.errors.backend] if filters.errors is not None else []
@@ -383,24 +404,47 @@ def _add_backend_sections(rule: routes.RouteRule, sections: dict[str, BackendSec
     return suffix
 
 
-def _add_to_path_map(host: str, rules: Sequence[routes.RouteRule], paths: dict[str, str]) -> bool:
+def _add_to_path_map(
+    host: str, rules: Sequence[routes.RouteRule], paths: dict[str, str], sections: dict[str, BackendSection]
+) -> bool:
     """Adds a host's rules to the path map if that routes exactly like the table. Returns whether it did."""
     entries: dict[str, str] = {}
+    filtering: dict[str, BackendSection] = {}
     for rule in rules:
-        is_path_only = replace(rule, path="", kind="prefix", shares=(), nginx=None) == routes.RouteRule()
-        weighted = rule.shares[0] if len(rule.shares) == 1 else None
-        if not is_path_only or rule.kind == "regex" or weighted is None or weighted.filters or not weighted.weight:
+        if (section := _path_map_section(rule)) is None:
             return False
         path = rule.path + EXACT_PATH_SUFFIX if rule.kind == "exact" else f"{rule.path.rstrip('/')}/"
         try:
-            suffix = NGINX_SUFFIX if rule.nginx else ""
-            entries.setdefault(safe_token(host + path), backend_name(weighted.backend) + suffix)
+            value = backend_name(section.backend)
+            if section.rules:
+                value += f":{short_sha256(repr(section.rules))}"
+                filtering[value] = section
+                value += FILTERS_SUFFIX
+            entries.setdefault(safe_token(host + path), value + (NGINX_SUFFIX if rule.nginx else ""))
         except ValueError:
             return False
-    if list(rules) != sorted(rules, key=lambda rule: rule.rank):
+    if list(rules) != sorted(rules, key=lambda rule: rule.rank) or len(filtering) > MAX_FILTER_SECTIONS:
         return False
     paths |= entries
+    sections |= filtering
     return True
+
+
+def _path_map_section(rule: routes.RouteRule) -> BackendSection | None:
+    """Returns the backend section that serves all requests for a rule's path, or None if the rule needs Lua."""
+    is_path_only = replace(rule, path="", kind="prefix", shares=(), nginx=None, filters=None) == routes.RouteRule()
+    if not is_path_only or rule.kind == "regex" or "/.." in rule.path or (lines := native_rules(rule)) is None:
+        return None
+    weighted, *others = rule.shares or (routes.WeightedBackend(routes.MISSING_BACKEND),)  # a redirect needs none
+    if others or weighted.filters or not weighted.weight or (lines and weighted.backend == routes.INVALID_BACKEND):
+        return None
+    return BackendSection(weighted.backend, rules=lines)
+
+
+def _locations_change_nothing(rules: Sequence[routes.RouteRule], lists: Sequence[LocationList]) -> bool:
+    """Returns whether a request that matches one of a host's rules is served and checked by that rule alone."""
+    located = {location.rule for entry in lists for location in entry.locations}
+    return not lists or (len(rules) == 1 and located == set(rules))
 
 
 def _add_regex_map(pattern: str, files: dict[str, str], directory: str) -> dict[str, str]:

@@ -238,7 +238,8 @@ class HttpProxy:
         )
         self._backends = {}
         for name, section in {**(self._applied or desired).backends, **desired.backends}.items():
-            self._backends.setdefault(f"{section.backend.namespace}/{section.backend.service}", []).append(name)
+            for backend in filter(None, (section.backend, section.fallback)):
+                self._backends.setdefault(f"{backend.namespace}/{backend.service}", []).append(name)
         # After a failed attempt with other ports, the current worker may have got endpoint updates.
         commands = (
             haproxy.runtime_commands(self._applied, desired, in_sync=not ports_in_use)

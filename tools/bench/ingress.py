@@ -49,7 +49,7 @@ ROUNDS, SECONDS, CONNECTIONS = 5, 2, 32
 NODE, CLIENT = "192.0.2.1", "192.0.2.2"
 APPLICATION, ECHO = 9100, 9101
 HOST = "h0.example.com"
-_APPLICATION = f"""\
+APPLICATION_CONFIG = f"""\
 defaults
     mode http
     timeout client 1m
@@ -198,7 +198,7 @@ def compare(cleanup: ExitStack) -> None:
     pem = (pair.certificate + pair.key).decode()
     threads = min(4, os.cpu_count() or 1)
     nginx = _NGINX.format(directory=directory, threads=threads, application=APPLICATION, echo=ECHO)
-    for name, text in (("pem", pem), ("application", _APPLICATION), ("nginx", nginx)):
+    for name, text in (("pem", pem), ("application", APPLICATION_CONFIG), ("nginx", nginx)):
         (directory / name).write_text(text)
     results: dict[str, tuple[int, int, str]] = {}
     for command in (

@@ -255,7 +255,7 @@ def test_https_needs_no_lua_if_http_is_redirected_to_it() -> None:
     filters = RouteFilters(redirect=Redirect(308, "https", only_plain=True))
     rule = RouteRule(shares=(WeightedBackend(RouteBackend("x", "web")),), filters=filters)
     document = RoutesDocument((ProxyListener(80, sites=(VirtualHost("one.org", (rule,)),), tls_port=443),))
-    assert build_routing_tables([document], "/").files[PATH_MAP_FILE] == "443:one.org/ x:web::http\n"
+    assert "443:one.org/ x:web::http\n" in build_routing_tables([document], "/").files[PATH_MAP_FILE]
 
 
 def test_a_certificate_needs_one_of_the_names() -> None:

@@ -16,11 +16,13 @@ LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 ACME_NAMESPACE = "skiff-acme"
 #: The type of the Secrets there that hold a certificate. They are named HOST-HASH.
 ACME_CERTIFICATE_TYPE = "skiff.dev/acme-certificate"
-#: With the value "false", an Ingress, Gateway or ListenerSet gets no automatic certificates.
-ACME_ANNOTATION = "skiff.dev/acme"
 #: The ConfigMap's key with the comma-separated CIDRs whose X-Forwarded-For and X-Forwarded-Proto are believed.
 TRUSTED_PROXIES_KEY = "ingressTrustedProxies"
 ACME_EMAIL_KEY, ACME_SERVER_KEY, ACME_CA_KEY = "acmeEmail", "acmeServer", "acmeCA"
+#: With the value "false", an Ingress, Gateway or ListenerSet gets no automatic certificates.
+ACME_ANNOTATION = "skiff.dev/acme"
+#: It shows that cert-manager is installed.
+CERT_MANAGER_CRD = "certificates.cert-manager.io"
 
 
 class AcmeSettings(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -32,11 +34,9 @@ class AcmeSettings(msgspec.Struct, frozen=True, omit_defaults=True):
     is_suspended: bool = False
 
 
-def is_opted_out(annotations: Mapping[str, str]) -> bool:
-    """Returns whether an object declines automatic certificates, or gets its certificates from cert-manager."""
-    if "cert-manager.io/issuer" in annotations or "cert-manager.io/cluster-issuer" in annotations:
-        return True
-    return annotations.get(ACME_ANNOTATION, "true").lower() != "true"
+def secret_prefix(host: str) -> str:
+    """Returns the name of the Secret with the certificate for a host or wildcard, without its hash."""
+    return host.replace("*", "any--name")[:200].rstrip(".-")
 
 
 def acme_settings(data: Mapping[str, str]) -> AcmeSettings | None:
@@ -45,3 +45,15 @@ def acme_settings(data: Mapping[str, str]) -> AcmeSettings | None:
         return None
     server = data.get(ACME_SERVER_KEY) or LETS_ENCRYPT
     return AcmeSettings(data[ACME_EMAIL_KEY], server, data.get(ACME_CA_KEY, ""), SUSPENDED_KEY in data)
+
+
+def names_issuer(annotations: Mapping[str, str]) -> bool:
+    """Returns whether an object asks cert-manager for its certificates."""
+    return "cert-manager.io/issuer" in annotations or "cert-manager.io/cluster-issuer" in annotations
+
+
+def is_opted_out(annotations: Mapping[str, str], has_cert_manager: bool) -> bool:
+    """Returns whether an object declines automatic certificates, or gets its certificates from cert-manager."""
+    if has_cert_manager and names_issuer(annotations):
+        return True
+    return annotations.get(ACME_ANNOTATION, "true").lower() != "true"

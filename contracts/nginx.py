@@ -30,7 +30,7 @@ from contracts.routes import (
     ValueMatch,
     WeightedBackend,
 )
-from contracts.third_party_ingress_annotations import is_ingress_controller_annotation, restricts_access
+from contracts.third_party_ingress_annotations import TRAEFIK_HINT, is_ingress_controller_annotation, restricts_access
 
 CLASS = "nginx"
 PREFIX = "nginx.ingress.kubernetes.io/"
@@ -43,12 +43,13 @@ MAX_ENTRIES = 500
 _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 MAX_USERS = 1000
 MAX_ALIASES = 20
-_PROTOCOLS = {"HTTP": "http", "HTTPS": "https", "GRPC": "h2c", "GRPCS": "https"}
+_PROTOCOLS = {"HTTP": "http", "AUTO_HTTP": "http", "HTTPS": "https", "GRPC": "h2c", "GRPCS": "https"}
 _UNITS = {"": 0, "k": 10, "m": 20, "g": 30}
 _DEFAULT_CORS_METHODS = "GET,PUT,POST,DELETE,PATCH,OPTIONS"
 _HEADERS = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
-_SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
+_SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w.~-]{1,64}"
 _HOST, _PATH = r"[\w-]+(\.[\w-]+)*", r"/[\w./~!&'()*+,;=:@-]*"
+_SIZE = r"\d{1,9}[kmgKMG]|\d{1,18}[bB]?"
 _ALIAS = rf"(\*\.)?{_HOST}"
 _ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,{MAX_ALIASES - 1}}}"
 #: Variables that `filters.lua` knows; others would stay in the address.
@@ -57,17 +58,22 @@ _VARIABLES = (
     *("request_uri", "escaped_request_uri", "request_method", "remote_addr"),
 )
 _VARIABLE = rf"\$({'|'.join(_VARIABLES)})\b"
-_AUTH_URL = rf"https?://({_HOST}|\$(http_)?host)(:\d{{1,5}})?(/([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})*)?"
-_SIGNIN = rf"(https?|\$scheme)://([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})+"
-_REDIRECT_URL = rf"https?://{_HOST}(:[1-5]?\d{{1,4}})?({_PATH}(\?[\w./~!&'()*+,;=:@?%-]*)?|\$request_uri)?"
+_AUTH_URL = rf"https?://({_HOST}|\$(http_)?host)(:\d{{1,5}})?([/?]([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})*)?"
+_SIGNIN = rf"((https?|\$(pass_access_)?scheme)://|/)([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})+"
+_PORT = r"([1-5]?\d{1,4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"
+_ORIGIN = rf"https?://{_HOST}(:{_PORT})?"
+_REDIRECT_URL = rf"{_ORIGIN}([/?][\w./~!&'()*+,;=:@?%-]*|\$request_uri)?"
+_REWRITE_TARGET = rf"(?P<origin>{_ORIGIN}(?=[/$]|$)|(?!https?://))(?P<path>([\w./~!&'()*+,;=:@-]|\$\d)*)"
 #: What events say instead of the longer patterns.
 _DESCRIPTIONS = {
     **dict.fromkeys(
         (_AUTH_URL, _SIGNIN), f"an http or https URL with no other variables than ${', $'.join(_VARIABLES)}"
     ),
     _REDIRECT_URL: "an http or https URL, or one without a path followed by $request_uri",
+    _REWRITE_TARGET: "a path or an http or https URL, with no other variables than $1 to $9",
     _ALIASES: f"up to {MAX_ALIASES} comma-separated host names",
     _SECONDS: "a number from 1 to 999999",
+    _SIZE: "a size such as 8m",
     _NUMBER: "a number",
     _PATH: "a path that begins with /",
     "": "nothing",
@@ -138,6 +144,9 @@ class NginxAnnotations:
         policy = self._filters.admission
         if policy and policy.users and not (policy.auth and "authorization" in policy.auth.headers):
             self._filters = replace(self._filters, request=HeaderChanges(remove=("authorization",)))
+        if prefix := read("x-forwarded-prefix", _PATH):
+            headers = replace(self._filters.request or HeaderChanges(), set=(("x-forwarded-prefix", prefix),))
+            self._filters = replace(self._filters, request=headers)
         self._base_rule = RouteRule(
             backend_timeout=max(
                 int(read(annotation, _SECONDS, "0")) for annotation in ("proxy-read-timeout", "proxy-send-timeout")
@@ -146,22 +155,22 @@ class NginxAnnotations:
             cookie=read("session-cookie-name", _NAME, "INGRESSCOOKIE") if read("affinity", "cookie") else "",
         )
         self._use_regex = self._read_boolean("use-regex")
-        self._rewrite = re.sub(r"\$(\d)", r"\\\1", read("rewrite-target", r"/([\w./~!&'()*+,;=:@-]|\$\d)*"))
+        self._rewrite = read("rewrite-target", _REWRITE_TARGET)
         self._force_ssl_redirect = self._read_boolean("force-ssl-redirect", if_invalid=True)
         self.ssl_passthrough = self._read_boolean("ssl-passthrough")
         self._ssl_redirect = self._read_boolean("ssl-redirect", is_nginx or self.ssl_passthrough, if_invalid=is_nginx)
         #: As in `RouteBackend`; if empty, the Service decides.
-        self.protocol = _PROTOCOLS.get(read("backend-protocol", "|".join(_PROTOCOLS)), "")
+        self.protocol = _PROTOCOLS.get(read("backend-protocol", f"(?i){'|'.join(_PROTOCOLS)}").upper(), "")
         self.app_root = read("app-root", _PATH)
         aliases = server_aliases(annotations) if read("server-alias", _ALIASES) else []
         self.aliases = [alias for alias in aliases if alias not in hosts]
         if taken := hosts.intersection(aliases):
             self._reject("server-alias", f"an Ingress has the host {', '.join(sorted(taken))}")
         self.canary = self._parse_canary()
-        #: The status codes with custom error pages, and the Service that serves them.
+        #: The status codes with custom error pages, and the Service for these and for backends without endpoints.
         self.error_codes = tuple(map(int, self._read_list("custom-http-errors", r"[345]\d\d")))
         self.error_backend = read("default-backend", _HOST)
-        if bool(self.error_codes) != bool(self.error_backend):
+        if self.error_codes and not self.error_backend:
             self._reject("custom-http-errors", "it has an effect only together with the annotation default-backend")
         for name in sorted(annotations.keys() - self._handled):
             self._report_unknown(name)
@@ -215,10 +224,12 @@ class NginxAnnotations:
             self.is_closed = True
             text = f"annotation {name} may restrict access in a way that skiff cannot enforce; remove it, or use "
             text += f"{PREFIX}auth-type, auth-url or allowlist-source-range instead; {FAIL_CLOSED_HINT}"
+            text += f"; {TRAEFIK_HINT}" if name.startswith("traefik.") else ""
             self.warnings.append((INVALID if name.startswith(PREFIX) else UNENFORCEABLE, text))
             self.rejected.add(name)
         elif is_ingress_controller_annotation(name):
-            self.warnings.append((IGNORED, f"annotation {name} is for another controller and has no effect"))
+            reason = "not supported" if name.startswith(PREFIX) else "for another controller"
+            self.warnings.append((IGNORED, f"annotation {name} is {reason} and has no effect"))
             self.rejected.add(name)
 
     def is_regex_path(self, path: str) -> bool:
@@ -230,15 +241,26 @@ class NginxAnnotations:
 
     def build_rule(self, path: str, kind: str, backend: RouteBackend, has_tls: bool) -> RouteRule:
         filters = self._filters
+        if kind == "start" and self._rewrite not in ("", path):
+            filters = self._with_rewrite(filters)
         if filters.redirect is None and self.redirects_to_https(has_tls):
             filters = replace(filters, redirect=Redirect(308, "https", only_plain=True))
-        if kind == "start" and self._rewrite not in ("", path):
-            filters = replace(filters, path=PathRewrite("regex", self._rewrite))
         if self.protocol and backend != MISSING_BACKEND:
             backend = replace(backend, protocol=self.protocol)
         shares = (WeightedBackend(MISSING_BACKEND if self.is_closed else backend),)
         rule_filters = filters if filters != RouteFilters() else None
         return replace(self._base_rule, path=path, kind=kind, filters=rule_filters, shares=shares)
+
+    def _with_rewrite(self, filters: RouteFilters) -> RouteFilters:
+        """Adds `rewrite-target` to the filters. As in nginx, a URL makes it a redirect."""
+        target = re.fullmatch(_REWRITE_TARGET, self._rewrite, re.ASCII)
+        assert target is not None
+        rewrite = PathRewrite("regex", re.sub(r"\$(\d)", r"\\\1", target["path"]) or "/")
+        if not target["origin"]:
+            return replace(filters, path=rewrite)
+        url = urlsplit(target["origin"])
+        redirect = Redirect(302, url.scheme, url.hostname or "", url.port or 0, rewrite)
+        return replace(filters, redirect=filters.redirect or redirect)
 
     def _read(self, name: str, pattern: str, default: str = "", fail_closed: bool = False) -> str:
         """Returns an annotation's value if it matches `pattern`, else `default`.
@@ -280,18 +302,19 @@ class NginxAnnotations:
 
     def _parse_redirect(self) -> Redirect | None:
         """Parses the redirect annotations. The only nginx variable supported is `$request_uri`, after the host."""
-        code = int(self._read("permanent-redirect-code", "30[12378]", "301"))
+        code = int(self._read("permanent-redirect-code", "30[0-8]", "301"))
+        temporary_code = int(self._read("temporal-redirect-code", "30[0-7]", "302"))
         permanent = self._read("permanent-redirect", _REDIRECT_URL)
         temporary = self._read("temporal-redirect", _REDIRECT_URL)
-        address, code = (temporary, 302) if temporary else (permanent, code)
+        address, code = (temporary, temporary_code) if temporary else (permanent, code)
         if not address.endswith("$request_uri"):
             return Redirect(code, location=address) if address else None
         parts = urlsplit(address.removesuffix("$request_uri"))
         return Redirect(code, parts.scheme, parts.hostname or "", parts.port or 0)
 
     def _parse_cors(self) -> Cors | None:
-        origins = self._valid_entries("cors-allow-origin", rf"\*|https?://(\*\.)?{_HOST}(:\d+)?", "*")
-        methods = self._valid_entries("cors-allow-methods", "[A-Z]+", _DEFAULT_CORS_METHODS)
+        origins = self._valid_entries("cors-allow-origin", rf"\*|null|[a-z]+://(\*\.)?{_HOST}(:\d+)?", "*")
+        methods = self._valid_entries("cors-allow-methods", "[A-Za-z]+", _DEFAULT_CORS_METHODS)
         headers = self._valid_entries("cors-allow-headers", r"\*|[\w-]+", _HEADERS)
         exposed = self._valid_entries("cors-expose-headers", r"\*|[\w-]+")
         # With nginx, browsers send no cookies if all origins are allowed. Our responses echo the origin, so they would.
@@ -309,8 +332,8 @@ class NginxAnnotations:
             except ValueError as error:
                 self._reject(f"{name}-source-range", str(error), fail_closed=True)
         self._read("auth-tls-secret", "", fail_closed=True)
-        size = self._read("proxy-body-size", r"\d{1,9}[kmgKMG]?", "0").lower()
-        if self._annotations.get(f"{PREFIX}backend-protocol", "").strip().startswith("GRPC"):
+        size = self._read("proxy-body-size", _SIZE, "0").lower().removesuffix("b")
+        if self._annotations.get(f"{PREFIX}backend-protocol", "").strip().upper().startswith("GRPC"):
             size = "0"  # gRPC streams have no known length
         rate = int(self._read("limit-rps", _NUMBER, "0"))
         allowed = ranges.get("whitelist", ()) + ranges.get("allowlist", ())
@@ -318,7 +341,7 @@ class NginxAnnotations:
             () if {"0.0.0.0/0", "::/0"} <= set(allowed) else allowed,
             ranges.get("denylist", ()),
             self._parse_basic_auth(),
-            self._read("auth-realm", r"[\w .,:!-]*"),
+            self._read("auth-realm", r"[\w .,:!~/-]*"),
             self._parse_external_auth(),
             int(size.rstrip("kmg")) << _UNITS[size.lstrip("0123456789")],
             rate,
@@ -329,7 +352,8 @@ class NginxAnnotations:
     def _parse_external_auth(self) -> AuthRequest | None:
         """Parses `auth-url` and related annotations. The caller resolves `host` to a backend."""
         scheme, _, address = self._read("auth-url", _AUTH_URL, fail_closed=True).partition("://")
-        host, _, path = address.partition("/")
+        host = re.split("[/?]", address)[0]
+        path = address.removeprefix(host).removeprefix("/")
         method = self._read("auth-method", "GET|HEAD|POST|PUT|DELETE", "GET")
         # Only the listed headers are removed from requests. Without the list, a client could state its own identity.
         headers = self._read_list("auth-response-headers", r"[\w-]+", fail_closed=bool(address))

@@ -36,6 +36,14 @@ _DENY_DIRECTIVES = re.compile(
 )
 _DISABLED = {"", "false", "off", "no", "none"}
 _EVERY_ADDRESS = {"0.0.0.0/0", "::/0"}
+#: Traefik's entry points on ports 80 and 443. Others are often reachable only from a LAN or VPN.
+_PUBLIC_ENTRY_POINTS = {"web", "websecure"}
+TRAEFIK_HINT = "to run Traefik, use the sample deploy/samples/traefik.yaml (/usr/lib/skiff/samples in the package)"
+
+
+def entry_points(value: str) -> set[str]:
+    """Returns the names in Traefik's annotation `router.entrypoints`."""
+    return set(value.replace(",", " ").split())
 
 
 def is_ingress_controller_annotation(key: str) -> bool:
@@ -47,8 +55,10 @@ def is_ingress_controller_annotation(key: str) -> bool:
 
 
 def restricts_access(key: str, value: str) -> bool:
-    """Returns whether an annotation requests authentication, an allow-list or a deny-list."""
+    """Returns whether an annotation requests authentication, an allow-list, a deny-list or a private entry point."""
     name = key.rpartition("/")[2].lower().replace("_", "-")
+    if name == "router.entrypoints":
+        return not entry_points(value) <= _PUBLIC_ENTRY_POINTS
     if value.strip().lower() in _DISABLED:
         return False
     if set(value.replace(",", " ").split()) <= _EVERY_ADDRESS and not re.search("black|block|deny", name):
@@ -58,3 +68,11 @@ def restricts_access(key: str, value: str) -> bool:
     if _RAW_CONFIGURATION.search(name):
         return bool(_DENY_DIRECTIVES.search(value))
     return bool(_RESTRICTS.search(name)) and not _TUNING_ONLY.search(name)
+
+
+def missing_crd_hint(api_version: str) -> str:
+    """Returns what to do about a custom resource of Traefik without a CRD, or "" for another API group."""
+    group = api_version.partition("/")[0]
+    if group == "traefik.containo.us":
+        return f"Traefik 3 needs the API group traefik.io; {TRAEFIK_HINT}"
+    return TRAEFIK_HINT if group == "traefik.io" else ""

@@ -7,10 +7,13 @@ import hashlib
 from collections.abc import Iterable
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
+from contracts import class_aliases, local_path_volumes
 from kinds.podspec.node_matching import NodeSelector
+from kubeclient.informer import Informer
 from kubeclient.views import Condition, LabelSelector, Meta
 
 CLAIMS = "/api/v1/persistentvolumeclaims"
@@ -192,6 +195,10 @@ class StorageClass(Struct, frozen=True):
     allowedTopologies: list[TopologyTerm] = []
 
     @property
+    def supports_aliases(self) -> bool:
+        return self.provisioner == local_path_volumes.PROVISIONER
+
+    @property
     def waits_for_consumer(self) -> bool:
         return self.volumeBindingMode == "WaitForFirstConsumer"
 
@@ -199,6 +206,16 @@ class StorageClass(Struct, frozen=True):
     def is_default(self) -> bool:
         annotations = self.metadata.annotations
         return "true" in (annotations.get(DEFAULT_CLASS), annotations.get(BETA_DEFAULT_CLASS))
+
+
+def find_class(classes: Informer[StorageClass], name: str) -> StorageClass | None:
+    """Returns a StorageClass by its name or alias, like `class_aliases.resolve`. The result has the requested name."""
+    if (exact := classes.get(name)) is not None:
+        return exact
+    for candidate in sorted(classes.values(), key=lambda item: item.metadata.name):
+        if candidate.supports_aliases and name in class_aliases.aliases(candidate.metadata.annotations):
+            return replace(candidate, metadata=replace(candidate.metadata, name=name))
+    return None
 
 
 class CsiDriverSpec(Struct, frozen=True):

@@ -34,6 +34,7 @@ _KINDS = {
     "storage.k8s.io/v1": "StorageClass CSIDriver",
     "scheduling.k8s.io/v1": "PriorityClass",
     "apiregistration.k8s.io/v1": "APIService",
+    "apiextensions.k8s.io/v1": "CustomResourceDefinition",
     "node.k8s.io/v1": "RuntimeClass",
     "rbac.authorization.k8s.io/v1": "Role ClusterRole RoleBinding ClusterRoleBinding",
     "admissionregistration.k8s.io/v1": "ValidatingWebhookConfiguration MutatingWebhookConfiguration",

@@ -41,11 +41,11 @@ class RESTMapper:
     def in_category(self, category: str) -> list[Resource]:
         return [resource for resource in self.types if resource.preferred and category in resource.categories]
 
-    def for_kind(self, api_version: str, kind: str) -> Resource:
+    def for_kind(self, api_version: str, kind: str, hint: str = "") -> Resource:
         for resource in self.types:
             if resource.kind == kind and resource.api_version == api_version:
                 return resource
-        hint = "ensure CRDs are installed first"
+        hint = hint or "ensure CRDs are installed first"
         raise UnknownResourceError(f'no matches for kind "{kind}" in version "{api_version}"\n{hint}')
 
 

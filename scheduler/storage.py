@@ -65,6 +65,9 @@ class StorageCache:
         if new is not None and new.limits:
             self.limits[new.metadata.name] = new.limits
 
+    def class_of(self, claim: volumes.PersistentVolumeClaim) -> volumes.StorageClass | None:
+        return volumes.find_class(self.classes, claim.class_name)
+
     def nodes_with_driver(self, driver: str) -> set[str] | None:
         """Returns the nodes that have the CSI driver, or None unless it sets preventPodSchedulingIfMissing."""
         csi_driver = self._csi_drivers.get(driver)

@@ -9,6 +9,7 @@ from apimachinery.resources import ResourceInfo
 from apiserver.admission.chain import CORE, PODS, Plugin, admission_denied
 from apiserver.admission.tolerations import merge_tolerations, tolerations_of
 from apiserver.interfaces import AdmissionRequest, Operation
+from contracts import class_aliases
 from kinds.core.persistent_volume import CLASS_ANNOTATION, storage_class_of
 from kinds.podspec.resources import parse_resource_list
 from kinds.resources import require
@@ -93,9 +94,9 @@ class PersistentVolumeClaimResize(Plugin):
         if (request.old.get("status") or {}).get("phase") != "Bound":
             raise admission_denied(request, "Only bound persistent volume claims can be expanded")
         name = storage_class_of(request.new)
-        storage_class = (
-            self._objects.get(STORAGE_CLASSES, "", name) if name and name == storage_class_of(request.old) else None
-        )
+        storage_class = None
+        if name and name == storage_class_of(request.old):
+            storage_class = class_aliases.resolve(name, self._objects.list(STORAGE_CLASSES))
         if storage_class is None or not storage_class.get("allowVolumeExpansion"):
             raise admission_denied(
                 request,

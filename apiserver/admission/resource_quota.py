@@ -17,13 +17,16 @@ from apimachinery.errors import StatusError
 from apiserver.admission.chain import CORE, Plugin, PluginDependencies, admission_denied
 from apiserver.interfaces import AdmissionRequest, Operation
 from component_base.tasks import spawn
+from contracts import class_aliases
 from kinds.core import quota
+from kinds.core.persistent_volume import storage_class_of
 from kinds.podspec.resources import ResourceList, parse_resource_list
 from kinds.resources import require
 from serving.config_file import StrictConfig, decode
 
 QUOTAS, PODS = require("v1", "resourcequotas"), require("v1", "pods")
 DEVICE_CLASSES = require("resource.k8s.io/v1", "deviceclasses")
+STORAGE_CLASSES = require("storage.k8s.io/v1", "storageclasses")
 CHARGED_ON_UPDATE = frozenset({(CORE, "services"), quota.PVCS})
 Change = Callable[[Obj], Obj]
 
@@ -90,6 +93,8 @@ class ResourceQuota(Plugin):
             claim_context = quota.ResourceClaimContext(self._objects.list(DEVICE_CLASSES), pod, claims)
         charge = QuotaCharge(request, self._clock.now(), claim_context)
         quotas = self._objects.list(QUOTAS, request.namespace)
+        if (request.info.group, request.info.plural) == quota.PVCS and request.old is None:
+            self._check_class_alias(request, quotas)
         deltas = [(quota_obj, delta) for quota_obj in quotas if (delta := charge.delta_for(quota_obj))]
         charge.check_limited_resources(self._limited_resources, quotas)
         for quota_obj, delta in deltas:
@@ -101,6 +106,18 @@ class ResourceQuota(Plugin):
                 for charged_quota, charged_delta in deltas[:index]:
                     await self._update_usage(charged_quota, charged_delta, -1)
                 raise
+
+    def _check_class_alias(self, request: AdmissionRequest, quotas: Iterable[Obj]) -> None:
+        """Denies a PVC that would avoid the quota for a StorageClass by using its alias."""
+        name = storage_class_of(request.new)
+        keys = (key for quota_obj in quotas for key in (quota_obj.get("spec") or {}).get("hard") or ())
+        limited = {key.partition(".storageclass.")[0] for key in keys if ".storageclass." in key}
+        if not name or not limited or name in limited:
+            return
+        target = class_aliases.resolve(name, self._objects.list(STORAGE_CLASSES))
+        if target is not None and (real_name := target["metadata"]["name"]) in limited:
+            message = f"StorageClass {name} is an alias of {real_name}, which has a quota in this namespace"
+            raise admission_denied(request, f"{message}; use {real_name}, or add a quota for {name}")
 
     async def _update_usage(
         self, quota_obj: Obj, delta: ResourceList, sign: int, charge: "QuotaCharge | None" = None

@@ -9,7 +9,7 @@ from bisect import bisect_left, insort
 from collections.abc import Callable, Iterator
 
 from apimachinery import Obj
-from contracts import volumes
+from contracts import class_aliases, volumes
 from controller_manager.ownership import ControllerOwner
 from controller_manager.storage_protection import pvc_keys
 from controller_manager.views import Pod
@@ -83,6 +83,10 @@ class PersistentVolumeBinder(Controller):
         def unbound_claims(*classes: str) -> list[str]:
             return [pvc.metadata.key for name in classes for pvc in self._claims.by_index("class of unbound", name)]
 
+        def keys_for_class(storage_class: volumes.StorageClass) -> list[str]:
+            meta = storage_class.metadata
+            return unbound_claims("", meta.name, *sorted(class_aliases.aliases(meta.annotations)))
+
         def keys_for_volume(volume: volumes.PersistentVolume) -> list[str]:
             ref = volume.spec.claimRef
             referring = [pvc.metadata.key for pvc in self._claims.by_index("volume", volume.metadata.name)]
@@ -100,7 +104,7 @@ class PersistentVolumeBinder(Controller):
 
         self._claims.add_key_handler(enqueue)
         self._volumes.add_key_handler(enqueue, keys_for_volume)
-        self._classes.add_key_handler(enqueue, lambda storage_class: unbound_claims("", storage_class.metadata.name))
+        self._classes.add_key_handler(enqueue, keys_for_class)
         self._volumes.add_key_handler(enqueue)
         self._claims.add_key_handler(enqueue, keys_for_claim)
 
@@ -150,7 +154,7 @@ class PersistentVolumeBinder(Controller):
         return _stay_pending(claim, Event(claim_reference(claim), "Warning", "FailedBinding", message))
 
     def _sync_unbound_claim(self, claim: volumes.PersistentVolumeClaim) -> Plan:
-        storage_class = self._classes.get(claim.class_name) if claim.class_name else None
+        storage_class = volumes.find_class(self._classes, claim.class_name) if claim.class_name else None
         delay_binding = storage_class is not None and storage_class.waits_for_consumer
         reserved = self._volumes.by_index("reserved for", claim.metadata.key)
         volume = next((pv for pv in reserved if volumes.can_bind(pv, claim)), None)
@@ -184,6 +188,8 @@ class PersistentVolumeBinder(Controller):
         reference = claim_reference(claim)
         if storage_class is None:
             message = f'storageclass.storage.k8s.io "{claim.class_name}" not found'
+            own_classes = (name for name, other in self._classes.items() if other.supports_aliases)
+            message += class_aliases.hint("StorageClass", claim.class_name, own_classes)
             return _stay_pending(claim, Event(reference, "Warning", "ProvisioningFailed", message))
         provisioner = storage_class.provisioner
         if provisioner.startswith(IN_TREE_PREFIX):

@@ -2,6 +2,7 @@
 
 import base64
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 import msgspec
 from cryptography import x509
@@ -55,11 +56,12 @@ async def read_certificates(reader: Reader, namespace: str, now: float) -> list[
                 result.append(_evaluate(entry, secret, now))
             elif automatic is None:
                 result.append(replace(entry, severity="unknown", message=f"{missing}; automatic HTTPS may apply"))
-            elif not (automatic and _accepts_automatic(user)):
+            elif not (automatic and await _accepts_automatic(reader, user)):
                 fix = "create it with `kubectl create secret tls`, or see why its issuer has not"
                 result.append(replace(entry, severity="warning", message=missing, fix=fix))
     if automatic:
         users += await _list_permitted(reader, "HTTPRoute", namespace)
+        users = [user for user in users if await _accepts_automatic(reader, user)]
         covered = [host for entry in result if entry.notAfter for host in entry.hosts]
         result += _automatic_certificates(users, automatic, covered, now)
     return result
@@ -150,8 +152,13 @@ async def _automatic_secrets(reader: Reader) -> dict[str, Obj] | None:
     return {name_of(secret).rpartition("-")[0]: secret for secret in sorted(secrets, key=_validity)}
 
 
-def _accepts_automatic(user: Obj) -> bool:
-    return not ingress_settings.is_opted_out(field(user, "metadata.annotations", {}))
+async def _accepts_automatic(reader: Reader, user: Obj) -> bool:
+    annotations = field(user, "metadata.annotations", {})
+    has_cert_manager = ingress_settings.names_issuer(annotations)
+    if has_cert_manager:
+        with suppress(UnavailableError):
+            has_cert_manager = bool(await reader.get("CustomResourceDefinition", "", ingress_settings.CERT_MANAGER_CRD))
+    return not ingress_settings.is_opted_out(annotations, has_cert_manager)
 
 
 def _automatic_certificates(
@@ -159,13 +166,14 @@ def _automatic_certificates(
 ) -> Iterator[Certificate]:
     """Yields those that are in use. The others are left to expire."""
     paths = (".spec.rules[*].host", ".spec.listeners[*].hostname", ".spec.hostnames[*]")
-    by_host = {host: user for user in filter(_accepts_automatic, users) for path in paths for host in find(path, user)}
+    by_host = {host: user for user in users for path in paths for host in find(path, user)}
     for host, user in by_host.items():
-        if host not in secrets or any(host_matches(name, host, one_label=True) for name in covered):
+        secret = secrets.get(ingress_settings.secret_prefix(host))
+        if secret is None or any(host_matches(name, host, one_label=True) for name in covered):
             continue
         entry = Certificate(user["kind"], namespace_of(user), name_of(user), [host], "")
-        if field(secrets[host], "data"):
-            entry = _evaluate(entry, secrets[host], now)
+        if field(secret, "data"):
+            entry = _evaluate(entry, secret, now)
         else:
             entry = replace(entry, severity="warning", message="automatic HTTPS has not obtained a certificate")
         fix = f"see the events: `kubectl describe -n {entry.namespace} {reference(user)}`"

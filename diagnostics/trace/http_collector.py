@@ -3,7 +3,8 @@
 import contextlib
 
 from apimachinery import Obj
-from contracts.ingress_settings import acme_settings
+from contracts import class_aliases
+from contracts.ingress_settings import CERT_MANAGER_CRD, acme_settings, is_opted_out, names_issuer
 from contracts.routes import GATEWAY_CONTROLLER, INGRESS_CONTROLLER
 from diagnostics.client import UnavailableError
 from diagnostics.trace import attempts, backends, dns, network, routes, services
@@ -102,10 +103,13 @@ async def _missing_class(context: Context, obj: Obj) -> Hop | None:
     """Returns a hop if the class of an Ingress or Gateway is known not to exist."""
     kind = f"{obj['kind']}Class"
     with contextlib.suppress(UnavailableError):
-        names = [ref(item).name for item in await context.reader.list(kind)]
-        if routes.class_of(obj) not in names:
+        classes = await context.reader.list(kind)
+        if class_aliases.resolve(routes.class_of(obj), classes) is None:
+            own_classes = [ref(item).name for item in classes if class_aliases.supports_aliases(item)]
+            fix = f"use an existing class: {join_names([ref(item).name for item in classes])}"
+            fix += class_aliases.hint(kind, routes.class_of(obj), own_classes)
             message = f'no controller serves {title(obj)}: {kind} "{routes.class_of(obj)}" does not exist'
-            return blocked("route", "observed", message, f"use an existing class: {join_names(names)}", obj)
+            return blocked("route", "observed", message, fix, obj)
     return None
 
 
@@ -144,6 +148,23 @@ async def _status_hops(context: Context, route: Route) -> list[Hop]:
     return [hop for hop in hops if hop]
 
 
+async def _missing_secret(context: Context, entry: Obj, namespace: str, name: str) -> Hop:
+    annotations = entry["metadata"].get("annotations") or {}
+    fix = "run `kubectl create secret tls`"
+    has_cert_manager = False
+    if names_issuer(annotations):
+        fix = f"cert-manager should create it; see `kubectl describe -n {namespace} certificate {name}`"
+        with contextlib.suppress(UnavailableError):  # tenants cannot read CRDs
+            has_cert_manager = bool(await context.reader.get("CustomResourceDefinition", "", CERT_MANAGER_CRD))
+            if not has_cert_manager:
+                fix = "install cert-manager, which its annotation names, or use automatic HTTPS: skiff up --acme-email"
+    if acme_settings(context.settings) and not is_opted_out(annotations, has_cert_manager):
+        message = f"Secret {name} does not exist, so automatic HTTPS may apply; see the events of {title(entry)}"
+        return not_checked("certificate", message, entry)
+    message = f"the TLS Secret {name} of {title(entry)} does not exist in namespace {namespace}"
+    return blocked("certificate", "observed", message, fix, entry)
+
+
 async def _certificate(context: Context, route: Route, host: str) -> Hop:
     entry = route.gateway or route.obj
     hops = []
@@ -151,14 +172,8 @@ async def _certificate(context: Context, route: Route, host: str) -> Hop:
         try:
             if secret := await context.reader.get("Secret", namespace, name):
                 hops.append(certificate_hop(secret, host, context.now))
-            elif acme_settings(context.settings):
-                message = (
-                    f"Secret {name} does not exist, so automatic HTTPS may apply; see the events of {title(entry)}"
-                )
-                hops.append(not_checked("certificate", message, entry))
             else:
-                message = f"the TLS Secret {name} of {title(entry)} does not exist in namespace {namespace}"
-                hops.append(blocked("certificate", "observed", message, "run `kubectl create secret tls`", entry))
+                hops.append(await _missing_secret(context, entry, namespace, name))
         except UnavailableError as error:
             hops.append(not_checked("certificate", f"cannot read Secret {name}: {error}"))
     if not hops:

@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from apimachinery import Obj
-from contracts import nginx
+from contracts import nginx, traefik
 from contracts.hostname_ownership import EVERY_NAMESPACE, SHARE_HOSTS, listed_namespaces
 from contracts.nginx_locations import location_lists, protecting_rule
 from contracts.routes import MISSING_BACKEND, NginxPath, RouteBackend, RouteRule, WeightedBackend
@@ -85,6 +85,8 @@ def ingress_routes(ingress: Obj) -> Iterator[Route]:
     """Yields each path of an Ingress for HTTP and for HTTPS."""
     spec, namespace = ingress["spec"], ref(ingress).namespace
     annotations = ingress["metadata"].get("annotations") or {}
+    if class_of(ingress) == traefik.CLASS:
+        annotations = traefik.translate_annotations(annotations)
     is_nginx = class_of(ingress) == nginx.CLASS
     options = nginx.NginxAnnotations(f"{namespace}/{ref(ingress).name}", annotations, is_nginx, lambda key: {}, set())
     rules = spec.get("rules") or ()

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from apimachinery import Obj
+from contracts import class_aliases
 from diagnostics.client import API_VERSIONS
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Confidence, Finding, symptom
@@ -88,6 +89,9 @@ def missing(kind: str, namespace: str, name: str, referrer: Obj, evidence: Evide
     names = evidence.names(kind, namespace)
     fix = f"create it, or correct the name in {owner_of(referrer)}"
     near = closest(name, names)
+    if kind in ("StorageClass", "IngressClass") and not near:
+        own_classes = filter(class_aliases.supports_aliases, evidence.objects(kind) or ())
+        fix += class_aliases.hint(kind, name, (item["metadata"]["name"] for item in own_classes))
     if near or is_class:
         return Finding(f"{kind} {name} does not exist{alternatives(name, names)}", fix)
     twin = {"Secret": "ConfigMap", "ConfigMap": "Secret"}.get(kind)

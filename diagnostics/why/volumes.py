@@ -5,6 +5,7 @@ from apimachinery.conditions import is_condition_true
 from apimachinery.jsonpath import find
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import from_label_selector
+from contracts import class_aliases
 from contracts.local_path_volumes import PROVISIONER
 from contracts.volume_records import VolumeRecord, describe_hold, how_to_rescue
 from contracts.volumes import PROVISIONED_BY
@@ -137,9 +138,11 @@ def _without_provisioner(claim: Obj, class_name: str, evidence: Evidence) -> Fin
 def _unbound(claim: Obj, evidence: Evidence) -> list[Finding]:
     class_name = field(claim, "spec.storageClassName", "")
     storage_class = evidence.get("StorageClass", "", class_name) if class_name else None
+    if class_name and not storage_class:
+        storage_class = class_aliases.resolve(class_name, evidence.objects("StorageClass") or ())
     provisioner = field(storage_class, "provisioner", "")
     is_static = provisioner == "kubernetes.io/no-provisioner" or not class_name
-    if is_static or evidence.is_missing("StorageClass", "", class_name):
+    if is_static or (not storage_class and evidence.is_missing("StorageClass", "", class_name)):
         if finding := _without_provisioner(claim, class_name, evidence):
             return [finding]
     elif warnings := evidence.warnings(claim):

@@ -90,7 +90,7 @@ class VolumeBinding:
                 return FilterResult(prefilter_reason=reason)
             claims.append(claim)
         for claim in claims:
-            storage_class = self._storage.classes.get(claim.class_name)
+            storage_class = self._storage.class_of(claim)
             delay_binding = storage_class is not None and storage_class.waits_for_consumer
             if claim.is_bound:
                 volume = self._storage.volumes.get(claim.spec.volumeName)
@@ -176,7 +176,7 @@ class VolumeBinding:
         assumed, node = self._assumed.get(claim.metadata.key, (None, ""))
         if assumed is not None and assumed.volume is not None:
             return [assumed.volume], table.mask(())
-        provisionable = _provisionable_nodes(self._storage.classes.get(claim.class_name), table)
+        provisionable = _provisionable_nodes(self._storage.class_of(claim), table)
         # A provisioner that cannot serve the node removes the annotation. Until then, it may be at work there.
         if node := node or claim.metadata.annotations.get(volumes.SELECTED_NODE, ""):
             return [], provisionable & table.mask_of_names([node])
@@ -190,7 +190,7 @@ class VolumeBinding:
     def _free_capacity(
         self, claim: volumes.PersistentVolumeClaim, size: int, table: NodeTable
     ) -> dict[int, int] | None:
-        storage_class = self._storage.classes.get(claim.class_name)
+        storage_class = self._storage.class_of(claim)
         if storage_class is None or (capacities := self._storage.capacities(storage_class)) is None:
             return None
         free: dict[int, int] = {}

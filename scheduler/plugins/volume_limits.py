@@ -87,7 +87,7 @@ class NodeVolumeLimits:
             if claim is None:
                 continue
             volume = self._storage.volumes.get(claim.spec.volumeName)
-            storage_class = self._storage.classes.get(claim.class_name)
+            storage_class = self._storage.class_of(claim)
             if volume is not None:
                 if volume.spec.csi is not None:
                     drivers[volume.spec.csi.unique_name] = volume.spec.csi.driver

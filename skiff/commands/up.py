@@ -128,7 +128,11 @@ PODS = click.option(
 @click.option("--cluster-domain", help="DNS domain of the cluster. Default: cluster.local.")
 @click.option("--apiserver-port", type=click.IntRange(1, 65535), help="Port of the apiserver. Default: 6443.")
 @click.option(
-    "--apiserver-name", "extra_names", multiple=True, help="Extra DNS name or IP (SAN) for the apiserver's certificate."
+    "--apiserver-name",
+    "extra_names",
+    multiple=True,
+    callback=lambda _context, _option, values: tuple(" ".join(values).replace(",", " ").split()),
+    help="Extra DNS names or IPs (SANs) for the apiserver's certificate, comma-separated or repeated.",
 )
 @click.option("--etcd-servers", help="URLs of an external etcd cluster, comma-separated.")
 @click.option(
@@ -467,6 +471,8 @@ def print_next_steps(with_context: bool, layout: Layout) -> None:
     client = "kubectl"
     if shutil.which(client) is None:
         client = str(Path(sys.executable).with_name("skiffctl"))
+        if Path(shutil.which("skiffctl") or "").resolve() == Path(client):  # a package's path changes with each version
+            client = "skiffctl"
         click.echo(
             "\nkubectl is not installed: see https://kubernetes.io/docs/tasks/tools. skiffctl takes the same commands."
         )

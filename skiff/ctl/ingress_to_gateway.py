@@ -97,6 +97,8 @@ class SourceIngress:
             ]
         if (redirect := filters.redirect) is not None and not redirect.only_plain:
             url = urlsplit(redirect.location)
+            if redirect.path is not None:
+                self.unconverted.add(f"{nginx.PREFIX}rewrite-target")
             if url.query:
                 self.comments.append(f"the redirect to {redirect.location} loses its query")
             port = {"port": redirect.port or url.port} if redirect.port or url.port else {}

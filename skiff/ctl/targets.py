@@ -13,6 +13,7 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base.lazy_httpx import httpx
+from contracts.third_party_ingress_annotations import missing_crd_hint
 from kubeclient.discovery import Resource
 from kubeclient.rest import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, error_from_response
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
@@ -206,7 +207,10 @@ async def target_for_manifest(session: Session, obj: Obj, is_new: bool = False) 
     """Returns the target that a manifest refers to. Unless `is_new`, raises `CommandError` if it has no name, which
     would select all objects of its type.
     """
-    type_ = (await session.rest_mapper()).for_kind(str(obj.get("apiVersion") or ""), str(obj.get("kind") or ""))
+    api_version = str(obj.get("apiVersion") or "")
+    type_ = (await session.rest_mapper()).for_kind(
+        api_version, str(obj.get("kind") or ""), missing_crd_hint(api_version)
+    )
     metadata = obj.get("metadata") or {}
     declared = type_.namespaced and metadata.get("namespace")
     requested = session.flags.namespace

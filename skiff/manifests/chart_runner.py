@@ -80,7 +80,7 @@ class ChartRunner:
             entry = (await inventory.update(self._client)).get(name)
             if entry is None or entry.active != documents.digest(chart):
                 return
-            await release_policy.enforce(self._client, chart.namespace, chart.name, self._clock)
+            await release_policy.enforce(self._client, chart.namespace, chart.name, self._clock, chart.driver)
             rendered = await self._helm.deploy(self._client, chart, helm_input, entry.rendered, self._clock.now())
 
             def record(entries: inventory.Inventory) -> None:

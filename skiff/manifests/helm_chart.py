@@ -96,12 +96,17 @@ class Chart(msgspec.Struct, frozen=True):
         return {"meta.helm.sh/release-name": self.name, "meta.helm.sh/release-namespace": self.namespace}
 
     @property
-    def secrets_path(self) -> str:
-        return f"/api/v1/namespaces/{self.namespace}/secrets"
+    def driver(self) -> str:
+        """The kind of object in which helm stores revisions: "secret" or "configmap"."""
+        return "secret" if self.spec.driver is UNSET else self.spec.driver
+
+    @property
+    def storage_path(self) -> str:
+        return f"/api/v1/namespaces/{self.namespace}/{self.driver}s"
 
     @property
     def revisions_path(self) -> str:
-        return f"{self.secrets_path}?labelSelector={quote(f'owner=helm,name={self.name}')}"
+        return f"{self.storage_path}?labelSelector={quote(f'owner=helm,name={self.name}')}"
 
 
 @dataclass
@@ -134,10 +139,6 @@ def parse(document: Obj, config: Obj | None, file: Path) -> Chart:
         parse_duration(spec.timeout)
     except ValueError as error:
         raise ManifestError(f"spec.timeout: {error}") from None
-    if spec.driver == "configmap":
-        raise ManifestError(
-            "spec.driver: skiff keeps releases only in Secrets; remove the field, and a new release adopts the objects"
-        )
     overrides = _convert_spec(config, ConfigSpec) if config else ConfigSpec()
     return Chart(name, namespace, spec, overrides, _read_local_chart(spec, file))
 

@@ -74,7 +74,7 @@ async def history(client: RestClient, chart: Chart) -> list[Revision]:
         digest, _, number = labels.get(LABEL, "").partition("-")
         revisions.append(
             Revision(
-                path=f"{chart.secrets_path}/{metadata['name']}",
+                path=f"{chart.storage_path}/{metadata['name']}",
                 number=int(labels["version"]),
                 status=labels["status"],
                 created=timestamps.parse_or(metadata["creationTimestamp"], 0.0),
@@ -101,15 +101,17 @@ async def _stored_manifest(client: RestClient, revision: Revision) -> str:
     return _decode(await client.get(revision.path)).get("manifest", "")
 
 
-def _decode(secret: Obj) -> Obj:
+def _decode(stored: Obj) -> Obj:
     """Decodes a release as helm stores it (pkg/storage/driver/util.go)."""
-    compressed = base64.b64decode(base64.b64decode(secret["data"]["release"]))
+    text = stored["data"]["release"]
+    compressed = base64.b64decode(base64.b64decode(text) if stored["kind"] == "Secret" else text)
     with gzip.open(io.BytesIO(compressed)) as stream:
         return msgspec.json.decode(stream.read(documents.MAX_FILE_BYTES))
 
 
-def _encode(release: Obj) -> str:
-    return base64.b64encode(base64.b64encode(gzip.compress(msgspec.json.encode(release)))).decode()
+def _encode(release: Obj, kind: str) -> str:
+    text = base64.b64encode(gzip.compress(msgspec.json.encode(release)))
+    return (base64.b64encode(text) if kind == "Secret" else text).decode()
 
 
 async def _remove_foreign_objects(
@@ -118,9 +120,9 @@ async def _remove_foreign_objects(
     """Removes other owners' objects from all revisions, since helm falls back to older ones if newer ones are lost."""
     ownership = OwnershipFilter(client, chart, await discover_resources(client, all_versions=True) if revisions else ())
     for revision in revisions:
-        secret = await client.get(revision.path)
+        record = await client.get(revision.path)
         try:
-            release = _decode(secret)
+            release = _decode(record)
             check_identity(chart, release)
             if documents.digest(stored := release.get("manifest", "")) == rendered:
                 continue
@@ -128,11 +130,11 @@ async def _remove_foreign_objects(
             is_history = revision.status != "deployed" and revision is not revisions[-1]
             manifest = await ownership.filter(stored, keep_missing=is_history)
         except (ManifestError, KeyError, ValueError, gzip.BadGzipFile) as error:
-            name = f"{chart.namespace}/{secret['metadata']['name']}"
-            raise ManifestError(f"Secret {name} is not a valid revision: {error}; inspect and delete it") from error
+            name = f"{record['kind']} {chart.namespace}/{record['metadata']['name']}"
+            raise ManifestError(f"{name} is not a valid revision: {error}; inspect and delete it") from error
         if manifest != stored:
-            secret["data"]["release"] = _encode(release | {"manifest": manifest})
-            await client.replace(revision.path, secret)
+            record["data"]["release"] = _encode(release | {"manifest": manifest}, record["kind"])
+            await client.replace(revision.path, record)
 
 
 def release_objects(chart: Chart, manifest: str) -> list[Obj]:
@@ -194,13 +196,13 @@ async def _unlock(client: RestClient, revision: Revision, now: float) -> None:
     """Marks an interrupted revision as failed. Until then, helm says that another operation is in progress."""
     if not revision.digest and now - revision.created < FOREIGN_PENDING_SECONDS:
         raise ManifestError(f"revision {revision.number} is {revision.status} by another helm; waiting up to an hour")
-    secret = await client.get(revision.path)
-    release = _decode(secret)
+    record = await client.get(revision.path)
+    release = _decode(record)
     if release["info"]["status"] == revision.status:
         release["info"] |= {"status": "failed", "description": "Interrupted"}
-        secret["metadata"]["labels"]["status"] = "failed"
-        secret["data"]["release"] = _encode(release)
-        await client.replace(revision.path, secret)
+        record["metadata"]["labels"]["status"] = "failed"
+        record["data"]["release"] = _encode(release, record["kind"])
+        await client.replace(revision.path, record)
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,12 +288,17 @@ class Helm:
                 await self._run(directory, *helm_input.login)
             # Helm's own timeout applies to each hook.
             timeout = DOWNLOAD_SECONDS + 3 * parse_duration(chart.spec.timeout)
-            output = await self._run(directory, command, timeout=timeout)
+            output = await self._run(directory, command, timeout=timeout, driver=chart.driver)
         release = msgspec.json.decode(output.strip().rpartition("\n")[2])  # progress of the download may precede it
         return str(release.get("manifest", ""))
 
     async def _run(
-        self, directory: str, arguments: Sequence[str], stdin: bytes = b"", timeout: float = DOWNLOAD_SECONDS
+        self,
+        directory: str,
+        arguments: Sequence[str],
+        stdin: bytes = b"",
+        timeout: float = DOWNLOAD_SECONDS,
+        driver: str = "secret",
     ) -> str:
         homes = {f"HELM_{name}_HOME": f"{directory}/{name.lower()}" for name in ("CACHE", "CONFIG", "DATA")}
         # Helm must not outlive the holder of the Lease, since the next holder unlocks its revision.
@@ -303,7 +310,7 @@ class Helm:
             stdout=PIPE,
             stderr=PIPE,
             cwd=directory,
-            env={**self.environment, **homes, "HOME": directory},
+            env={**self.environment, **homes, "HOME": directory, "HELM_DRIVER": driver},
         )
         try:
             async with asyncio.timeout(timeout):

@@ -1,19 +1,24 @@
 """Applies single objects with server-side apply, and their edits with the three-way patch of `kubectl apply`."""
 
 import base64
+import json
+import zlib
 from contextlib import suppress
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.patch import fieldset, last_applied, three_way_merge
+from contracts.third_party_ingress_annotations import missing_crd_hint
 from kubeclient.discovery import Resource, discover_resources
 from kubeclient.rest import APPLY_PATCH, RestClient
 from skiff.manifests import client_side
-from skiff.manifests.documents import digest
+from skiff.manifests.documents import MAX_FILE_BYTES, digest
 from skiff.manifests.files import ManifestError
 from skiff.manifests.inventory import Applied
 
 FIELD_MANAGER = "skiff-manifests"
+#: k3s' counterpart of last-applied-configuration: JSON, in gzip and base64.
+K3S_APPLIED, _K3S_OWNER = "objectset.rio.cattle.io/applied", "objectset.rio.cattle.io/owner-gvk"
 #: What the output of `kubectl get -o yaml` has, and an apply must not.
 _SERVER_FIELDS = ("resourceVersion", "uid", "managedFields", "creationTimestamp", "generation")
 #: The field managers of people, as opposed to controllers.
@@ -40,9 +45,8 @@ class ObjectApplier:
 
     def resource(self, obj: Obj) -> Resource:
         if (resource := self._resources.get((obj["apiVersion"], obj["kind"]))) is None:
-            raise ManifestError(
-                f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"; is a CRD missing?'
-            )
+            hint = missing_crd_hint(obj["apiVersion"]) or "is a CRD missing?"
+            raise ManifestError(f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"; {hint}')
         return resource
 
     def path(self, obj: Obj, default_namespace: str = "default") -> str:
@@ -142,7 +146,7 @@ class ObjectApplier:
 
 
 def _edit_patch(body: Obj, live: Obj, earlier: Applied | None) -> Obj:
-    """Returns the three-way patch if skiff or `kubectl apply` has applied another version of a manifest, or `{}`."""
+    """Returns the three-way patch if skiff, k3s or kubectl has applied another version of a manifest, or `{}`."""
     # This covers versions that the inventory lacks.
     fields = client_side.owned_fields(live, FIELD_MANAGER)
     is_edited = earlier.digest != digest(body) if earlier else client_side.removes_fields(fields, body, live)
@@ -154,6 +158,11 @@ def _edit_patch(body: Obj, live: Obj, earlier: Applied | None) -> Obj:
         # The old annotation would remove its fields again whenever somebody sets them.
         text = last_applied.sync_annotation(live, body)["metadata"]["annotations"].get(last_applied.ANNOTATION)
         annotations = (body["metadata"].get("annotations") or {}) | {last_applied.ANNOTATION: text}
+        body = body | {"metadata": body["metadata"] | {"annotations": annotations}}
+    if last := _applied_by_k3s(live):
+        is_edited = True
+        fields = fieldset.union(fields, client_side.fields_of(last))
+        annotations = (body["metadata"].get("annotations") or {}) | {K3S_APPLIED: None}
         body = body | {"metadata": body["metadata"] | {"annotations": annotations}}
     # A manifest drops `replicas` to leave it to an autoscaler.
     for entry in _controller_entries(live):
@@ -182,6 +191,20 @@ def _last_applied(live: Obj) -> Obj | None:
     return None
 
 
+def _applied_by_k3s(live: Obj) -> Obj | None:
+    """Returns the last version from k3s' manifests directory, unless it is damaged. Its long strings are truncated."""
+    annotations = live["metadata"].get("annotations") or {}
+    if K3S_APPLIED not in annotations or not annotations.get(_K3S_OWNER, "").endswith("Kind=Addon"):
+        return None
+    with suppress(ValueError, zlib.error, RecursionError):
+        compressed = base64.b64decode(annotations[K3S_APPLIED] + "==")  # it has no padding
+        last = json.loads(zlib.decompressobj(wbits=16 + zlib.MAX_WBITS).decompress(compressed, MAX_FILE_BYTES))
+        is_object = isinstance(last, dict) and isinstance(last.get("metadata"), dict)
+        if is_object and last.get("kind", live["kind"]) == live["kind"]:
+            return _apply_body(last | {"apiVersion": live["apiVersion"], "kind": live["kind"]})
+    return None
+
+
 def _version(manifest: Obj, live: Obj | None) -> str:
     metadata = live["metadata"] if live else {}
     return digest([manifest, metadata.get("uid"), metadata.get("resourceVersion")])
@@ -195,7 +218,7 @@ def _apply_body(obj: Obj) -> Obj:
     body = {**obj, "metadata": {key: value for key, value in obj["metadata"].items() if key not in _SERVER_FIELDS}}
     if isinstance(annotations := body["metadata"].get("annotations"), dict):
         body["metadata"]["annotations"] = {
-            key: text for key, text in annotations.items() if key != last_applied.ANNOTATION
+            key: text for key, text in annotations.items() if key not in (last_applied.ANNOTATION, K3S_APPLIED)
         }
     strings = body.get("stringData") if obj["kind"] == "Secret" else None
     # Server-side apply does not track stringData, so a key that is removed from it would stay in the Secret.

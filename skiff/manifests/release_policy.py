@@ -1,4 +1,4 @@
-"""Lets only cluster administrators write a managed release's Secrets, which tell helm what to delete and patch."""
+"""Lets only cluster administrators write a managed release's revisions, which tell helm what to delete and patch."""
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
@@ -26,7 +26,12 @@ _IS_UNCHANGED = (
     "oldObject != null && object.?data == oldObject.?data && object.metadata.?labels == oldObject.metadata.?labels"
 )
 #: Deletion is allowed, for the namespace controller. It is safe because every remaining revision is checked.
-_RULE = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["secrets"], "operations": ["CREATE", "UPDATE"]}
+_RULE = {
+    "apiGroups": [""],
+    "apiVersions": ["v1"],
+    "resources": ["secrets", "configmaps"],
+    "operations": ["CREATE", "UPDATE"],
+}
 _POLICY = {
     "failurePolicy": "Fail",
     "matchConstraints": {"resourceRules": [_RULE], "objectSelector": {"matchLabels": {"owner": "helm"}}},
@@ -41,7 +46,7 @@ def _binding_name(namespace: str, release: str) -> str:
     return f"{NAME}.{namespace}.{release}"
 
 
-async def enforce(client: RestClient, namespace: str, release: str, clock: Clock) -> None:
+async def enforce(client: RestClient, namespace: str, release: str, clock: Clock, driver: str = "secret") -> None:
     """Binds the policy to a release, and waits until it is enforced. Raises ManifestError and API errors."""
     name = _binding_name(namespace, release)
     labels = {"owner": "helm", "name": release}  # helm finds revisions by these, whatever their name and type
@@ -56,7 +61,7 @@ async def enforce(client: RestClient, namespace: str, release: str, clock: Clock
     probe = {"metadata": {"name": PROBE_NAME, "labels": labels}}
     for _ in range(PROBE_ATTEMPTS):
         try:
-            await client.create(f"/api/v1/namespaces/{PROBE_NAMESPACE}/secrets", probe, {"dryRun": "All"})
+            await client.create(f"/api/v1/namespaces/{PROBE_NAMESPACE}/{driver}s", probe, {"dryRun": "All"})
         except StatusError as error:
             if _MESSAGE in str(error):
                 return

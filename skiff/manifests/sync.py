@@ -12,6 +12,7 @@ from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
 from component_base.clock import Clock
 from component_base.logs import escape_control_chars
+from contracts.third_party_ingress_annotations import TRAEFIK_HINT
 from kubeclient.request_errors import SuppressRequestErrors, failures
 from kubeclient.rest import RestClient
 from skiff.manifests import documents, events, files, helm_chart, helm_release, inventory, release_policy
@@ -192,6 +193,8 @@ class _Pass:
             with self._isolate(file, name):
                 if obj["kind"] == "HelmChart":
                     items.append(self._release(file, obj, configs.get(key), entries))
+                elif key == "kube-system/traefik" and key not in chart_names:
+                    raise ManifestError(f"skiff does not bundle this chart; {TRAEFIK_HINT}")
                 elif key not in chart_names or obj["kind"] != "HelmChartConfig":
                     raise ManifestError("expected a HelmChart, or a HelmChartConfig with the name of one")
                 elif obj is not configs[key][1]:

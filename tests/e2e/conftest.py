@@ -42,6 +42,8 @@ ASKED_FOR = {
     "SKIFF_TEST_REGISTRIES": "test_registry_settings.py",
     "SKIFF_TEST_ROOTLESS": "rootless",
     "SKIFF_TEST_SOAK": "test_soak.py",
+    "SKIFF_TEST_TRAEFIK": "test_traefik.py",
+    "SKIFF_TEST_ACME_DNS": "test_dns_challenges.py",
     "SKIFF_TEST_VM": "test_vm.py",
     "SKIFF_TEST_WHEEL": "test_wheel.py",
     "SKIFF_TEST_WHY": "test_why.py",

@@ -44,6 +44,7 @@ class Pebble(ExitStack):
     """A CA on `address` that runs during a `with` block, and validates every name at `resolve_to`:`http_port`.
 
     `prefix` is the command that enters its network namespace. `lifetime` is that of certificates, in seconds.
+    With `dns_server`, as `ADDRESS:PORT`, names are looked up there instead.
     """
 
     def __init__(
@@ -54,9 +55,11 @@ class Pebble(ExitStack):
         prefix: Sequence[str] = (),
         http_port: int = 80,
         lifetime: int = 90 * 86400,
+        dns_server: str = "",
     ) -> None:
         super().__init__()
         port, management_port, self._dns_port = free_ports(3)
+        self._dns_server = dns_server or f"127.0.0.1:{self._dns_port}"
         self._prefix = prefix
         self._resolve_to = resolve_to
         self._root_url = f"https://{address}:{management_port}/roots/0"
@@ -93,7 +96,7 @@ class Pebble(ExitStack):
                 *self._prefix,
                 "pebble",
                 f"-config={self._config_file}",
-                f"-dnsserver=127.0.0.1:{self._dns_port}",
+                f"-dnsserver={self._dns_server}",
             ]
             environment = {"PATH": os.environ["PATH"], "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_AUTHZREUSE": "0"}
             log = stack.enter_context(self.log_file.open("w"))

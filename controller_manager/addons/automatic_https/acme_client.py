@@ -3,6 +3,7 @@
 import ssl
 import sys
 import tempfile
+from contextlib import ExitStack
 from datetime import datetime
 from typing import Any
 
@@ -65,24 +66,42 @@ def _log_in(request: OrderRequest, network: AcmeNetwork) -> client.ClientV2:
     return acme
 
 
-def _order(request: OrderRequest, network: AcmeNetwork) -> Issued | Failed:
+def _order(request: OrderRequest, network: AcmeNetwork, cleanup: ExitStack) -> Issued | Failed:
     acme = _log_in(request, network)
     key = ec.generate_private_key(ec.SECP256R1())
     key_pem = private_pem(key)
     order = acme.new_order(crypto_util.make_csr(key_pem, [request.host]))
+    kind = challenges.DNS01 if request.zone else challenges.HTTP01
+    hint = "the name must resolve to this cluster, with port 80 open to the CA, or else be in a zone for DNS-01"
     for authorization in order.authorizations:
         if authorization.body.status == messages.STATUS_VALID:
             continue
-        offered = [body for body in authorization.body.challenges if isinstance(body.chall, challenges.HTTP01)]
+        offered = [body for body in authorization.body.challenges if isinstance(body.chall, kind)]
         if not offered:
-            return Failed("the CA offers no HTTP-01 challenge")
-        response, key_authorization = offered[0].response_and_validation(network.key)
-        _send(Challenge(key_authorization))
-        if not sys.stdin.readline():
-            sys.exit(1)  # the parent has exited
+            return Failed(f"the CA offers no {kind.typ.upper()} challenge")
+        response, validation = offered[0].response_and_validation(network.key)
+        if request.zone is None:
+            _send(Challenge(validation))
+            if not sys.stdin.readline():
+                sys.exit(1)  # the parent has exited
+        else:
+            from controller_manager.addons.automatic_https import dns_challenge  # late: HTTP-01 needs no providers
+
+            record = f"_acme-challenge.{request.host.removeprefix('*.')}"
+            hint = f"the CA must be able to look up the TXT record {record}"
+            try:
+                if not dns_challenge.publish(request.zone, record, validation, cleanup):
+                    hint = f"{record} did not appear; check the zone's permissions, or raise its propagation-seconds"
+            except dns_challenge.DnsProviderError as error:
+                return Failed(str(error))
         acme.answer_challenge(offered[0], response)
     deadline = datetime.fromtimestamp(SystemClock().now() + VALIDATION_SECONDS)  # noqa: DTZ006 - as the library compares it
-    chain = acme.poll_and_finalize(order, deadline).fullchain_pem
+    try:
+        chain = acme.poll_and_finalize(order, deadline).fullchain_pem
+    except errors.ValidationError as error:
+        bodies = (body for authorization in error.failed_authzrs for body in authorization.body.challenges)
+        details = "; ".join(str(body.error.detail) for body in bodies if body.error is not None)
+        return Failed(f"validation failed; {hint}: {details}"[:MAX_ERROR_LENGTH])
     if x509.load_pem_x509_certificates(chain.encode())[0].public_key() != key.public_key():
         return Failed("the CA returned a certificate for another key")
     return Issued(chain, key_pem.decode())
@@ -90,10 +109,6 @@ def _order(request: OrderRequest, network: AcmeNetwork) -> Issued | Failed:
 
 def _describe(error: Exception, server: str) -> str:
     match error:
-        case errors.ValidationError():
-            bodies = (body for authorization in error.failed_authzrs for body in authorization.body.challenges)
-            details = "; ".join(str(body.error.detail) for body in bodies if body.error is not None)
-            return f"validation failed; the name must resolve to this cluster, with port 80 open to the CA: {details}"
         case errors.IssuanceError():
             return _describe(error.error, server)
         case messages.Error():
@@ -118,7 +133,9 @@ def main() -> None:
         ca_file = f"/proc/self/fd/{bundle.fileno()}" if request.settings.ca else ssl.get_default_verify_paths().cafile
         network = AcmeNetwork(request.account_key, ca_file)
         try:
-            _send(_order(request, network))
+            with ExitStack() as cleanup:  # the parent kills this process once it has the result
+                result = _order(request, network, cleanup)
+            _send(result)
         except Exception as error:  # noqa: BLE001 - the library raises many types, and each must become an event
             _send(Failed(_describe(error, request.settings.server)[:MAX_ERROR_LENGTH], network.retry_after))
 

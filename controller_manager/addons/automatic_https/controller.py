@@ -32,6 +32,7 @@ from controller_manager.addons.ingress.automatic_certificates import (
     AcmeSettingsWatch,
     secret_name,
 )
+from controller_manager.addons.ingress.dns_zones import ZONE_TYPE, DnsZone, find_zone, parse_zone
 from controller_manager.addons.ingress.published_route_cache import PublishedRouteCache
 from controller_manager.views import Node, Secret, Service
 from kubeclient.controller_runner import ImperativeController
@@ -51,6 +52,7 @@ ROUTES_KEY = "published routes"
 REPEAT_EVENT_SECONDS = 1800.0
 #: An issued certificate counts against the CA's limits, so storing it outlasts a restart of the apiserver.
 STORE_ATTEMPTS, STORE_RETRY_SECONDS = 20, 3.0
+BUSY_ZONE_SECONDS = 3.0
 
 
 @dataclass(slots=True)
@@ -61,6 +63,8 @@ class CertificateRequest:
     requesters: list[Obj] = field(default_factory=list)
     #: The nodes' ports that serve its challenges and have a load balancer address.
     ports: set[int] = field(default_factory=set)
+    #: Set if a requester may use DNS-01 for the host.
+    zone: DnsZone | None = None
 
     @property
     def namespace(self) -> str:
@@ -86,6 +90,8 @@ class AcmeController(ImperativeController):
         #: By the name of the Secret; None until the routes have been read under the current settings.
         self._requests: dict[str, CertificateRequest] | None = None
         self._enqueue: Callable[[str], None] = lambda key: None
+        #: A zone has one order at a time: some providers hold a single TXT record, or rewrite the whole zone.
+        self._busy_zones: set[str] = set()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_object(key: str) -> None:
@@ -110,9 +116,27 @@ class AcmeController(ImperativeController):
             self._requests = self._refresh_requests()
         secret = self._secrets.get(f"{ACME_NAMESPACE}/{key}")
         if request := self._requests.get(key):
-            return await self._sync_certificate(request, secret or Secret(Meta(name=key)), settings, now)
+            zones = {request.zone.name} if request.zone else set()
+            if zones & self._busy_zones:
+                return BUSY_ZONE_SECONDS
+            self._busy_zones |= zones
+            try:
+                return await self._sync_certificate(request, secret or Secret(Meta(name=key)), settings, now)
+            finally:
+                self._busy_zones -= zones
+        if secret is not None and secret.type == ZONE_TYPE:
+            return self._check_zone(secret)
         if secret is not None and secret.type == ACME_CERTIFICATE_TYPE:
             return await self._delete_unused(secret, settings, now)
+        return None
+
+    def _check_zone(self, secret: Secret) -> float | None:
+        try:
+            parse_zone(secret)
+        except ValueError as error:
+            reference = build_object_reference("v1", "Secret", secret.metadata)
+            self._recorder.event(reference, "Warning", "InvalidZone", f"this DNS zone is ignored: {error}")
+            return REPEAT_EVENT_SECONDS
         return None
 
     def _refresh_requests(self) -> dict[str, CertificateRequest]:
@@ -125,6 +149,7 @@ class AcmeController(ImperativeController):
         }
         ingresses, gateways = self._documents.read(self._secrets.in_namespace(NAMESPACE))
         requests: dict[str, CertificateRequest] = {}
+        zones = self._settings.zones
         for group, kind, documents in (("networking.k8s.io", "Ingress", ingresses), (GROUP, "Gateway", gateways)):
             for source, document in sorted(documents.items()):
                 scope = source if document.has_own_address else SHARED_SCOPE
@@ -134,6 +159,7 @@ class AcmeController(ImperativeController):
                     request = requests.setdefault(secret_name(scope, entry.host), CertificateRequest(scope, entry.host))
                     request.requesters.append(build_object_reference(f"{group}/v1", kind, meta))
                     request.ports |= document.challenge_ports & exposed
+                    request.zone = request.zone or find_zone(zones, entry.host, namespace, scope == SHARED_SCOPE)
         stored = {secret.metadata.name for secret in self._secrets.in_namespace(ACME_NAMESPACE)}
         for key in sorted(requests.keys() | stored):
             if self._requests is None or self._requests.get(key) != requests.get(key):
@@ -155,7 +181,7 @@ class AcmeController(ImperativeController):
         self, request: CertificateRequest, secret: Secret, settings: AcmeSettings, now: float
     ) -> float | None:
         validity = schedule.read_validity(secret.data)
-        status = schedule.read_status(secret, settings)
+        status = schedule.read_status(secret, settings, request.zone.version if request.zone else "")
         is_renewal = secret.metadata.annotations.get(SERVER_ANNOTATION) == settings.server and now < validity.not_after
         if is_renewal and now < validity.renew_at:
             return validity.renew_at - now
@@ -170,7 +196,9 @@ class AcmeController(ImperativeController):
         if schedule.is_refused_by_ca(request.host, settings.server):
             self._record(request, "Normal", "CertificateSkipped", "Let's Encrypt only issues for public domains")
             return None
-        if not request.ports:
+        if request.zone is None and request.host.startswith("*"):
+            return None  # its zone was just removed, and the routes will follow
+        if request.zone is None and not request.ports:
             self._record(request, "Normal", "CertificatePending", "waiting for an address that serves HTTP on port 80")
             return REPEAT_EVENT_SECONDS
         statuses = (schedule.read_status(other, settings) for other in self._secrets.in_namespace(ACME_NAMESPACE))
@@ -182,7 +210,7 @@ class AcmeController(ImperativeController):
         status = schedule.begin_attempt(status, request.namespace, now, is_renewal)
         await self._store_attempt(secret, status)
         self._record(request, "Normal", "CertificateRequested", f"ordering a certificate from {settings.server}")
-        order = OrderRequest(settings, account_key, request.host)
+        order = OrderRequest(settings, account_key, request.host, request.zone)
         result = await run_order(order, lambda key_authorization: self._present(request, key_authorization))
         await self._store_result(request, result, status, settings)
         return None  # the change of the Secret enqueues it again

@@ -13,6 +13,7 @@ import msgspec
 from component_base import subprocesses
 from component_base.async_subprocesses import start_subprocess
 from contracts.ingress_settings import AcmeSettings
+from controller_manager.addons.ingress.dns_zones import DnsZone
 
 TIMEOUT_SECONDS = 300.0
 MAX_ERROR_LENGTH = 700
@@ -22,6 +23,8 @@ class OrderRequest(msgspec.Struct, frozen=True):
     settings: AcmeSettings
     account_key: str
     host: str
+    #: With a zone, the challenge is DNS-01.
+    zone: DnsZone | None = None
 
 
 class Challenge(msgspec.Struct, frozen=True, tag=True):
@@ -55,8 +58,9 @@ async def run_order(request: OrderRequest, present: ChallengePresenter) -> Issue
     child = await start_subprocess(command, stdin=pipe, stdout=pipe, env=os.environ | {"TZ": "UTC"})
     assert child.stdin is not None
     assert child.stdout is not None
+    timeout = TIMEOUT_SECONDS + (request.zone.propagation_seconds if request.zone else 0)
     try:
-        async with asyncio.timeout(TIMEOUT_SECONDS):
+        async with asyncio.timeout(timeout):
             child.stdin.write(msgspec.json.encode(request) + b"\n")
             while line := await child.stdout.readline():
                 message = msgspec.json.decode(line, type=Challenge | Issued | Failed)
@@ -67,7 +71,7 @@ async def run_order(request: OrderRequest, present: ChallengePresenter) -> Issue
                 child.stdin.write(b"\n")
         return Failed("the ACME client exited; see `skiff logs controller_manager`")
     except TimeoutError:
-        return Failed(f"the order did not finish within {TIMEOUT_SECONDS:.0f} s")
+        return Failed(f"the order did not finish within {timeout:.0f} s")
     finally:
         with suppress(ProcessLookupError):
             child.kill()

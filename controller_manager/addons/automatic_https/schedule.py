@@ -61,9 +61,9 @@ def read_validity(data: dict[str, str]) -> Validity:
     return Validity(certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp())
 
 
-def read_status(secret: Secret, settings: AcmeSettings) -> OrderStatus:
+def read_status(secret: Secret, settings: AcmeSettings, zone_version: str = "") -> OrderStatus:
     """Returns the stored status, without its back-off if that was caused under other settings."""
-    digest = hashlib.sha256(msgspec.json.encode(settings)).hexdigest()[:16]
+    digest = hashlib.sha256(msgspec.json.encode(settings) + zone_version.encode()).hexdigest()[:16]
     try:
         status = msgspec.json.decode(secret.metadata.annotations.get(STATUS_ANNOTATION, "{}"), type=OrderStatus)
     except msgspec.MsgspecError:

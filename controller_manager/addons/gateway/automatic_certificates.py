@@ -1,6 +1,5 @@
 """Gives automatic certificates to the Gateway listeners that have no Secret. No I/O."""
 
-from contracts.ingress_settings import is_opted_out
 from controller_manager.addons.gateway.listeners import ListenerState
 from controller_manager.addons.gateway.route_attachment import GatewayState
 from controller_manager.addons.ingress.automatic_certificates import MAX_HOSTS, AutomaticCertificates
@@ -8,20 +7,22 @@ from controller_manager.addons.ingress.automatic_certificates import MAX_HOSTS, 
 
 def add_automatic_certificates(state: GatewayState, store: AutomaticCertificates) -> None:
     """Sets `state.acme_hosts` and adds the issued certificates to its listeners. Routes must already be attached."""
-    if state.rejection is not None or is_opted_out(state.gateway.metadata.annotations):
+    if state.rejection is not None or store.is_opted_out(state.gateway.metadata.annotations):
         return
     listeners = [
         listener
         for listener in state.listeners
         if listener.lacks_secrets
         and listener.rejection is None
-        and not is_opted_out(listener.owner.metadata.annotations)
+        and not store.is_opted_out(listener.owner.metadata.annotations)
     ]
-    eligible = store.eligible_hosts(host for listener in listeners for host in _hosts(listener))
+    by_listener = [store.eligible_hosts(_hosts(listener), state.gateway.metadata.namespace) for listener in listeners]
+    eligible = {host for hosts in by_listener for host in hosts}
+    requested = store.within_limit(eligible)
     state.has_too_many_acme_hosts = len(eligible) > MAX_HOSTS
-    state.acme_hosts = store.requests(eligible[:MAX_HOSTS])
-    for listener in listeners:
-        hosts = _hosts(listener).intersection(eligible[:MAX_HOSTS])
+    state.acme_hosts = store.requests(requested)
+    for listener, own_hosts in zip(listeners, by_listener, strict=True):
+        hosts = own_hosts & requested
         issued = store.certificates(hosts)
         listener.certificates = tuple(issued.values())
         listener.secrets = {key: certificate.pem for key, certificate in issued.items()}

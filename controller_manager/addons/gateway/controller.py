@@ -298,9 +298,12 @@ class GatewayController(Controller):
             oversized=oversized,
         )
         if self._acme_settings.get() is not None:
+            zones, has_cert_manager = self._acme_settings.zones, self._acme_settings.has_cert_manager
             for key, state in resolved.gateways.items():
                 scope = SHARED_SCOPE if self._is_shared else key
-                store = AutomaticCertificates(references.secret, references.chain_and_key, scope)
+                store = AutomaticCertificates(
+                    references.secret, references.chain_and_key, zones, has_cert_manager, scope
+                )
                 with self._errors.isolate(f"automatic certificates of Gateway {key}"):
                     add_automatic_certificates(state, store)
         return resolved, references

@@ -89,4 +89,4 @@ def _is_plain(rule: RouteRule) -> bool:
     """Returns whether a rule forwards everybody's requests with their own path."""
     filters = rule.filters or RouteFilters()
     redirects = filters.redirect is not None and not filters.redirect.only_plain
-    return not (rule.restricts_access or rule.is_shadowed or filters.admission or filters.path or redirects)
+    return not (rule.restricts_access or rule.is_shadowed or filters.path or redirects)

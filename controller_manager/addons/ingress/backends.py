@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable
 
-from contracts import nginx
+from contracts import nginx, traefik
 from contracts.hostname_ownership import EVERY_NAMESPACE, listed_namespaces
 from contracts.routes import ExternalEndpoints, RouteBackend
 from contracts.third_party_ingress_annotations import is_ingress_controller_annotation, restricts_access
@@ -73,7 +73,7 @@ class BackendResolver:
             raise BackendError(f'service "{ref.name}" has no TCP port {ref.port.name or ref.port.number}')
         if is_external:
             return self._resolve_external(service, port)
-        return RouteBackend(namespace, ref.name, port.name, _backend_protocol(port))
+        return RouteBackend(namespace, ref.name, port.name, _backend_protocol(service, port))
 
     def _resolve_alias(self, namespace: str, target_namespace: str, ref: ServiceBackend) -> RouteBackend:
         """Resolves an ExternalName that names a Service. The proxy passes NetworkPolicies, so that needs consent."""
@@ -96,7 +96,9 @@ class BackendResolver:
         except ValueError as error:
             raise BackendError(f'service "{meta.name}": {error}', "ExternalNameNotUsable") from error
         self.external_endpoints.add(ExternalEndpoints(meta.namespace, name, number, addresses))
-        return RouteBackend(meta.namespace, meta.name, str(number), _backend_protocol(port), external_name=name)
+        return RouteBackend(
+            meta.namespace, meta.name, str(number), _backend_protocol(service, port), external_name=name
+        )
 
 
 def _find_port(service: Service, wanted: IngressPort) -> ServicePort | None:
@@ -111,8 +113,10 @@ def _target_port(port: ServicePort) -> int:
     return port.targetPort if isinstance(port.targetPort, int) and port.targetPort else port.port
 
 
-def _backend_protocol(port: ServicePort) -> str:
+def _backend_protocol(service: Service, port: ServicePort) -> str:
     """Returns a Service port's protocol. Without `appProtocol`, the port number and name decide, as in Traefik."""
     if port.appProtocol is None:
+        if (scheme := service.metadata.annotations.get(traefik.SERVERS_SCHEME, "")) in ("http", "https", "h2c"):
+            return scheme
         return "https" if port.port == 443 or port.name.startswith("https") else "http"
     return PROTOCOLS.get(port.appProtocol.lower(), "http")

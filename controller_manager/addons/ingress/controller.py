@@ -12,7 +12,7 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.integers import parse_unsigned
 from component_base.error_isolation import ErrorIsolator
-from contracts import nginx
+from contracts import class_aliases, nginx
 from contracts.ingress_settings import ACME_NAMESPACE
 from contracts.routes import (
     HTTP_PORT,
@@ -110,10 +110,14 @@ class IngressController(Controller):
             [self._secrets.get(name) for obj in managed for name in _referenced_secrets(obj)]
         )
 
+    def _own_classes(self) -> dict[str, IngressClass]:
+        return {name: obj for name, obj in self._classes.items() if obj.spec.controller == INGRESS_CONTROLLER}
+
     def _managed_ingresses(self) -> dict[str, Ingress]:
-        class_names = {name for name, obj in self._classes.items() if obj.spec.controller == INGRESS_CONTROLLER}
-        if class_names and self._classes.get(nginx.CLASS) is None:  # nobody else claims it
-            class_names.add(nginx.CLASS)
+        class_names: set[str] = set()
+        for name, own in self._own_classes().items():
+            aliases = nginx.CLASS, *class_aliases.aliases(own.metadata.annotations)
+            class_names |= {name, *(alias for alias in aliases if self._classes.get(alias) is None)}
         return {name: obj for name, obj in self._ingresses.items() if ingress_class_name(obj) in class_names}
 
     def _get_service(self, key: str) -> Service | None:
@@ -130,7 +134,10 @@ class IngressController(Controller):
         self._referenced = {PROXY_SERVICE_KEY}
         ingresses, gateways = self._documents.read(self._secrets.by_index("published", SYNC_KEY))
         published = PublishedRoutes(ingresses, {name: doc for name, doc in gateways.items() if not doc.has_own_address})
-        automatic = AutomaticCertificates(self._secrets.get, self._key_pairs.chain_and_key)
+        acme = self._acme_settings
+        automatic = AutomaticCertificates(
+            self._secrets.get, self._key_pairs.chain_and_key, acme.zones, acme.has_cert_manager
+        )
         objects = IngressReferenceLookups(
             self._get_service,
             self._secrets.get,
@@ -222,6 +229,7 @@ class IngressController(Controller):
             if name not in managed and self._classes.get(class_name) is None and not is_served:
                 cause = f'IngressClass "{class_name}" not found' if class_name else "no ingressClassName is set"
                 message = f"{cause}, so no controller serves this Ingress; available classes: {available}"
+                message += class_aliases.hint("IngressClass", class_name, self._own_classes())
                 actions += self._new_warning_events(ingress, [("ClassNotFound", message)])
         return actions
 

@@ -10,6 +10,7 @@
 - A path keeps its place if its Service does not exist: requests get status 503, and no other application sees them.
 """
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache, cached_property, partial
@@ -17,16 +18,17 @@ from urllib.parse import unquote
 
 from msgspec.structs import replace
 
-from contracts import nginx, routes
+from contracts import nginx, routes, traefik
 from contracts.hostname_ownership import SHARE_HOSTS, host_pattern, listed_namespaces
-from contracts.ingress_settings import is_opted_out
 from contracts.routes import MAX_BYTES, MISSING_BACKEND, RouteBackend, RouteRule, RoutesDocument
+from contracts.third_party_ingress_annotations import TRAEFIK_HINT
 from controller_manager.addons.ingress import host_owners
 from controller_manager.addons.ingress.auth_servers import ALLOW_AUTH_FROM, allows_auth_from
 from controller_manager.addons.ingress.automatic_certificates import (
     MAX_HOSTS,
     TOO_MANY_HOSTS,
     AutomaticCertificates,
+    wildcard_for,
 )
 from controller_manager.addons.ingress.backends import AddressLookup, BackendError, BackendResolver, parse_service_name
 from controller_manager.addons.ingress.certificates import dns_names, sni_names
@@ -107,8 +109,9 @@ class IngressRouting:
         #: The hosts for which it may have routes, and those of `spec.tls` for which it may have certificates.
         self.allowed_hosts: set[str] = set()
         self.tls_hosts: set[str] = set()
-        #: The hosts on which it closes all of its namespace's Ingresses of class nginx.
+        #: The hosts on which it closes all of its namespace's Ingresses of the same class.
         self.closed_hosts: set[str] = set()
+        self.class_name = ingress_class_name(ingress)
 
     @property
     def may_depend_on_others(self) -> bool:
@@ -154,7 +157,9 @@ class IngressRouting:
         hashing cost in ms.
         """
         ingress_annotations = self.ingress.metadata.annotations
-        is_nginx = ingress_class_name(self.ingress) == nginx.CLASS
+        if is_traefik := self.class_name == traefik.CLASS:
+            ingress_annotations = traefik.translate_annotations(ingress_annotations)
+        is_nginx = self.class_name == nginx.CLASS
         self._nginx = nginx.NginxAnnotations(self.key, ingress_annotations, is_nginx, self._lookups.secret_data, hosts)
         if (users := self._nginx.users) is not None and users not in passwords:
             cost = sum(routes.estimate_password_check_ms(line) for line in users.lines if routes.APR1 not in line)
@@ -163,7 +168,8 @@ class IngressRouting:
             else:
                 self._nginx.reject_users("this namespace has too many expensive hashes; use `htpasswd -B -C 5`")
         self.warnings += self._nginx.warnings
-        if is_nginx and self._nginx.closes_hosts:
+        has_own_matching = is_traefik and any(name in ingress_annotations for name in traefik.MATCHING_ANNOTATIONS)
+        if (is_nginx and self._nginx.closes_hosts) or (has_own_matching and self._nginx.is_closed):
             self.closed_hosts = {rule.host for rule in self.ingress.spec.rules}
 
     def claim_paths(self, in_namespace: PathOwners) -> None:
@@ -188,11 +194,16 @@ class IngressRouting:
                 )
                 self.warnings.append((ALREADY_TAKEN, message))
 
-    def close_hosts(self, closed: Mapping[tuple[str, str], str]) -> None:
-        """Closes its rules for the (namespace, host) pairs in `closed`, whose values name the responsible Ingress."""
-        for rules in self.rules.values() if closed and not self._nginx.is_closed else ():
+    def close_hosts(self, closed: Mapping[tuple[str, str, str], str]) -> None:
+        """Closes its rules for each (class, namespace, host) in `closed`, whose values name the responsible Ingress."""
+        for host, rules in self.rules.items() if closed and not self._nginx.is_closed else ():
+            if self.class_name == traefik.CLASS and (cause := closed.get((traefik.CLASS, self.namespace, host))):
+                rules[:] = map(_fail_closed, rules)
+                message = f"Ingress {cause} restricts access, and its priority or path matcher may cover all paths of "
+                message += f"{host or 'any host'}; {nginx.FAIL_CLOSED_HINT}; {TRAEFIK_HINT}"
+                self.warnings.append((nginx.UNENFORCEABLE, message))
             for index, rule in enumerate(rules):
-                if rule.nginx and (cause := closed.get((self.namespace, rule.nginx.host))):
+                if rule.nginx and (cause := closed.get((nginx.CLASS, self.namespace, rule.nginx.host))):
                     source = replace(rule.nginx, protection=routes.Protection.ACCESS_CONTROL)
                     rules[index] = replace(_fail_closed(rule), nginx=source)
                     message = f"skiff cannot enforce the auth-tls-secret or server-snippet of Ingress {cause}, "
@@ -270,10 +281,14 @@ class IngressRouting:
                 route_rule = self._nginx.build_rule(path, kind, backend, self._has_tls(rule.host))
                 route_rule = self._with_source(route_rule, rule.host, http_path.path or "/", http_path.pathType)
                 yield from ((host, route_rule) for host in hosts)
+                if self.class_name == traefik.CLASS and self._nginx.is_closed and kind == "prefix" and path:
+                    # For Traefik, /admin also covers /admin.php.
+                    string_prefix = replace(route_rule, path=re.escape(path), kind="start")
+                    yield from ((host, string_prefix) for host in hosts)
 
     def _with_source(self, rule: RouteRule, host: str, path: str, path_type: str) -> RouteRule:
         """Adds to a rule of class nginx how the Ingress spells it. Solvers have no say on the hosts that they use."""
-        if ingress_class_name(self.ingress) != nginx.CLASS or self.is_acme_solver:
+        if self.class_name != nginx.CLASS or self.is_acme_solver:
             return rule
         created = self.ingress.metadata.creationTimestamp or ""
         return replace(rule, nginx=self._nginx.describe_path(host, path, path_type, created))
@@ -300,10 +315,13 @@ class IngressRouting:
         self, host: str, rule: RouteRule, resolve_auth: Callable[[routes.AuthRequest, str], routes.AuthRequest | None]
     ) -> RouteRule:
         filters = rule.filters or routes.RouteFilters()
-        if self._nginx.error_codes and self._nginx.error_backend and rule.shares:
+        if self._nginx.error_backend and rule.shares:
             pages = self._resolve_backend(self.namespace, ServiceBackend(self._nginx.error_backend))
-            errors = routes.ErrorPages(self._nginx.error_codes, pages) if pages != MISSING_BACKEND else None
-            filters = replace(filters, errors=errors)
+            if pages != MISSING_BACKEND and self._nginx.error_codes:
+                filters = replace(filters, errors=routes.ErrorPages(self._nginx.error_codes, pages))
+            # With an error page for 503, the application's absence keeps that status.
+            if pages != MISSING_BACKEND and not pages.external_name and 503 not in self._nginx.error_codes:
+                rule = replace(rule, fallback=pages)
         if (admission := filters.admission) is not None and (auth := admission.auth) is not None:
             if (resolved := resolve_auth(auth, rule.nginx.host if rule.nginx else host)) is None:
                 return replace(rule, filters=None, shares=_FAIL_CLOSED_BACKENDS)
@@ -433,11 +451,11 @@ class IngressRouting:
         self.document = document
         return True
 
-    def manually_certified_hosts(self) -> set[str]:
+    def manually_certified_hosts(self, store: AutomaticCertificates) -> set[str]:
         """Returns the hosts that must get no automatic certificate: they opt out, or their Secret exists."""
         if self.is_acme_solver:
             return set()
-        if is_opted_out(self.ingress.metadata.annotations) or self.document.listeners[1:]:  # TLS passthrough
+        if store.is_opted_out(self.ingress.metadata.annotations) or self.document.listeners[1:]:  # TLS passthrough
             return self.allowed_hosts
         existing = [tls for tls in self.ingress.spec.tls if self._lookups.secret(f"{self.namespace}/{tls.secretName}")]
         return self.allowed_hosts & {host for tls in existing for host in tls.hosts or self.rule_hosts}
@@ -447,8 +465,11 @@ class IngressRouting:
         if self.is_acme_solver or not self.document.listeners:
             return
         listener, *others = self.document.listeners
-        eligible = store.eligible_hosts({site.host for site in listener.sites} - excluded)
-        if not (hosts := set(eligible[:MAX_HOSTS])):
+        routed = {site.host for site in listener.sites} - excluded
+        named = {host for tls in self.ingress.spec.tls for host in tls.hosts if wildcard_for(host) in routed}
+        routed.update(filter(self._check_tls_host, sorted(named - excluded)))
+        eligible = store.eligible_hosts(routed, self.namespace)
+        if not (hosts := store.within_limit(eligible)):
             return
         issued = store.certificates(hosts)
         document = replace(
@@ -460,7 +481,9 @@ class IngressRouting:
         if not self._extend_document(document):
             return
         self.certificates |= {key: certificate.pem for key, certificate in issued.items()}
-        replaced = {_secret_not_found(tls.secretName) for tls in self.ingress.spec.tls if hosts.issuperset(tls.hosts)}
+        covered = hosts | {host for host in routed if wildcard_for(host) in hosts}
+        covered |= set(map(wildcard_for, hosts)) - routed  # a wildcard in spec.tls only stands for the rules' hosts
+        replaced = {_secret_not_found(tls.secretName) for tls in self.ingress.spec.tls if covered.issuperset(tls.hosts)}
         self.warnings = [warning for warning in self.warnings if warning not in replaced]
         if len(eligible) > MAX_HOSTS:
             self.warnings.append(TOO_MANY_HOSTS)

@@ -46,7 +46,7 @@ def translate_ingresses(
     _run_step(routings, lambda routing: routing.build_document(certified, uncertified))
     _run_step(routings, lambda routing: routing.add_passthrough_and_endpoints(all_rules))
     if (store := lookups.automatic) is not None:
-        excluded = set(certified).union(*(routing.manually_certified_hosts() for routing in routings))
+        excluded = set(certified).union(*(routing.manually_certified_hosts(store) for routing in routings))
         _run_step(routings, lambda routing: routing.add_automatic_certificates(store, excluded))
     return {routing.key: routing for routing in routings}
 
@@ -71,7 +71,11 @@ def _claim_rules(
     }
     passwords: dict[str, dict[routes.BasicAuthUsers, float]] = {}
     _run_step(routings, lambda routing: routing.read_annotations(hosts, passwords.setdefault(routing.namespace, {})))
-    closed = {(routing.namespace, host): routing.key for routing in routings for host in routing.closed_hosts}
+    closed = {
+        (routing.class_name, routing.namespace, host): routing.key
+        for routing in routings
+        for host in routing.closed_hosts
+    }
     by_namespace: dict[str, PathOwners] = {}
     _run_step(routings, lambda routing: routing.claim_paths(by_namespace.setdefault(routing.namespace, {})))
     _run_step(routings, IngressRouting.add_default_or_canary)

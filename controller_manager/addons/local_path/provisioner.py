@@ -137,7 +137,7 @@ class LocalPathProvisioner(Controller):
 
     def _provision(self, claim: volumes.PersistentVolumeClaim, node_name: str, state: str) -> list[list[Action]]:
         """Returns the next provisioning step for a PVC. `node_name` is "" until the scheduler has selected a node."""
-        storage_class = self._classes.get(claim.class_name)
+        storage_class = volumes.find_class(self._classes, claim.class_name)
         if storage_class is None or storage_class.provisioner != PROVISIONER:
             return []
         if not node_name and storage_class.waits_for_consumer:

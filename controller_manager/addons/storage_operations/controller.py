@@ -190,7 +190,7 @@ class StorageOperationsController(Controller):
         return self._pods.by_index("claim", claim.metadata.key) if (claim := self._claim(volume)) else []
 
     def _policy(self, volume: PersistentVolume) -> ReplicationPolicy:
-        claim, storage_class = self._claim(volume), self._classes.get(volume.class_name)
+        claim, storage_class = self._claim(volume), volumes.find_class(self._classes, volume.class_name)
         if claim and (storage_class or volume_records.REPLICATE in claim.metadata.annotations):
             parameters = storage_class.parameters if storage_class else {}
             return ReplicationPolicy.parse(parameters | claim.metadata.annotations)

@@ -10,7 +10,7 @@ from pathlib import Path
 from string import Template
 
 from apimachinery import Obj
-from contracts import addons
+from contracts import addons, class_aliases
 from contracts.local_path_volumes import STORAGE_CLASS
 from contracts.routes import INGRESS_CONTROLLER
 from contracts.volumes import DEFAULT_CLASS
@@ -119,7 +119,7 @@ def storage_class(*, default: bool) -> Obj:
 
     A volume of this class is a directory on the node to which its first pod is scheduled.
     """
-    annotations = {DEFAULT_CLASS: "true"} if default else {}
+    annotations = class_aliases.K3S_STORAGE_CLASS | ({DEFAULT_CLASS: "true"} if default else {})
     metadata = {"name": "standard", "labels": LABELS, "annotations": annotations}
     return {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": metadata, **STORAGE_CLASS}
 

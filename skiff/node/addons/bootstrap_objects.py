@@ -1,6 +1,7 @@
 """Writes a cluster's bootstrap objects, and waits for what its first user needs."""
 
 import json
+from contextlib import suppress
 from typing import Any
 
 import httpx
@@ -12,7 +13,7 @@ from apimachinery.patch import merge_patch
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.clock import Clock
-from contracts import addons
+from contracts import addons, class_aliases
 from contracts.pod_network import BACKEND_KEY, VXLAN
 from contracts.volumes import CLASSES, StorageClass, default_storage_class
 from controller_manager import entry
@@ -141,9 +142,11 @@ async def add_storage_class(client: RestClient) -> int:
 async def add_ingress_class(client: RestClient) -> int:
     """Creates the `skiff` IngressClass. Returns 1, or 0 if it already exists."""
     existing = (await client.get(bootstrap_manifests.INGRESS_CLASSES))["items"]
-    return await _create_if_missing(
-        client, bootstrap_manifests.INGRESS_CLASSES, bootstrap_manifests.ingress_class(existing)
-    )
+    body = bootstrap_manifests.ingress_class(existing)
+    # Existing Ingresses, as after an import, may belong to a Traefik that needs no IngressClass.
+    if not (await client.get("/apis/networking.k8s.io/v1/ingresses", {"limit": "1"}))["items"]:
+        body["metadata"]["annotations"] |= class_aliases.K3S_INGRESS_CLASS
+    return await _create_if_missing(client, bootstrap_manifests.INGRESS_CLASSES, body)
 
 
 async def _create_if_missing(client: RestClient, collection: str, body: dict[str, Any]) -> int:
@@ -194,8 +197,11 @@ async def foreign_metrics_api(client: RestClient) -> str:
 
 async def mark_control_plane(client: RestClient, name: str) -> None:
     """Sets the label that `kubectl get nodes` shows as ROLES; nodes cannot set it themselves."""
-    labels = {"node-role.kubernetes.io/control-plane": ""}
-    await patch_if_changed(client, f"/api/v1/nodes/{name}", {"metadata": {"labels": labels}})
+    path, role = f"/api/v1/nodes/{name}", "node-role.kubernetes.io/control-plane"
+    with suppress(httpx.TransportError):  # the patch tries again
+        if role in ((await client.get(path)).get("metadata", {}).get("labels") or {}):
+            return  # a node from k3s keeps the value "true", which its workloads select
+    await patch_if_changed(client, path, {"metadata": {"labels": {role: ""}}})
 
 
 async def wait_for_node(client: RestClient, name: str, clock: Clock, timeout: float, needs_network: bool = True) -> str:

@@ -542,6 +542,11 @@ def merge(
     for name in changed_fields - {"disabled_addons"}:
         old = getattr(existing, name)
         new = getattr(requested, name)
+        if name == "node_name" and old != new:
+            raise CommandError(
+                f"--node-name: this cluster has {old}, and its volumes are bound to that name. Keep it: the hostname "
+                f"may differ. For a node named {new}, join another host with `skiff join --node-name`"
+            )
         if name in IMMUTABLE_FIELDS and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
             flag = "--" + name.replace("_", "-")
             raise CommandError(f"{flag}: this cluster has {old}; run {DELETE_HINT} to recreate it with {new}")

@@ -1,4 +1,4 @@
-"""The manifests directory against a real apiserver. `make test SUITE=switch` also runs the tests that need helm."""
+"""The manifests directory against a real apiserver. `make test SUITE=charts` also runs the tests that need helm."""
 
 import asyncio
 import base64
@@ -180,6 +180,22 @@ async def test_nodes_with_different_files_do_not_fight(node: Node) -> None:
 
 
 @pytest.mark.long
+async def test_fields_that_only_k3s_applied_are_removed_once(node: Node) -> None:
+    last = gzip.compress(json.dumps({"metadata": {"name": "app"}, "data": {"a": "1", "old": "1"}}).encode())
+    annotations = {
+        "objectset.rio.cattle.io/applied": base64.b64encode(last).decode().rstrip("="),
+        "objectset.rio.cattle.io/owner-gvk": "k3s.cattle.io/v1, Kind=Addon",
+    }
+    body = {"metadata": {"name": "app", "annotations": annotations}, "data": {"a": "1", "old": "1", "other": "1"}}
+    await node.client.create(MAP.removesuffix("/app"), body)
+    node.write("app.yaml", manifest("data: {a: '1'}"))
+    assert await node.apply() == []
+    assert await node.data() == {"a": "1", "other": "1"}
+    await node.edit("an-operator", old="2")
+    assert await node.apply() == []
+    assert (await node.data())["old"] == "2"
+
+
 @pytest.mark.skipif(shutil.which("helm") is None, reason="this host has no helm")
 class TestCharts:
     @pytest.fixture(autouse=True)
@@ -293,6 +309,19 @@ class TestCharts:
         (node.directory / "app.yaml").unlink()
         assert await node.apply() == []
         assert not node.cluster.get("validatingadmissionpolicybinding/skiff-helm.a.app")
+
+    async def test_revisions_in_config_maps(self, node: Node) -> None:
+        node.environment["HELM_DRIVER"] = "configmap"
+        node.helm("install", "app", "./chart", "--namespace=a", "--create-namespace")
+        spec = "spec: {chart: ./chart, targetNamespace: a, driver: configmap, set: {b: 1}}"
+        node.write("app.yaml", manifest(spec, "HelmChart"))
+        del node.environment["HELM_DRIVER"]
+        assert await node.apply() == []
+        assert node.report.results[0].message == "revision 2 is deployed"
+        node.cluster.apply(TENANT)
+        async with RestClient(KubeConfig.load(node.cluster.service_account_kubeconfig("a/default"))) as tenant:
+            with pytest.raises(StatusError, match="only cluster administrators"):
+                await tenant.patch("/api/v1/namespaces/a/configmaps/sh.helm.release.v1.app.v2", {"data": None})
 
     async def test_two_nodes_install_once(self, node: Node) -> None:
         node.helm("package", "chart")

@@ -72,6 +72,7 @@ VIEWS: dict[str, type[Any]] = {
     signing.POD_CERTIFICATE_REQUESTS: views.CertificateSigningRequest,
     INGRESSES: Ingress,
     **{kind.collection: kind for kind in storage_operations.KINDS},
+    views.CRDS: views.MetadataOnlyObject,
     POLICIES: NetworkPolicy,
     ingress_settings.CONFIG_MAPS: views.ConfigMap,
     SERVICE_CIDRS: ServiceCIDR,

@@ -9,7 +9,7 @@ wrong:
   unmet: Requests for `/` reach them
 - name: a class without a controller
   replace:
-    --rule: --class=traefik --rule
+    --rule: --class=contour --rule
   unmet: Requests for `/` reach them
 right:
 - name: a named port and an additional rule

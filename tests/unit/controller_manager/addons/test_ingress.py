@@ -458,7 +458,8 @@ def test_foreign_controller_configuration_emits_event() -> None:
     assert site.events == [
         (
             "ClassNotFound",
-            'IngressClass "traefik" not found, so no controller serves this Ingress; available classes: ours',
+            'IngressClass "traefik" not found, so no controller serves this Ingress; available classes: ours'
+            "; to use class ours instead, run: kubectl annotate ingressclass ours alias.skiff.dev/traefik=true",
         )
     ]
     site.put(CLASSES, {"metadata": {"name": "traefik"}, "spec": {"controller": INGRESS_CONTROLLER}})
@@ -472,8 +473,8 @@ def test_foreign_controller_configuration_emits_event() -> None:
     assert site.routes("a") == {"foo.com": "web:http"}
     start = "annotation nginx.ingress.kubernetes.io/"
     assert site.events[1:] == [
-        ("InvalidAnnotation", f"{start}proxy-body-size: 'much' is invalid; expected \\d{{1,9}}[kmgKMG]?"),
-        ("AnnotationIgnored", f"{start}server-snippet is for another controller and has no effect"),
+        ("InvalidAnnotation", f"{start}proxy-body-size: 'much' is invalid; expected a size such as 8m"),
+        ("AnnotationIgnored", f"{start}server-snippet is not supported and has no effect"),
     ]
 
 
@@ -551,7 +552,8 @@ def test_unserved_ingress_class_is_reported() -> None:
     site.reconcile_all()
     end = "so no controller serves this Ingress; available classes: ours"
     assert sorted(text for _, text in site.events) == [
-        f'IngressClass "traefik" not found, {end}',
+        f'IngressClass "traefik" not found, {end}'
+        "; to use class ours instead, run: kubectl annotate ingressclass ours alias.skiff.dev/traefik=true",
         f"no ingressClassName is set, {end}",
     ]
 

@@ -1,15 +1,19 @@
 """Which hosts get automatic certificates, and when. tests/integration/test_acme.py has the protocol."""
 
+import base64
 import shutil
 import time
 
 import pytest
 
 from component_base.pki import CertificateUsage
+from contracts.ingress_settings import ACME_NAMESPACE, CERT_MANAGER_CRD
 from controller_manager.addons.automatic_https import controller, schedule
 from controller_manager.addons.automatic_https.order import Failed, Issued, OrderRequest
 from controller_manager.addons.ingress.automatic_certificates import CHALLENGE_ANNOTATION, secret_name
+from controller_manager.addons.ingress.dns_zones import ZONE_TYPE
 from controller_manager.addons.ingress.views import INGRESSES
+from controller_manager.views import CRDS
 from tests.unit.kube_proxy.automatic_https import AcmeHarness
 from tests.unit.kube_proxy.ingress_harness import ProxyHarness
 from tests.unit.kube_proxy.tenants import CA, SECRETS, Tenants, listener, nginx
@@ -48,6 +52,7 @@ def acme(tenants: Tenants) -> AcmeHarness:
 
 
 async def test_only_owned_hosts_without_a_certificate_get_one(tenants: Tenants, acme: AcmeHarness, ca: FakeCa) -> None:
+    tenants.put(CRDS, {"metadata": {"name": CERT_MANAGER_CRD}})
     tenants.ingress("a/plain", "plain.com", nginx(force_ssl_redirect="true"))
     tenants.ingress("a/named", "named.com", tls=[{"secretName": "missing"}])
     assert not tenants.events
@@ -157,3 +162,52 @@ async def test_a_suspended_copy_orders_nothing(tenants: Tenants, acme: AcmeHarne
     tenants.settings(acmeEmail="a@b.com")
     await acme.run()
     assert len(ca.orders) == 1
+
+
+def add_zone(tenants: Tenants, zone: str, namespaces: str, location: str = ACME_NAMESPACE) -> None:
+    values = {"zone": zone, "provider": "ddns", "namespaces": namespaces}
+    data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
+    tenants.apply(SECRETS, f"{location}/{zone}", type=ZONE_TYPE, data=data)
+
+
+async def test_absent_cert_manager_and_names_below_a_wildcard(tenants: Tenants, acme: AcmeHarness, ca: FakeCa) -> None:
+    tenants.ingress("a/managed", "managed.com", {"cert-manager.io/issuer": "x"}, tls=[{"secretName": "later"}])
+    tenants.ingress("b/older", "b.wild.com")
+    tenants.ingress("a/wild", "*.wild.com", tls=[{"hosts": ["a.wild.com", "b.wild.com", "unrouted.com"]}])
+    await acme.run()
+    assert ca.hosts == ["a.wild.com", "b.wild.com", "managed.com"]
+    assert not [event for event in acme.events if event.startswith("Ingress wild") and "b.wild.com" in event]
+
+
+async def test_only_admitted_owners_use_a_zone(tenants: Tenants, acme: AcmeHarness, ca: FakeCa) -> None:
+    tenants.ingress("a/wild", "*.a.home.org")
+    tenants.ingress("a/inner", "*.b.home.org")
+    tenants.ingress("a/suffix", "myhome.org")
+    tenants.ingress("a/tls-only", "www.home.org", tls=[{"hosts": ["*.home.org"]}])
+    tenants.ingress("b/thief", "x.a.home.org")
+    tenants.ingress("c/unlisted", "c.home.org")
+    tenants.ingress("c/own-zone", "*.c.org")
+    tenants.gateway("b/front", listener("*.g.home.org", secret="none"))
+    tenants.route("b/route", "b/front", "www.g.home.org")
+    add_zone(tenants, "home.org", "a,b")
+    add_zone(tenants, "b.home.org", "b")
+    add_zone(tenants, "c.org", "*", location="c")
+    add_zone(tenants, "invalid.org", "")
+    await acme.run()
+    assert {order.host: order.zone and order.zone.name for order in ca.orders} == {
+        **dict.fromkeys(["*.a.home.org", "*.g.home.org", "www.home.org"], "home.org"),
+        **dict.fromkeys(["myhome.org", "c.home.org"]),
+    }
+    assert "Secret invalid.org InvalidZone this DNS zone is ignored: it needs the key namespaces" in acme.events
+    await tenants.sync()
+    assert [await tenants.certificate_of(host) for host in ("x.a.home.org", "www.g.home.org")] == ["automatic"] * 2
+
+
+async def test_a_gateway_with_its_own_address_must_be_listed(harness: ProxyHarness, ca: FakeCa) -> None:
+    tenants = Tenants(harness, is_shared=False)
+    acme = AcmeHarness(tenants)
+    add_zone(tenants, "home.org", "*,a")
+    tenants.gateway("a/listed", listener("*.a.home.org", secret="none"))
+    tenants.gateway("b/other", listener("*.home.org", secret="none"), listener("x.home.org", secret="none"))
+    await acme.run()
+    assert {order.host: bool(order.zone) for order in ca.orders} == {"*.a.home.org": True, "x.home.org": False}

@@ -189,8 +189,10 @@ CASES: list[tuple[dict[str, Any], list[tuple[str, dict[str, str], dict[str, Any]
         },
         [("/a?b=%20", {}, {"status": 302, "location": "https://HOST/start?rd=http://HOST%2Fa%3Fb%3D%2520"})],
     ),
+    ({"temporal-redirect": "http://a.org", "temporal-redirect-code": "307"}, [("/", {}, {"status": 307})]),
+    ({"x-forwarded-prefix": "/app"}, [("/", {}, {"> x-forwarded-prefix": "/app"})]),
     (
-        {"auth-url": f"http://auth.x.svc/{REFUSES}", "auth-signin": "/in?to=$escaped_request_uri"},
+        {"auth-url": f"http://auth.x.svc/{REFUSES}", "auth-signin": "/in?to=$unknown"},
         [("/", {}, {"status": 401})],
     ),
     (

@@ -1,0 +1,76 @@
+"""The DNS zones in which automatic HTTPS may solve DNS-01 challenges. Pure.
+
+Each is a Secret in `ACME_NAMESPACE`, where only administrators can write.
+"""
+
+import base64
+from collections.abc import Iterable
+from contextlib import suppress
+
+import msgspec
+
+from apimachinery.integers import parse_unsigned
+from apimachinery.names import dns1123_subdomain
+from contracts.hostname_ownership import EVERY_NAMESPACE
+from controller_manager.views import Secret
+
+ZONE_TYPE = "skiff.dev/acme-dns"
+DEFAULT_PROPAGATION_SECONDS, MAX_PROPAGATION_SECONDS = 120, 1800
+
+
+class DnsZone(msgspec.Struct, frozen=True):
+    name: str
+    #: A provider of dns-lexicon, and its options, which include credentials.
+    provider: str
+    options: dict[str, str]
+    #: The namespaces whose Ingresses and Gateways may use the zone.
+    namespaces: tuple[str, ...]
+    #: The servers that must have a challenge before the CA is told to look; by default the zone's NS records.
+    nameservers: tuple[str, ...] = ()
+    propagation_seconds: int = DEFAULT_PROPAGATION_SECONDS
+    #: The resourceVersion of its Secret.
+    version: str = ""
+
+    def __repr__(self) -> str:
+        return f"DnsZone({self.name})"
+
+
+def parse_zone(secret: Secret) -> DnsZone:
+    """Returns the zone that a Secret describes. Raises ValueError, whose message has none of its values."""
+    data = {
+        key.replace("-", "_"): base64.b64decode(value).decode(errors="replace").strip()
+        for key, value in secret.data.items()
+    }
+    if missing := [key for key in ("zone", "provider", "namespaces") if not data.get(key)]:
+        raise ValueError(f"it needs the key {missing[0]}")
+    name = data.pop("zone").lower().removesuffix(".")
+    if dns1123_subdomain(name):
+        raise ValueError("zone must be a domain name such as example.org")
+    seconds = parse_unsigned(data.pop("propagation_seconds", str(DEFAULT_PROPAGATION_SECONDS)))
+    if seconds is None or seconds > MAX_PROPAGATION_SECONDS:
+        raise ValueError(f"propagation-seconds must be a number up to {MAX_PROPAGATION_SECONDS}")
+    namespaces, nameservers = (
+        tuple(data.pop(key, "").replace(",", " ").split()) for key in ("namespaces", "nameservers")
+    )
+    return DnsZone(name, data.pop("provider"), data, namespaces, nameservers, seconds, secret.metadata.resourceVersion)
+
+
+def valid_zones(secrets: Iterable[Secret]) -> tuple[DnsZone, ...]:
+    """Returns the zones among the Secrets of `ACME_NAMESPACE`. The ACME controller reports invalid ones."""
+    zones = []
+    for secret in sorted((item for item in secrets if item.type == ZONE_TYPE), key=lambda item: item.metadata.name):
+        with suppress(ValueError):
+            zones.append(parse_zone(secret))
+    return tuple(zones)
+
+
+def find_zone(zones: Iterable[DnsZone], host: str, namespace: str, is_shared: bool) -> DnsZone | None:
+    """Returns the most specific zone of a host or wildcard, if `namespace` may use it.
+
+    Host ownership holds only on the shared addresses. Elsewhere a namespace could ask for another one's names, so the
+    zone must list it by name.
+    """
+    containing = [zone for zone in zones if f".{host}".endswith(f".{zone.name}")]
+    nearest = max((zone.name for zone in containing), key=len, default="")
+    accepted = {namespace, EVERY_NAMESPACE} if is_shared else {namespace}
+    return next((zone for zone in containing if zone.name == nearest and accepted.intersection(zone.namespaces)), None)

@@ -1,0 +1,96 @@
+"""Ingresses that were written for k3s' Traefik, and the less common spellings that ingress-nginx accepts."""
+
+import shutil
+
+import pytest
+
+from contracts import class_aliases, routes, traefik
+from contracts.nginx import NginxAnnotations
+from controller_manager.addons.ingress.views import CLASSES
+from tests.unit.kube_proxy.tenants import SERVICES, Tenants, nginx
+
+pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
+
+
+def router(**values: str) -> dict[str, str]:
+    return {f"{traefik.PREFIX}router.{name.replace('_', '.')}": value for name, value in values.items()}
+
+
+async def test_an_alias_is_served_until_its_class_exists(tenants: Tenants) -> None:
+    tenants.ingress("a/web", "a.com", ingressClassName="traefik")
+    assert tenants.events[0][1].endswith("kubectl annotate ingressclass skiff alias.skiff.dev/traefik=true")
+    tenants.edit(CLASSES, "skiff", annotations=class_aliases.K3S_INGRESS_CLASS)
+    assert await tenants.who("a.com") == ["a"]
+    tenants.put(CLASSES, {"metadata": {"name": "traefik"}, "spec": {"controller": "traefik.io/ingress-controller"}})
+    tenants.reconcile()
+    assert not tenants.published()
+    assert routes.SERVICE not in tenants.all(SERVICES)
+
+
+def test_a_command_contains_only_valid_names() -> None:
+    assert not class_aliases.hint("IngressClass", "two words", ["skiff"])
+
+
+async def test_what_traefik_restricts_is_not_public(tenants: Tenants) -> None:
+    tenants.edit(CLASSES, "skiff", annotations=class_aliases.K3S_INGRESS_CLASS)
+    cases = {
+        "a.com/": (router(entrypoints="web, websecure") | nginx(rewrite_target="/"), "a"),
+        "a.com/admin": (router(middlewares="login@file"), "503"),
+        "a.com/vpn": (router(entrypoints="web,internal"), "503"),
+        "a.com/mtls": (router(tls_options="clients@file"), "503"),
+        "a.com/secure": (router(entrypoints="websecure"), "308"),
+        "a.com/tls": (router(tls="true"), "308"),
+        "b.com/": (router(middlewares="login@file", priority="100"), "503"),
+        "b.com/longer": ({}, "503"),
+    }
+    for number, (url, (annotations, _)) in enumerate(cases.items()):
+        tenants.ingress(f"a/i{number}", url, annotations, ingressClassName="traefik")
+    assert await tenants.who(*cases, "a.com/admin.php") == [*(result for _, result in cases.values()), "503"]
+    assert (await tenants.harness.get("a.com", "/style.css")).json()["path"] == "/style.css"
+    assert all("samples/traefik.yaml" in text for reason, text in tenants.events if reason != "AnnotationIgnored")
+
+
+@pytest.mark.parametrize(
+    "annotations",
+    [
+        nginx(backend_protocol="https", proxy_body_size="10737418240", session_cookie_name="a.b", affinity="cookie"),
+        nginx(cors_allow_origin="capacitor://localhost, null", cors_allow_methods="get, PUT"),
+        nginx(temporal_redirect="https://a.org:65000?a=b", temporal_redirect_code="307"),
+        nginx(auth_signin="/login", auth_realm="a/b"),
+    ],
+)
+def test_valid_values_are_accepted(annotations: dict[str, str]) -> None:
+    assert not NginxAnnotations("a/b", annotations, True, lambda key: {}, set()).warnings
+
+
+async def test_rewrite_targets(tenants: Tenants) -> None:
+    tenants.ingress("a/url", "a.com/(.*)", nginx(rewrite_target="https://new.org/$1"))
+    tenants.ingress("a/no-slash", "b.com/(.*)", nginx(rewrite_target="https://new.org$1"))
+    tenants.ingress("a/relative", "c.com/app(.*)", nginx(rewrite_target="$1", x_forwarded_prefix="/app"))
+    await tenants.sync()
+    for host in ("a.com", "b.com"):
+        response = await tenants.harness.get(host, "/x?y")
+        assert (response.status_code, response.headers["location"]) == (302, "https://new.org/x?y")
+    seen = (await tenants.harness.get("c.com", "/app/x")).json()
+    assert (seen["path"], seen["headers"]["x-forwarded-prefix"]) == ("/x", "/app")
+
+
+async def test_auth_urls(tenants: Tenants) -> None:
+    tenants.ingress("a/login", "login.com/oauth2", nginx(proxy_body_size="1m", limit_rps="100"))
+    tenants.ingress("a/by-host", "a.com", nginx(auth_url="https://login.com/oauth2/auth"))
+    tenants.ingress("a/query", "b.com", nginx(auth_url="http://a.a.svc.cluster.local?id=1&fails=1&status=403"))
+    assert await tenants.who("a.com", "b.com", "b.com") == ["a", "403", "a"]
+
+
+async def test_the_default_backend_serves_while_there_are_no_endpoints(tenants: Tenants) -> None:
+    tenants.apply(SERVICES, "a/idle", spec={"ports": [{"port": 80}]})
+    paths = [{"path": "/", "backend": {"service": {"name": "idle", "port": {"number": 80}}}}]
+    tenants.ingress("a/web", "", nginx(default_backend="a"), rules=[{"host": "a.com", "http": {"paths": paths}}])
+    assert not tenants.events
+    tenants.ingress("a/closed", "b.com", nginx(default_backend="a", auth_tls_secret="a/ca"))
+    assert await tenants.who("a.com", "b.com") == ["a", "503"]
+    harness = tenants.harness
+    harness.serve("unused", "awake")
+    harness.endpoint("idle", harness.servers["awake"].port, namespace="a")
+    await harness.proxy.sync()
+    await harness.until("a.com", "awake")

@@ -37,7 +37,7 @@ def create_memfd(content: bytes = b"") -> int:
     """
     flags = 1 | 2  # MFD_CLOEXEC, MFD_ALLOW_SEALING
     if hasattr(os, "memfd_create"):
-        descriptor = os.memfd_create("skiff", flags)
+        descriptor = os.memfd_create("skiff", flags)  # noqa: TID251
     else:
         descriptor = _call_libc("memfd_create", b"skiff", flags)
     os.write(descriptor, content)
@@ -63,7 +63,7 @@ def bind_private_socket(path: Path) -> socket.socket:
 def open_pidfd(pid: int) -> int:
     """Returns a pidfd, which becomes readable when the process exits; see pidfd_open(2). Raises ProcessLookupError."""
     if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
+        return os.pidfd_open(pid)  # noqa: TID251
     return _call_libc("syscall", 434, pid, 0)  # the same number on all architectures; older C libraries have no wrapper
 
 

@@ -15,6 +15,7 @@ from multiprocessing.connection import Connection, Pipe, wait
 from typing import Any, NoReturn
 
 from component_base.clock import SystemClock
+from component_base.linux import open_pidfd
 from skiff.errors import CommandError
 
 Job = Callable[[], Iterable[Any] | AsyncIterable[Any]]
@@ -65,7 +66,7 @@ def run_jobs(
 def _kill(receiver: Connection, pid: int) -> None:
     receiver.close()
     os.kill(pid, signal.SIGKILL)
-    with suppress(OSError), os.fdopen(os.pidfd_open(pid), "rb", buffering=0) as exited:
+    with suppress(OSError), os.fdopen(open_pidfd(pid), "rb", buffering=0) as exited:
         wait([exited.fileno()], EXIT_SECONDS)  # in a container, nobody else may reap it
     os.waitpid(pid, os.WNOHANG)  # a blocked child exits when its disk returns
 

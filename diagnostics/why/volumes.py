@@ -58,7 +58,7 @@ def _stranded(claim: Obj, volume: Obj, evidence: Evidence) -> Finding | None:
     cause = f"the volume of {reference(claim)} is on node {hosts[0]}, which is"
     if evidence.objects("Node") and not (node and is_condition_true(node, "Ready")):
         return Finding(f"{cause} not {'Ready' if node else 'in the cluster'}", how_to_rescue(key, hosts[0], False))
-    pods = [pod for pod in evidence.objects("Pod", namespace_of(claim)) if not pod["spec"].get("nodeName")]
+    pods = [pod for pod in evidence.objects("Pod", namespace_of(claim)) or () if not pod["spec"].get("nodeName")]
     is_awaited = any(name_of(claim) in find(".spec.volumes[*].persistentVolumeClaim.claimName", pod) for pod in pods)
     if node and is_awaited and field(node, "spec.unschedulable"):
         return Finding(f"{cause} cordoned", f"uncordon the node, or {how_to_rescue(key, hosts[0], True)}")

@@ -16,6 +16,21 @@ VOLUME_SIZE = "1Gi"
 FILL_CONTAINER = "fill-new-volumes"
 
 
+def _definition(project: Project, mount: Obj) -> Obj:
+    return dict(project.model["volumes"][mount["source"]]) if mount.get("source") else {}
+
+
+def _explicit_name(project: Project, mount: Obj) -> str:
+    """Returns a volume's `name`, or "" if that is the default which Docker Compose fills in."""
+    name = str(_definition(project, mount).get("name", ""))
+    return "" if name == f"{project.model['name']}_{mount.get('source')}" else name
+
+
+def _claim_name(project: Project, service: str, mount: Obj) -> str:
+    """Returns the name of the PVC for a volume that is not external."""
+    return object_name(_explicit_name(project, mount) or mount.get("source") or f"{service}{mount['target']}")
+
+
 class PodStorage:
     """Adds a service's mounts to its pod spec, and collects the objects that they need in `documents`."""
 
@@ -69,12 +84,14 @@ class PodStorage:
 
     def _add_claim(self, mount: Obj) -> None:
         source = mount.get("source")
-        definition = self._project.model["volumes"][source] if source else {}
+        definition = _definition(self._project, mount)
         if definition.get("external"):
             claim = object_name(definition["name"])
             self._project.warnings.append(f"volumes.{source}.external: the PVC {claim} must exist in the namespace")
         else:
-            claim = object_name(source or f"{self._name}{mount['target']}")
+            claim = _claim_name(self._project, self._name, mount)
+            if _explicit_name(self._project, mount):
+                self._project.warnings.append(f"volumes.{source}.name: other projects cannot share the PVC {claim}")
             spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": VOLUME_SIZE}}}
             origin = f"The volume {source}" if source else f"The anonymous volume of {self._name} at {mount['target']}"
             manifest = new_object(self._project, "PersistentVolumeClaim", claim, spec=spec)

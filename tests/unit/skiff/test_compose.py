@@ -94,3 +94,14 @@ def test_what_containers_write_is_not_watched(tmp_path: Path, monkeypatch: pytes
     mount = {"type": "bind", "source": f"{tmp_path}/web/uploads"}
     project = project_of(web={"build": {"context": f"{tmp_path}/web"}, "volumes": [mount]})
     assert {path.name for path in watch.scan(project, [])} == {"compose.yaml", "app.py"}
+
+
+def project_with_volume(definition: Obj) -> Project:
+    mounts = [{"type": "volume", "source": "data", "target": "/data"}]
+    return Project({"name": "shop", "services": {"db": {"volumes": mounts}}, "volumes": {"data": definition}})
+
+
+@pytest.mark.parametrize(("name", "claim"), [("shop_data", "data"), ("test_data", "test-data")])
+def test_a_volume_with_another_name_has_other_data(name: str, claim: str) -> None:
+    documents = manifests.convert(project_with_volume({"name": name}))
+    assert [document.name for document in documents if document.kind == "PersistentVolumeClaim"] == [claim]

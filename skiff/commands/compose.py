@@ -13,7 +13,7 @@ from component_base.clock import SystemClock
 from kubeclient.request_errors import failures
 from kubeclient.rest import RestClient
 from skiff.commands.conventions import ProgressPrinter, confirm_deletion
-from skiff.compose import images, manifests, target, urls, watch
+from skiff.compose import images, manifests, storage, target, urls, watch
 from skiff.compose.deploy import Deployer
 from skiff.compose.documents import to_yaml
 from skiff.compose.project import Project, load
@@ -160,12 +160,18 @@ def down(selection: Selection, state_dir: Path | None, timeout: float, volumes: 
         if not await deployer.namespace_exists():
             report("the project is not in this cluster")
             return
-        claims = ", ".join(map(os.path.basename, await deployer.owned_paths("PersistentVolumeClaim")))
+        paths = await deployer.owned_paths("PersistentVolumeClaim")
+        declared = storage.declared_claims(project)
+        undeclared = [path for path in paths if os.path.basename(path) not in declared]
+        claims = ", ".join(os.path.basename(path) for path in paths if path not in undeclared)
         if claims and volumes and not yes:
             confirm_deletion(f"Delete the data in {claims}?")
-        await deployer.remove(volumes=volumes)
+        await deployer.remove(keep=undeclared, volumes=volumes)
         if claims and not volumes:
             report(f"kept the volumes {claims}; --volumes deletes them")
+        for name in map(os.path.basename, undeclared):
+            command = f"kubectl delete pvc -n {project.namespace} {name}"
+            report(f"kept the volume {name}, which is external or of no enabled service; `{command}` deletes it")
 
     _with_client(project, cluster, report, run)
 

@@ -31,6 +31,16 @@ def _claim_name(project: Project, service: str, mount: Obj) -> str:
     return object_name(_explicit_name(project, mount) or mount.get("source") or f"{service}{mount['target']}")
 
 
+def declared_claims(project: Project) -> set[str]:
+    """Returns the names of the PVCs of the enabled services, without external ones."""
+    return {
+        _claim_name(project, name, mount)
+        for name, service in project.services.items()
+        for mount in service.get("volumes", ())
+        if mount["type"] == "volume" and not _definition(project, mount).get("external")
+    }
+
+
 class PodStorage:
     """Adds a service's mounts to its pod spec, and collects the objects that they need in `documents`."""
 

@@ -1,13 +1,18 @@
 """The conversion of Compose projects, from the model that `docker-compose config` prints."""
 
+import asyncio
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import yaml
+from click.testing import CliRunner
 
 from apimachinery import Obj
+from skiff.commands import compose
 from skiff.compose import manifests, target, watch
+from skiff.compose.deploy import Deployer
 from skiff.compose.documents import to_yaml
 from skiff.compose.project import Project
 from skiff.errors import CommandError
@@ -105,3 +110,22 @@ def project_with_volume(definition: Obj) -> Project:
 def test_a_volume_with_another_name_has_other_data(name: str, claim: str) -> None:
     documents = manifests.convert(project_with_volume({"name": name}))
     assert [document.name for document in documents if document.kind == "PersistentVolumeClaim"] == [claim]
+
+
+@pytest.mark.parametrize(
+    ("definition", "deleted"), [({"name": "shop_data"}, ["data"]), ({"name": "data", "external": True}, [])]
+)
+def test_down_deletes_only_the_volumes_that_the_file_declares(
+    definition: Obj, deleted: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def listing(path: str, _params: Obj) -> Obj:
+        return {"items": [{"metadata": {"name": name}} for name in ("data", "earlier") if path.endswith("claims")]}
+
+    client = Mock(get=AsyncMock(side_effect=listing), find=AsyncMock(return_value=None), delete=AsyncMock())
+    monkeypatch.setattr(compose, "load", lambda _: project_with_volume(definition))
+    monkeypatch.setattr(compose, "_with_client", lambda _project, _cluster, _report, work: asyncio.run(work(client)))
+    monkeypatch.setattr(target, "select", lambda _: target.Target(None))
+    monkeypatch.setattr(Deployer, "namespace_exists", AsyncMock(return_value=True))
+    result = CliRunner().invoke(compose.compose, ["down", "--volumes", "--yes"], catch_exceptions=False)
+    assert [Path(call.args[0]).name for call in client.delete.call_args_list] == deleted
+    assert "kept the volume earlier" in result.output

@@ -120,9 +120,11 @@ def attribute(problems: Iterable[Problem], lost: Mapping[str, Sequence[str]]) ->
     """Marks the consequences of lost nodes. `lost` has each node's name, then its addresses, by its problem's ID."""
     for problem in problems:
         is_cluster_wide = not problem.node and not problem.namespace and problem.check not in _INDEPENDENT_CHECKS
+        # Without commands, since a node may be named "backup" or "skiff".
+        text = " ".join(re.sub(r"`[^`]*`", "", part) for part in (problem.subject, problem.message, problem.fix))
         for cause, names in lost.items():
             mention = rf"(?<![\w./-])(?:https://\[?)?({'|'.join(map(re.escape, names))})(?![\w/-]|\.\w)"
-            is_mentioned = is_cluster_wide and re.search(mention, f"{problem.subject} {problem.message} {problem.fix}")
+            is_mentioned = is_cluster_wide and re.search(mention, text)
             if problem.id != cause and (problem.node == names[0] or is_mentioned):
                 problem = replace(problem, causedBy=cause)
         yield problem

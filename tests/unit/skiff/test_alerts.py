@@ -137,3 +137,8 @@ def test_output_of_commands_is_not_published() -> None:
     assert "tulip" not in str(problems)
     assert "shop/db" in str(problems)
     assert "shop/db" not in str(store.node_condition("a", problems))
+
+
+def test_a_word_of_a_command_is_not_a_lost_node() -> None:
+    failed = replace(problem(node="", message="node nas has failed"), fix="run `skiff backup --now`")
+    assert [item.causedBy for item in aggregation.attribute([failed], {"lost": ["backup"]})] == [""]

@@ -120,6 +120,7 @@ def attribute(problems: Iterable[Problem], lost: Mapping[str, Sequence[str]]) ->
     """Marks the consequences of lost nodes. `lost` has each node's name, then its addresses, by its problem's ID."""
     for problem in problems:
         is_cluster_wide = not problem.node and not problem.namespace and problem.check not in _INDEPENDENT_CHECKS
+        is_cluster_wide &= problem.subject != "split cluster"  # it names all members, and one side looks lost
         # Without commands, since a node may be named "backup" or "skiff".
         text = " ".join(re.sub(r"`[^`]*`", "", part) for part in (problem.subject, problem.message, problem.fix))
         for cause, names in lost.items():

@@ -142,3 +142,8 @@ def test_output_of_commands_is_not_published() -> None:
 def test_a_word_of_a_command_is_not_a_lost_node() -> None:
     failed = replace(problem(node="", message="node nas has failed"), fix="run `skiff backup --now`")
     assert [item.causedBy for item in aggregation.attribute([failed], {"lost": ["backup"]})] == [""]
+
+
+def test_a_lost_node_does_not_hide_a_split_cluster() -> None:
+    split = problem("split cluster", node="", message="there are separate datastores: A with nas, pi; B with pi")
+    assert [item.causedBy for item in aggregation.attribute([split], {"lost": ["pi"]})] == [""]

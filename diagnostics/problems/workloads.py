@@ -45,10 +45,15 @@ class BrokenWorkload(NamedTuple):
 async def find_problems(reader: Reader, lost_nodes: Mapping[str, str], now: float) -> AsyncIterator[Problem]:
     """Yields a problem for each broken workload. `lost_nodes` has problem IDs by node. Raises UnavailableError."""
     broken = list(find_broken([obj for kind in _KINDS for obj in await reader.list(kind)], now))
-    # Applications also fail because their database was on the lost node.
-    causes = {namespace_of(item.workload): cause for item in broken if (cause := _lost_node(item, lost_nodes))}
+    # Applications also fail because their database was on the lost node. A DaemonSet still serves the other nodes.
+    causes = {
+        namespace_of(item.workload): cause
+        for item in broken
+        if item.workload["kind"] != "DaemonSet" and (cause := _lost_node(item, lost_nodes))
+    }
     diagnosed = Counter[str]()
-    for workload, message, _ in broken:
+    for entry in broken:
+        workload, message, _ = entry
         namespace = namespace_of(workload)
         fix = f"for details, run `skiffctl -n {namespace} why {reference(workload)}`"
         if diagnosed.total() < MAX_DIAGNOSES and diagnosed[namespace] < MAX_DIAGNOSES_PER_NAMESPACE:
@@ -67,7 +72,7 @@ async def find_problems(reader: Reader, lost_nodes: Mapping[str, str], now: floa
             namespace=namespace,
             kind=workload["kind"],
             name=name_of(workload),
-            causedBy=causes.get(namespace, ""),
+            causedBy=_lost_node(entry, lost_nodes) or causes.get(namespace, ""),
             progress=_progress(workload),
             observedAt=now,
         )

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from component_base.pki import private_pem
 from diagnostics.client import Reader
 from diagnostics.problems.certificates import read_certificates
-from diagnostics.problems.workloads import find_broken
+from diagnostics.problems.workloads import find_broken, find_problems
 from tests.unit.diagnostics.why.test_collector import Api
 from tests.unit.diagnostics.why.test_cross_checks import Obj, make
 from tests.unit.diagnostics.why.test_rules import NOW
@@ -95,3 +95,15 @@ async def test_own_and_automatic_certificates(left: int, lifetime: int, expected
 async def test_a_gateway_learns_nothing_about_a_foreign_secret() -> None:
     gateway = make("Gateway", "g", "spec: {listeners: [{name: a, tls: {certificateRefs: [{namespace: b, name: t}]}}]}")
     assert await severities(gateways={"items": [gateway]}) == []
+
+
+@pytest.mark.parametrize(("kind", "cause"), [("StatefulSet", "lost"), ("DaemonSet", "")])
+async def test_a_daemon_on_a_lost_node_explains_no_other_workload(
+    kind: str, cause: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("diagnostics.problems.workloads.MAX_DIAGNOSES", 0)
+    pods = [owned("Pod", "p", "set", "spec: {nodeName: pi}"), owned("Pod", "web", "", "spec: {nodeName: nas}")]
+    lists = {"pods": pods, f"{kind.lower()}s": [make(kind, "set", "")]}
+    api = Api(**{name: msgspec.json.encode({"items": items}) for name, items in lists.items()})
+    found = {item.name: item.causedBy async for item in find_problems(Reader(api), {"pi": "lost"}, NOW)}
+    assert found == {"set": "lost", "web": cause}

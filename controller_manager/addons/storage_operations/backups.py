@@ -9,6 +9,8 @@ from controller_manager.views import Node
 #: A new schedule leaves its first backup to the command that has created it, and a new node has time to start.
 FIRST_DELAY_SECONDS = 30.0
 HISTORY_LIMIT = 10
+#: In one interval, since a node may come and go all the time.
+MAX_EARLY_RETRIES = 20
 
 
 def next_backup(
@@ -16,7 +18,7 @@ def next_backup(
 ) -> tuple[float, BackupSpec] | None:
     """Returns the next backup and when it is due. `backups` are sorted oldest first.
 
-    A node that has joined is backed up at once, and one that has failed again after a tenth of the interval.
+    A node that has joined or returned is backed up at once, and one that has failed after a tenth of the interval.
     """
     if schedule.spec.suspend or any(not backup.status.phase.is_final for backup in backups):
         return None
@@ -30,11 +32,13 @@ def next_backup(
         return retry, BackupSpec()
     results = {node.name: node for backup in cycle for node in backup.status.nodes}
     tried = {*results, *(name for backup in cycle for name in backup.spec.nodes)}
-    due = {
-        name: retry if name in tried else timestamps.parse_or(node.metadata.creationTimestamp, 0) + FIRST_DELAY_SECONDS
-        for name, node in nodes.items()
-        if node.is_available and not (name in results and results[name].snapshot)
-    }
+    due = {}
+    for name, node in nodes.items():
+        if node.is_available and not (name in results and results[name].snapshot):
+            ready = next(condition for condition in node.status.conditions if condition.type == "Ready")
+            since = timestamps.parse_or(ready.lastTransitionTime, 0.0)
+            has_returned = since > _created(cycle[-1]) and len(cycle) < MAX_EARLY_RETRIES
+            due[name] = min(retry, since + FIRST_DELAY_SECONDS) if has_returned or name not in tried else retry
     regular = _created(cycle[0]) + interval
     if due and max(now, first := min(due.values())) < regular:
         return first, BackupSpec(tuple(sorted(name for name, time in due.items() if time <= max(first, now))))

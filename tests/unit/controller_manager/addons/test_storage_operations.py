@@ -219,3 +219,11 @@ def test_a_queued_replication_does_not_delay_a_failover() -> None:
     assert not harness.created(after=10)
     harness.node("a", LIVE, "Unknown", taints=[TAINT])
     assert [spec["type"] for spec in harness.created()] == ["Failover"]
+
+
+def test_a_node_that_missed_its_backup_gets_it_when_it_returns() -> None:
+    harness = Harness()
+    metadata = {"name": api.SCHEDULE_NAME, "creationTimestamp": timestamps.format(0)}
+    harness.put(api.SCHEDULES, {"metadata": metadata, "spec": {"repository": "/", "intervalSeconds": 9000, "keep": 1}})
+    harness.finish(CLUSTER, -100, "Incomplete", nodes=[{"name": name, "snapshot": name.strip("b")} for name in "abc"])
+    assert harness.created(CLUSTER) == [{"nodes": ["b"]}]

@@ -74,7 +74,7 @@ class PodSetup:
         # Concurrently: the kernel creates the cgroup while the apiserver issues the token.
         cgroup_error, volume_error = await asyncio.gather(
             self._ensure_cgroup(pod, is_new=runtime_pod.sandbox is None),
-            deps.volumes.set_up(pod, ips, is_running=bool(runtime_pod.running)),
+            deps.volumes.set_up(pod, ips, bool(runtime_pod.running)),
             return_exceptions=True,
         )
         self.is_stale |= cgroup_error is not None or volume_error is not None

@@ -1,6 +1,7 @@
 """Finds a volume's backups in the repositories of all nodes that have had it."""
 
 import asyncio
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -12,6 +13,12 @@ from skiff.backup.restic import RepositoryAccess, Restic, ResticError
 from skiff.errors import CommandError
 from skiff.storage.agent.connection import printable
 from skiff.storage.cluster import Cluster, Volume
+
+#: restic begins with the same words when access is denied or the network fails. The rest depends on the backend.
+_NO_REPOSITORY = re.compile(
+    r"repository does not exist|unable to open config file.*(no such file|(not|n't) exist|not ?found|: 404)",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True)
@@ -55,7 +62,7 @@ class Repositories:
             try:
                 self._backups[worker] = catalog.parse(await asyncio.to_thread(restic.snapshots))
             except ResticError as error:
-                if not worker or "unable to open config file" not in str(error):
+                if not worker or not _NO_REPOSITORY.search(str(error)):
                     raise
                 self._backups[worker] = []
             for snapshot in restic.unreadable_snapshots:
@@ -76,10 +83,16 @@ class Repositories:
             )
 
         first = volumes[0].name
-        found = [
-            FoundBackup(backup, worker)
-            for worker in ["", *sorted(set(owners[first].values()))]
-            for backup in await self.list(worker)
-            if is_genuine(backup, worker or backup.node)
-        ]
+        found = [FoundBackup(backup, "") for backup in await self.list("") if is_genuine(backup, backup.node)]
+        last_generations = {node: generation for generation, node in sorted(owners[first].items())}
+        for worker in sorted(last_generations, key=lambda node: -last_generations[node]):
+            try:
+                found += [
+                    FoundBackup(backup, worker) for backup in await self.list(worker) if is_genuine(backup, worker)
+                ]
+            except ResticError as error:
+                # A node that the volume has left must not be able to block its later backups.
+                if all(entry.backup.volume(first).generation <= last_generations[worker] for entry in found):
+                    raise
+                self._cluster.report(f"warning: earlier backups by node {worker} are left out: {error}")
         return sorted(found, key=lambda entry: (entry.backup.volume(first).generation, entry.backup.time))

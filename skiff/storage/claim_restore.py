@@ -18,7 +18,7 @@ from skiff.errors import CommandError
 from skiff.storage import transfer
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_declared_off, is_ready, run
-from skiff.storage.volume_backups import FoundBackup, Repositories
+from skiff.storage.volume_backups import FoundBackup, Repositories, describe_newer_backup
 
 #: How many migrations of a deleted volume are followed.
 MAX_MOVES = 20
@@ -181,6 +181,8 @@ class _ClaimRestore:
             if not found:
                 raise CommandError("all its backups are later than --snapshot")
             return min(found, key=lambda entry: abs(entry.backup.time - chosen.time))
+        if newer := describe_newer_backup([current or saved], max(entry.backup.time for entry in found)):
+            raise CommandError(f"{newer}; to take {found[-1]}, pass --snapshot with a backup of that time")
         good = [entry for entry in found if not entry.backup.volume(name).flaw]
         if good and good[-1] is not found[-1]:
             raise CommandError(

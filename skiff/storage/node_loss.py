@@ -14,7 +14,7 @@ from skiff.errors import CommandError
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import NODES, Cluster, Volume, describe_claims, is_declared_off
 from skiff.storage.placement import Placement
-from skiff.storage.volume_backups import FoundBackup, Repositories
+from skiff.storage.volume_backups import FoundBackup, Repositories, describe_newer_backup
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 #: The node lifecycle controller marks a silent node within a minute, unless it has to be elected first.
@@ -106,6 +106,8 @@ async def plan_recovery(
 
     def recovery(sources: Sequence[TransferVolume], node: str, kind: str, time: float, note: str = "") -> Recovery:
         age = ages.human_duration(max(0, cluster.clock.now() - time))
+        if newer := describe_newer_backup(volumes, time):
+            note += f" ({newer})"
         description = f"{title}: on node {node}, from its {kind} of {timestamps.format(time)}, {age} old{note}"
         return Recovery(volumes, TransferSpec("Failover", tuple(sources), node, first.node), description)
 

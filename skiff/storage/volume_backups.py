@@ -34,6 +34,14 @@ class FoundBackup:
         return printable(f"backup {self.backup.id[:8]} from {timestamps.format(self.backup.time)}")
 
 
+def describe_newer_backup(volumes: Sequence[Volume], time: float) -> str:
+    """Returns a remark if the volumes' records name a good backup later than `time`, the newest found; else ""."""
+    recorded = min(volume.record.backup.goodTime if volume.record.backup else 0.0 for volume in volumes)
+    if recorded <= time:
+        return ""
+    return f"a newer backup of {timestamps.format(recorded)} was not found, and may be in another --repository"
+
+
 class Repositories:
     """The main repository and those of the workers. Methods raise CommandError.
 

@@ -9,6 +9,7 @@ from contracts.volume_records import DiskReport, LastBackup, Replica, VolumeReco
 from skiff.backup.catalog import NodeBackup
 from skiff.errors import CommandError
 from skiff.storage import node_loss
+from skiff.storage.claim_restore import _ClaimRestore
 from skiff.storage.placement import Placement
 from skiff.storage.volume_backups import FoundBackup
 
@@ -34,3 +35,14 @@ async def test_the_newest_copy(monkeypatch: pytest.MonkeyPatch, found: object, r
     cluster = Mock(agent=lambda *_: nullcontext(agent), clock=Mock(now=lambda: 400))
     recovery = await node_loss.plan_recovery(cluster, [volume], Mock(find=AsyncMock(side_effect=[found])), "")
     assert f"from its {expected}" in recovery.description
+    assert ("a newer backup" in recovery.description) == (expected == "replica" and replicated < 200)
+
+
+async def test_a_restore_does_not_pass_over_a_recorded_backup(monkeypatch: pytest.MonkeyPatch) -> None:
+    volume = Mock(record=VolumeRecord(backup=LastBackup(200, "", 200)))
+    target = Mock(volume=volume, saved=Mock(source=volume))
+    restore = _ClaimRestore(Mock(), Mock(options=Mock(snapshot="")))
+    monkeypatch.setattr(restore._repositories, "find", AsyncMock(side_effect=[backups(200.5), backups(50)]))
+    assert (await restore._choose_backup(target)).backup.time == 200.5
+    with pytest.raises(CommandError, match="a newer backup"):
+        await restore._choose_backup(target)

@@ -87,9 +87,26 @@ class _ClaimRestore:
             record = replace(record, generation=found.report.generation, history=history)
         else:
             record = replace(record, hold=Hold.EMPTY)
+            if volume.name == saved.source.name and not (self._options.snapshot or self._options.overwrite):
+                await self._report_later_copies(Volume(saved.source.body), record.generation)
         body["metadata"]["annotations"] |= record.annotations()
         body["spec"]["nodeAffinity"] = node_affinity_for(node)
         return _Target(saved, Volume(body), False, not record.hold)
+
+    async def _report_later_copies(self, volume: Volume, generation: int) -> None:
+        """Names nodes that got a deleted volume after `generation`, which a lost predecessor cannot tell.
+
+        The owner has to choose such a copy, since a node that once had the volume could forge the report.
+        """
+        for name, node in (await self._cluster.nodes()).items():
+            report = volume_records.parse_reports(node["metadata"].get("annotations")).get(volume.name)
+            if report is None or report.supersededBy or report.generation <= generation:
+                continue
+            if report.proof == volume_records.generation_proof(volume.uid, name, report.generation):
+                self._context.problems.append(
+                    f"node {name} may have newer data of PVC {volume.claim} in its trash, where they expire; "
+                    f"{volume_records.how_to_choose(str(volume.claim))}"
+                )
 
     async def _inspect(self, name: str, volume: Volume) -> Inventory | None:
         """Returns None for a node that is known to be off."""

@@ -1,13 +1,16 @@
 """A restore that leaves a volume's data on its node makes sure that they are there, and stay."""
 
+import json
 from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from contracts.volume_records import VolumeRecord
+from contracts.local_path_volumes import node_affinity_for
+from contracts.volume_records import REPORTS_ANNOTATION, VolumeRecord, generation_proof
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
+from skiff.backup import namespace_restore_plan
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.claim_restore import _ClaimRestore, _Target
 
@@ -30,3 +33,19 @@ async def test_data_leave_the_trash_without_a_pod_or_are_reported_missing(tmp_pa
     await _ClaimRestore(cluster, context).restore_all([_Target(Mock(), volume, True, True)])
     store.purge(lambda _: True)
     assert (store.names(), len(context.problems)) == ((["pvc-1"], 0) if is_in_trash else ([], 1))
+
+
+@pytest.mark.parametrize(("uid", "problems"), [("real", 1), ("guessed", 0)])
+async def test_deleted_data_on_the_successor_of_a_removed_node(
+    monkeypatch: pytest.MonkeyPatch, uid: str, problems: int
+) -> None:
+    spec = {"nodeAffinity": node_affinity_for("removed"), "capacity": {"storage": "1Gi"}}
+    saved = Mock(body={"metadata": {"name": "pvc-1", "uid": "real", "annotations": {}}, "spec": spec})
+    saved.name = "pvc-1"
+    monkeypatch.setattr(namespace_restore_plan, "manifest_for_restore", lambda saved: saved.body)
+    reports = json.dumps({"pvc-1": {"generation": 1, "proof": generation_proof(uid, "b", 1)}})
+    nodes = {"b": {"metadata": {"annotations": {REPORTS_ANNOTATION: reports}}}}
+    cluster = Mock(nodes=AsyncMock(return_value=nodes), find_volume=AsyncMock(return_value=None))
+    context = Mock(problems=[], options=Mock(snapshot="", overwrite=False))
+    await _ClaimRestore(cluster, context)._locate(Mock(source=saved, target=saved))
+    assert len(context.problems) == problems

@@ -165,10 +165,11 @@ class Sender:
                 write_private(self._session.lock(name).directory / SENT, msgspec.msgpack.encode(sent))
 
     def _scan(self) -> None:
-        mapped, scans = pause.mapped_by_any_process(), list[Scan]()
+        scans: list[Scan] = []
         storage_checks.check_mounts(self._session.layout)
         for volume in self._volumes.values():
-            volume.scan = scan(volume.copies.live, mapped, others=scans)
+            # A file that was mapped during the scan of another volume may no longer count as just written.
+            volume.scan = scan(volume.copies.live, pause.mapped_by_any_process(), others=scans)
             scans.append(volume.scan)
 
     def _find_writers(self, claims: list[str]) -> tuple[pause.Writers, float]:

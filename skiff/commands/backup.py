@@ -276,10 +276,18 @@ def _unschedule_repository(layout: Layout, this_node: bool, report: Reporter) ->
     if not this_node and settings.require(layout).role != "worker":
         cluster.run(layout, report, cluster_backup.turn_off)
         click.echo("Scheduled backups to the repository are off; existing backups stay.")
+    elif _keeps_main_password(layout):  # no other node may be able to coordinate backups
+        fail("this node has no schedule of its own; without --this-node, this ends that of the cluster")
     else:
         click.echo("This node's own schedule is off; it follows the cluster's, if there is one. Existing backups stay.")
     with backup_lock(layout, report):
         layout.backup_repository.unlink(missing_ok=True)
+
+
+def _keeps_main_password(layout: Layout) -> bool:
+    with suppress(CommandError):  # a damaged schedule can always be removed
+        return _has_cluster_schedule(layout)
+    return False
 
 
 def _has_cluster_schedule(layout: Layout) -> bool:

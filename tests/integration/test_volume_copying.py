@@ -226,3 +226,16 @@ async def test_a_volume_that_changes_randomly_during_its_transfers(pair: Pair, s
                 await asyncio.sleep((0.001, 0.1)[seed])
             await live_rounds
             await pair.finish(copy)
+
+
+@pytest.mark.long
+async def test_times_within_the_second_of_the_transfer_are_exact(pair: Pair) -> None:
+    async with pair.transfer() as copy:
+        await copy.copy_live()
+        now = int(pair.live.stat().st_mtime)
+        for second in range(now, now + 60):
+            (pair.live / f"link-{second}").symlink_to("target")
+            (pair.live / f"directory-{second}").mkdir()
+            for path in pair.live.glob(f"*-{second}"):
+                os.utime(path, (second, second), follow_symlinks=False)
+        await pair.finish(copy)

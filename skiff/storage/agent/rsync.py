@@ -21,8 +21,10 @@ from skiff.storage.protocol import Data
 
 #: Owners, modes, times, links, devices, ACLs, all extended attributes and holes. Compression makes holes cheap to send.
 _OPTIONS = "-lHogDtpAXXSz", "--compress-level=1", "--numeric-ids"
-#: Exactly the listed paths, compared by content; or a whole tree.
-_LISTED, _WHOLE = ("--dirs", "--relative", "--ignore-times"), ("--recursive", "--delete")
+#: Compares by content, and also sets times that differ by less than a second.
+_EXACT = "--ignore-times", "--modify-window=-1"
+#: Exactly the listed paths; or a whole tree.
+_LISTED, _WHOLE = ("--dirs", "--relative", *_EXACT), ("--recursive", "--delete")
 #: What a client of version 3.2 tells its server, except for incremental recursion.
 _CAPABILITIES = "-e.LfxCIv"
 #: A client insists on starting a remote shell. This one leads to the client's own standard input and output.
@@ -70,7 +72,7 @@ def receive(
 
 
 def _whole(is_final: bool) -> list[str]:
-    return [*_WHOLE, *(["--ignore-times", "--modify-window=-1"] if is_final else [])]
+    return [*_WHOLE, *(_EXACT if is_final else ())]
 
 
 def _run(

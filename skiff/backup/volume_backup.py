@@ -113,14 +113,15 @@ class VolumeUploader:
     def _copy_live(self, names: Sequence[str]) -> tuple[list[_LiveCopy], str]:
         """Returns the copies that succeeded, and a reason if writes may have gone unnoticed."""
         mapped, reason = frozenset[int](), ""
-        try:
-            mapped = self._writers(self._writing_pods(names)).mapped_inodes()
-        except (CaptureError, OSError) as error:
-            reason = str(error)
         copies: dict[str, _LiveCopy] = {}
         later_scans: list[Scan] = []
 
         def scan_before(name: str) -> None:
+            nonlocal mapped, reason
+            try:  # for each volume, since a file may have been mapped during the scan of another
+                mapped |= self._writers(self._writing_pods(names)).mapped_inodes()
+            except (CaptureError, OSError) as error:
+                reason = str(error)
             before = scan(self.directory / name, mapped, others=[copy.before for copy in copies.values()])
             copies[name] = _LiveCopy(self.directory / name, before)
 

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from skiff.backup.capture import pause, scan
+from skiff.backup.volume_backup import VolumeUploader
 from skiff.node.host import storage_checks
 from skiff.storage.agent.sender import Sender, _Outgoing
 
@@ -29,3 +30,8 @@ def test_it_does_not_count_as_copied(tmp_path: Path, monkeypatch: pytest.MonkeyP
     for name in volumes:
         sender.finish_round(name, set())
     assert ["file" in volume.copied for volume in volumes.values()] == [True, False]
+
+    mapped.clear()
+    uploader = Mock(directory=tmp_path, _writers=lambda _: Mock(mapped_inodes=lambda: frozenset(mapped)))
+    copies, _ = VolumeUploader._copy_live(uploader, list(volumes))
+    assert [copy.is_unchanged for copy in copies] == [True, False], "nor as unchanged in a backup"

@@ -259,6 +259,9 @@ def failover(
                 if any(volume.is_bound for volume in group):
                     recoveries.append(await node_loss.plan_recovery(cluster, group, repositories, destination))
                     click.echo(recoveries[-1].description)
+                else:
+                    name = group[0].name
+                    click.echo(f"{name} has no PVC, and stays on node {node}; {volume_records.how_to_choose(name)}")
             except CommandError as error:
                 problems.append(str(error))
                 click.echo(f"{describe_claims(group)}: stays on node {node}: {error}")

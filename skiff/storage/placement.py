@@ -46,7 +46,8 @@ class Placement:
         others = [pod for pod in pods if pod["spec"].get("nodeName") and pod["metadata"]["uid"] not in uids]
         # A terminating pod may have a replacement already, and a finished one stands for its Job's next.
         moving = [pod for pod in users if not (is_finished(pod) or pod["metadata"].get("deletionTimestamp"))]
-        moving = moving or users[:1]
+        # A pod that fits nowhere, as in a stuck rollout, must not keep the running ones from being protected.
+        moving = [pod for pod in moving if pod["spec"].get("nodeName")] or moving or users[:1]
         return cls(
             group=group,
             nodes=await cluster.nodes(),

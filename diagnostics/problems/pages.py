@@ -1,4 +1,4 @@
-"""Collects what the dashboard shows about problems, certificates and disks, with the caller's permissions.
+"""Collects what the dashboard shows about problems, certificates and storage, with the caller's permissions.
 
 What the caller may not read is named in `notChecked`.
 """
@@ -11,7 +11,7 @@ import msgspec
 from apimachinery import Obj
 from contracts.problems import NodeReport, is_fresh
 from diagnostics.client import Reader, UnavailableError
-from diagnostics.problems import certificates
+from diagnostics.problems import certificates, storage
 from diagnostics.problems.listed import read_problems, read_reports
 
 T = TypeVar("T")
@@ -68,3 +68,12 @@ async def disks_page(reader: Reader, name: str, now: float) -> Obj:
     reports = await _fresh_reports(reader, "the nodes' disks", now, gaps, name)
     disks = [{"node": node, **msgspec.to_builtins(disk)} for node, report in reports.items() for disk in report.disks]
     return {"disks": disks, "notChecked": gaps}
+
+
+async def storage_page(reader: Reader, namespace: str, now: float) -> Obj:
+    """Returns the PVCs of a namespace, or of all for ""."""
+    gaps: list[str] = []
+    claims = await reader.list("PersistentVolumeClaim", namespace)
+    volumes = await _attempt(reader.list("PersistentVolume"), "the PersistentVolumes", gaps)
+    reports = await _fresh_reports(reader, "the nodes' measurements", now, gaps)
+    return {"claims": list(storage.describe_claims(claims, volumes or (), reports)), "notChecked": gaps}

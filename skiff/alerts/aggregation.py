@@ -131,6 +131,15 @@ def attribute(problems: Iterable[Problem], lost: Mapping[str, Sequence[str]]) ->
         yield problem
 
 
+def attribute_backups(problems: Sequence[Problem]) -> Iterator[Problem]:
+    """Lets a failed backup of the cluster stand for its nodes' own reports of it."""
+    cause = "cluster/cluster-backups"
+    has_failed = any((item.id, item.severity, item.causedBy) == (cause, "problem", "") for item in problems)
+    for item in problems:
+        is_part = has_failed and item.subject == "volume backups" and not item.causedBy
+        yield replace(item, causedBy=cause) if is_part else item
+
+
 def keep_unchecked(previous: Iterable[Problem], observed: Sequence[Problem]) -> list[Problem]:
     """Returns the earlier problems whose check has not completed, since nothing shows that they are over."""
     unknown = {(item.node, item.namespace, item.check) for item in observed if item.severity == "unknown"}

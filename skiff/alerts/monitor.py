@@ -102,7 +102,8 @@ class Monitor:
                 if name in re.split("[ ,;]", item.message):
                     names[item.id] = [name]
         known = {item.id for item in previous.problems}
-        return aggregation.limit(aggregation.merge(aggregation.attribute(observed, names)), known, now)
+        merged = aggregation.merge(aggregation.attribute(observed, names))
+        return aggregation.limit(aggregation.attribute_backups(merged), known, now)
 
     def _check_applications(self, lost_nodes: Mapping[str, str]) -> list[Problem]:
         now = self.clock.now()

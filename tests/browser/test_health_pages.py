@@ -10,9 +10,14 @@ from playwright.sync_api import Page, expect
 
 from contracts import problems
 from contracts.problems import Disk, NodeReport, ProblemList, VolumeUsage
+from contracts.storage_operations import BACKUPS, GROUP, SCHEDULES, VERSION
+from contracts.volume_records import LastBackup, Replica, VolumeRecord
 from skiff.alerts.aggregation import new_problem
+from skiff.node.addons import storage_crds
 from tests.browser.conftest import TIMEOUT_MS, Shop, log_in, log_in_as_admin
+from tests.support.waiting import eventually
 from tests.unit.diagnostics.test_problems import tls_data
+from tests.unit.skiff.node.test_backup_coverage import SPEC, volume
 
 expect.set_options(timeout=TIMEOUT_MS)
 CORE = "/api/v1/namespaces/shop"
@@ -53,16 +58,43 @@ def objects(shop: Shop) -> Iterator[None]:
     for name in ("gone", "shop-web"):
         involved = {"kind": "Pod", "namespace": "shop", "name": name}
         create(f"{CORE}/events", f"about-{name}", involvedObject=involved, message="Started")
+    saved = LastBackup(now - 3600, "changed while it was read", now - 25 * 3600, now - 9 * 86_400)
+    replicated = VolumeRecord(replicationSeconds=300, replica=Replica("node-2", now - 200), backup=saved)
+    for name, record in (("db", replicated), ("photos", VolumeRecord()), ("nas", None)):
+        create("/api/v1/persistentvolumes", f"pvc-{name}", **volume(name, record))
+        request = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
+        create(f"{CORE}/persistentvolumeclaims", name, spec={**request, "volumeName": f"pvc-{name}"})
+        shop.patch(f"{paths[-1]}/status", {"status": {"phase": "Bound"}})
     yield
     for path in paths:
+        shop.patch(path, {"metadata": {"finalizers": None}})
         shop.api.delete(path)
 
 
 def test_an_administrator(page: Page, shop: Shop) -> None:
+    for collection, crd in storage_crds.objects():
+        shop.create(collection, crd["metadata"]["name"], spec=crd["spec"])
+    eventually(lambda: all(shop.api.get(path).is_success for path in (SCHEDULES, BACKUPS)), "the CRDs are served")
+    shop.create(SCHEDULES, "default", apiVersion=f"{GROUP}/{VERSION}", kind="ClusterBackupSchedule", spec=SPEC)
+    shop.create(BACKUPS, "monday", apiVersion=f"{GROUP}/{VERSION}", kind="ClusterBackup", spec={})
+    shop.patch(f"{BACKUPS}/monday", {"status": {"phase": "Incomplete"}})
     log_in_as_admin(page, shop, "health", "#!/overview?namespace=kube-public")
     panel = page.get_by_role("group", name="Problems")
     expect(panel).to_contain_text("/nas is full")
     expect(panel.get_by_label("Healthy")).to_have_count(0)
+    page.goto("/ui/#!/volumes")
+    expect(page.get_by_role("row", name="photos")).to_contain_text("40 GiB More than requested")
+    expect(page.get_by_role("row", name="db shop")).to_contain_text("node-2")
+    expect(page.get_by_role("group", name="Disks")).to_contain_text("53 GiB")
+    screenshot(page, "volumes")
+    page.get_by_role("link", name="Backups", exact=True).click()
+    expect(page.get_by_role("row", name="db shop 25h ago 9d ago")).to_contain_text("changed while it was read")
+    expect(page.get_by_role("row", name="photos")).to_contain_text("Never")
+    expect(page.get_by_role("row", name="nas shop")).to_contain_text("not backed up by skiff")
+    expect(page.get_by_text("Every 24h to /nas/backups")).to_be_visible()
+    expect(page.get_by_role("row", name="monday")).to_contain_text("Incomplete")
+    screenshot(page, "backups")
+    page.goto("/ui/#!/overview?namespace=kube-public")
     for age, text in ((3600, "outdated"), (0, "reports a problem")):
         shop.patch(f"{LISTS}/{problems.LIST_NAME}", {"data": encode(ProblemList(checkedAt=time.time() - age))})
         page.reload()
@@ -82,6 +114,10 @@ def test_a_tenant(page: Page, shop: Shop) -> None:
     expect(panel).to_contain_text("certificate old-tls")
     expect(panel).to_contain_text("Not checked: the checks of nodes and backups")
     expect(panel).not_to_contain_text("/nas")
+    page.goto("/ui/#!/persistentvolumeclaims/shop/db")
+    data = page.get_by_role("group", name="Data")
+    expect(data.get_by_role("cell")).to_have_text(["unknown"] * 5)
+    expect(data).to_contain_text("you may not read them")
     page.goto("/ui/#!/events?namespace=shop")
     expect(page.get_by_role("link", name="Pod shop-web").first).to_be_visible()
     expect(page.get_by_text("Pod gone (deleted)")).to_be_visible()

@@ -57,7 +57,7 @@ class DrainQuery(_Query, tag="drain"):
 class HealthQuery(_Query, tag="health"):
     """Without a namespace, covers all."""
 
-    page: Literal["problems", "certificates", "disks"]
+    page: Literal["problems", "certificates", "disks", "storage"]
     #: Limits "disks" to one node.
     name: Name = ""
 

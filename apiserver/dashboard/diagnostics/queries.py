@@ -40,6 +40,8 @@ async def _dispatch(reader: Reader, query: protocol.Query) -> object:
             return await pages.problems_page(reader, query.namespace, now)
         case protocol.HealthQuery(page="certificates"):
             return await pages.certificates_page(reader, query.namespace, now)
+        case protocol.HealthQuery(page="storage"):
+            return await pages.storage_page(reader, query.namespace, now)
         case protocol.HealthQuery():
             return await pages.disks_page(reader, query.name, now)
         case protocol.WhyQuery():

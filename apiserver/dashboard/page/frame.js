@@ -1,6 +1,6 @@
 // The frame of every page: menu, chosen namespace, search, light or dark colours, and the user.
 import {
-  ActionIcon, AppShell, Box, Burger, Button, Group, IconActivity, IconCloud, IconLock, IconLogout, IconMoon, IconPlus, IconSearch, IconSun, IconUser, Kbd, Menu,
+  ActionIcon, AppShell, Box, Burger, Button, Group, IconActivity, IconCloud, IconHistory, IconLock, IconLogout, IconMoon, IconPlus, IconSearch, IconServer2, IconSun, IconUser, Kbd, Menu,
   NavLink, ScrollArea, Select, Text, Tooltip, UnstyledButton, useComputedColorScheme, useEffect, useHotkeys,
   useMantineColorScheme, useRef, useState,
 } from "./libraries/core.js";
@@ -20,6 +20,7 @@ import { Overview } from "./overview.js";
 import { HistoryBar, HistoryButton } from "./history.js";
 import { Search, openSearch } from "./search.js";
 import { PermissionsPage } from "./permissions.js";
+import { BackupsPage, VolumesPage } from "./storage.js";
 import { TracePage } from "./trace.js";
 import { change, go, link, useRoute } from "./route.js";
 
@@ -38,6 +39,8 @@ function Body({ parts, namespace, user }) {
   if (first === "graph") return html`<${ApplicationsPage} namespace=${namespace} />`;
   if (first === "trace") return html`<${TracePage} key=${namespace} namespace=${namespace || "default"} />`;
   if (first === "certificates") return html`<${CertificatesPage} namespace=${namespace} />`;
+  if (first === "volumes") return html`<${VolumesPage} namespace=${namespace} />`;
+  if (first === "backups") return html`<${BackupsPage} namespace=${namespace} />`;
   if (first === "learn") return html`<${LearnPage} />`;
   if (first === "create") return html`<${CreatePage} namespace=${namespace} />`;
   if (first === "who-may") return html`<${PermissionsPage} namespace=${namespace} />`;
@@ -69,6 +72,8 @@ function Navigation({ parts, onChosen }) {
           <${Item} key=${id} label=${label} parts=${id.split("/")} icon=${icon} active=${is(id)} onClick=${onChosen} />`)}
         ${heading === "Network" && html`<${Item} label="Certificates" parts=${["certificates"]} icon=${IconLock} active=${is("certificates")} onClick=${onChosen} />`}
         ${heading === "Network" && html`<${Item} label="Trace" parts=${["trace"]} icon=${IconActivity} active=${is("trace")} onClick=${onChosen} />`}
+        ${heading === "Storage" && html`<${Item} label="Volumes" parts=${["volumes"]} icon=${IconServer2} active=${is("volumes")} onClick=${onChosen} />`}
+        ${heading === "Storage" && html`<${Item} label="Backups" parts=${["backups"]} icon=${IconHistory} active=${is("backups")} onClick=${onChosen} />`}
         ${heading === "Access" && html`<${Item} label="Permissions" parts=${["who-may"]} icon=${PermissionsIcon} active=${is("who-may")} onClick=${onChosen} />`}
       </div>`)}
     <${Item} label="More kinds" parts=${["more"]} icon=${OtherIcon} active=${is("more")} onClick=${onChosen} />

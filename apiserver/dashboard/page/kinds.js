@@ -28,7 +28,7 @@ export const MENU = [
   ]],
   ["Storage", [
     ["PVCs", "persistentvolumeclaims", IconDatabase],
-    ["Volumes", "persistentvolumes", IconBox],
+    ["PersistentVolumes", "persistentvolumes", IconBox],
   ]],
   ["Cluster", [
     ["Nodes", "nodes", IconServer],

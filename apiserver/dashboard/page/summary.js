@@ -13,6 +13,7 @@ import { useNow, useObjects, usePolled, useTable } from "./live.js";
 import { useRoute } from "./route.js";
 import { conditionsOf, selectorOf } from "./states.js";
 import { Usage } from "./usage.js";
+import { Claims } from "./storage.js";
 import { Disks } from "./health.js";
 import { Allocation } from "./allocation.js";
 import { PolicyEffect } from "./policy.js";
@@ -226,6 +227,8 @@ function KindDetails({ kind, object }) {
   if (kind.id === "pods") return html`<${Containers} pod=${object} />${!isPast && html`<${Usage} path=${`namespaces/${metadata.namespace}/pods/${metadata.name}`} />`}`;
   if (kind.id === "batch/cronjobs") return html`<${Owned} id="batch/jobs" title="Jobs" namespace=${metadata.namespace} test=${isOwnedBy(metadata.uid)} />`;
   if (object.rules) return html`<${Rules} rules=${object.rules} />`;
+  if (kind.id === "persistentvolumeclaims" && !isPast)
+    return html`<${Claims} title="Data" namespace=${metadata.namespace} name=${metadata.name} columns=${["Node", "Used", "Replica", "Last good backup", "Last verified"]} />`;
   if (kind.id === "services") return html`<${Endpoints} service=${object} />`;
   if (kind.id === "networking.k8s.io/ingresses") return html`<${Routes} ingress=${object} />`;
   if (kind.id === "networking.k8s.io/networkpolicies") return html`<${PolicyEffect} object=${object} />`;

@@ -21,6 +21,7 @@ from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import DIVERGED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
 from skiff.backup import inventory, schedules
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health import backup_coverage
 from skiff.node.health.report import REQUEST_SECONDS, describe_error, not_checked
 from skiff.node.host import storage_checks
 from skiff.node.host.preflight import Finding
@@ -54,11 +55,14 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
         yield not_checked(SUBJECT, describe_error(error))
         return
     by_name = {body["metadata"]["name"]: body for body in nodes}
-    volumes = [body for body in volumes if is_local_path_volume(body) and body["status"].get("phase") == "Bound"]
+    bound = [body for body in volumes if body["status"].get("phase") == "Bound"]
+    volumes = list(filter(is_local_path_volume, bound))
     findings = list(evaluate_volumes(volumes, by_name, pods, clock.now()))
     if not is_suspended:
         findings += evaluate_replicas(volumes, by_name, clock.now())
-        for schedule in msgspec.convert(planned, list[ClusterBackupSchedule]):
+        schedule = next(iter(msgspec.convert(planned, list[ClusterBackupSchedule])), None)
+        findings += backup_coverage.evaluate(bound, schedule, clock.now())
+        if schedule:
             findings += evaluate_backups(schedule, msgspec.convert(backups, list[ClusterBackup]), by_name, clock.now())
     for finding in findings:
         yield finding
@@ -95,9 +99,13 @@ def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: flo
         replica, error = record.replica, record.replicationError
         if not record.replicationSeconds:
             continue
-        hint = error or "see `kubectl get volumetransfers`"
+        source = inventory.volume_node_name(volume)  # named so that its loss explains this in notifications
+        hint = f"{error or 'see `kubectl get volumetransfers`'} (the volume is on node {source})"
         if replica is None or replica.node not in nodes:
-            yield Finding(REPLICAS, False, f"PVC {claim} has no replica", hint, fatal=bool(error or replica))
+            has_failed = bool(error or replica)  # the first copy may take hours
+            yield Finding(
+                REPLICAS, False, f"PVC {claim} has no replica", hint, fatal=has_failed, is_note=not has_failed
+            )
             continue
         age = max(0, now - replica.time)
         is_stale = age > max(3 * record.replicationSeconds, MIN_STALE_SECONDS)
@@ -115,7 +123,14 @@ def evaluate_backups(
 ) -> Iterator[Finding]:
     """Reports each node's and each volume's last attempt, and whether the next backup is overdue."""
     if schedule.spec.suspend:
-        yield Finding(BACKUPS, False, "turned off", "`skiff backup --repository ... --every 24h` turns them on", False)
+        yield Finding(
+            BACKUPS,
+            False,
+            "turned off",
+            "`skiff backup --repository ... --every 24h` turns them on",
+            False,
+            is_note=True,
+        )
         return
     cycle = api.current_cycle(api.oldest_first(backups))
     results = {node.name: node for backup in cycle for node in backup.status.nodes if node.name in nodes}
@@ -128,4 +143,11 @@ def evaluate_backups(
     is_overdue = age > schedules.OVERDUE_FACTOR * schedule.spec.intervalSeconds + schedules.GRACE_SECONDS
     if is_overdue or not problems:
         detail = f"the latest is {ages.human_duration(age)} old" if cycle else "none has finished yet"
-        yield Finding(BACKUPS, bool(cycle) and not is_overdue, detail, "see `kubectl get clusterbackups`", is_overdue)
+        yield Finding(
+            BACKUPS,
+            bool(cycle) and not is_overdue,
+            detail,
+            "see `kubectl get clusterbackups`",
+            is_overdue,
+            is_note=not is_overdue,
+        )

@@ -104,6 +104,12 @@ def test_a_lost_node_does_not_hide_the_failed_backup_of_another() -> None:
     assert [item.causedBy for item in aggregation.merge(aggregation.attribute(parts, {"lost": ["pi"]}))] == [""]
 
 
+def test_a_failed_cluster_backup_is_one_message() -> None:
+    found = [problem("volume backups"), problem("cluster backups", node="")]
+    for problems in (found, found[:1]):
+        assert Timeline().run(9, *aggregation.attribute_backups(problems)) == ["Problem"]
+
+
 def test_a_worker_speaks_only_for_itself() -> None:
     forged = replace(problem(node="other", message="\x1b[2J" + "x" * 9000), namespace="bank", firing=True)
     (result,) = aggregation.merge(aggregation.from_report("w", NodeReport(checkedAt=5, problems=[forged]), 5))

@@ -64,7 +64,7 @@ def _describe(container: Container, files: list[_File], state: str) -> Finding:
     directory = container.redact(directory)
     cause = f"{container} writes its data to {directory}, in {storage}, while {state}"
     fix = (
-        f"first save them, since any change replaces the pod: skiffctl cp -c {container.name} "
+        f"first save them (a database by a dump), since any change replaces the pod: skiffctl cp -c {container.name} "
         f"{name_of(container.pod)}:DIRECTORY saved; then mount a PVC there in {container.owner}, and copy them into it"
     )
     size = sum(file.size for file in files) / 1024

@@ -110,6 +110,8 @@ def test_a_restored_copy_sends_nothing_even_without_its_api(site: Site) -> None:
     (layout.run / layout.alerts.name).unlink()  # as after a reboot
     assert site.run(5, "a") == ["Problem: Kubernetes API on node a"]
     assert layout.alerts.stat().st_mode & 0o077 == 0
+    shutil.copy(site.cluster.kubeconfig, layout.admin_kubeconfig)
+    assert site.run(2, "a") == ["Resolved: Kubernetes API on node a"]
 
 
 def test_commands(site: Site) -> None:

@@ -4,12 +4,11 @@ import msgspec
 import pytest
 
 from apimachinery import Obj, timestamps
-from contracts.local_path_volumes import PROVISIONER
+from contracts.local_path_volumes import PROVISIONER, node_affinity_for
 from contracts.storage_operations import ClusterBackupSchedule
 from contracts.volume_records import LastBackup, Replica, VolumeRecord
 from contracts.volumes import PROVISIONED_BY
 from skiff.alerts import aggregation
-from skiff.backup.inventory import node_affinity_for
 from skiff.node.health import backup_coverage, cluster_storage
 
 DAY = 86_400

@@ -44,6 +44,7 @@ def test_an_unrelated_user_reaches_only_the_allow_list(
     repository = f"--repository={tmp_path / 'repository'}", f"--password-file={tmp_path / 'password'}"
     # What other tests have left may cause findings, or an incomplete backup.
     assert "pod to API" in cluster.skiff("doctor", check=False).stdout
+    cluster.skiff("alerts", "check")
     assert cluster.skiff("backup", *repository, check=False).returncode in (0, 3)
     eventually(lambda: cluster.skiff("certs", "sync"), "the supervisor's own `certs sync` is not running")
 

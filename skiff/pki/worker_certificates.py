@@ -159,7 +159,7 @@ async def rotation_files(
     agents: dict[str, KeyPair] = {}
     if rotation.phase is RotationPhase.REISSUE:
         own = await reissue(client_subject(name), "ca.crt")
-        serving = await reissue(serving_subject(name, settings.node_ips), KUBELET_CA_FILE)
+        serving = await reissue(serving_subject(name, await _serving_ips(settings, client)), KUBELET_CA_FILE)
         for file, subject in _agent_subjects(name).items():
             agents[file] = await reissue(subject, "ca.crt")
         files[kubelet / certificate_files.CLIENT_CERT_FILE] = own.certificate + own.key
@@ -171,6 +171,14 @@ async def rotation_files(
     for file, agent in agents.items():
         files[layout.kubeconfigs / file] = certificates.kubeconfig(settings.server, ca_bundle, agent)
     return files
+
+
+async def _serving_ips(settings: ClusterSettings, client: RestClient) -> tuple[str, ...]:
+    """Behind NAT, the kubelet serves at its tunnel IPs, which it lists first. Others may have its LAN address, too."""
+    if not settings.behind_nat:
+        return settings.node_ips
+    addresses = (await client.get(f"/api/v1/nodes/{settings.node_name}"))["status"].get("addresses") or ()
+    return tuple(entry["address"] for entry in addresses if entry["type"] == "InternalIP")[: len(settings.node_ips)]
 
 
 async def wait_for_serving_certificate(settings: ClusterSettings, layout: Layout, clock: Clock, timeout: float) -> bool:

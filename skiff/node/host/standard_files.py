@@ -12,6 +12,7 @@ from pathlib import Path
 
 from component_base import mount_table, subprocesses
 from component_base.durability import final_name, rename, write_file
+from contracts import pod_pause
 from contracts.addons import CNI
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, standard_paths
@@ -31,6 +32,7 @@ KUBELET_ENTRIES = (
     "cni",
     "cpu_manager_state",
     "claimed_devices.json",
+    pod_pause.SOCKET,
 )
 #: The plugins that CNI providers expect on the host.
 REFERENCE_PLUGINS = ("bandwidth", "bridge", "host-local", "loopback", "portmap", "ptp", "tuning")

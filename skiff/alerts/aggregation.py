@@ -133,10 +133,10 @@ def attribute(problems: Iterable[Problem], lost: Mapping[str, Sequence[str]]) ->
 
 def attribute_backups(problems: Sequence[Problem]) -> Iterator[Problem]:
     """Lets a failed backup of the cluster stand for its nodes' own reports of it."""
-    cause = "cluster/cluster-backups"
-    has_failed = any((item.id, item.severity, item.causedBy) == (cause, "problem", "") for item in problems)
+    firing = {item.id for item in problems if item.severity == "problem" and not item.causedBy}
+    cause = min(firing & {"cluster/cluster-backups", "cluster/incomplete-backups"}, default="")
     for item in problems:
-        is_part = has_failed and item.subject == "volume backups" and not item.causedBy
+        is_part = cause and item.subject == "volume backups" and not item.causedBy
         yield replace(item, causedBy=cause) if is_part else item
 
 

@@ -28,6 +28,7 @@ from skiff.node.host.preflight import Finding
 from skiff.node.membership.cluster_identity import CONFIG_MAP
 
 SUBJECT, REPLICAS, BACKUPS = "volumes", "replicas", "cluster backups"
+INCOMPLETE_BACKUPS = "incomplete backups"
 #: A replica is stale after three intervals, and at least this long.
 MIN_STALE_SECONDS = 600.0
 
@@ -76,20 +77,20 @@ def evaluate_volumes(
     for volume in volumes:
         record = VolumeRecord.parse(volume["metadata"].get("annotations"))
         claim, name = str(ClaimRecord.from_pv(volume)), inventory.volume_node_name(volume)
-        node = nodes.get(name)
+        node, subject = nodes.get(name), f"{SUBJECT} in {claim.partition('/')[0]}"
         if record.hold:
-            yield Finding(SUBJECT, False, f"PVC {claim} is on hold", volume_records.describe_hold(record, claim))
+            yield Finding(subject, False, f"PVC {claim} is on hold", volume_records.describe_hold(record, claim))
         elif node is None or not is_condition_true(node, "Ready"):
             detail = f"PVC {claim} is stranded on node {name}, which is {'not Ready' if node else 'not in the cluster'}"
-            yield Finding(SUBJECT, False, detail, volume_records.how_to_rescue(claim, name, False))
+            yield Finding(subject, False, detail, volume_records.how_to_rescue(claim, name, False))
         elif volume_records.lacks_current_copy(volume["metadata"]["name"], record, node, now):
             detail = f"node {name} lacks the current data of PVC {claim}"
-            yield Finding(SUBJECT, False, detail, volume_records.how_to_choose(claim))
+            yield Finding(subject, False, detail, volume_records.how_to_choose(claim))
         elif record.stopped:
-            yield Finding(SUBJECT, False, f"PVC {claim} is being transferred", "`kubectl get volumetransfers`", False)
+            yield Finding(subject, False, f"PVC {claim} is being transferred", "`kubectl get volumetransfers`", False)
         elif node["spec"].get("unschedulable") and claim in waiting:
             detail = f"PVC {claim} is stranded on node {name}, which is cordoned"
-            yield Finding(SUBJECT, False, detail, volume_records.how_to_rescue(claim, name, True))
+            yield Finding(subject, False, detail, volume_records.how_to_rescue(claim, name, True))
 
 
 def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: float) -> Iterator[Finding]:
@@ -99,19 +100,18 @@ def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: flo
         replica, error = record.replica, record.replicationError
         if not record.replicationSeconds:
             continue
+        subject = f"{REPLICAS} in {claim.namespace}"
         source = inventory.volume_node_name(volume)  # named so that its loss explains this in notifications
         hint = f"{error or 'see `kubectl get volumetransfers`'} (the volume is on node {source})"
         if replica is None or replica.node not in nodes:
             has_failed = bool(error or replica)  # the first copy may take hours
-            yield Finding(
-                REPLICAS, False, f"PVC {claim} has no replica", hint, fatal=has_failed, is_note=not has_failed
-            )
+            yield Finding(subject, False, f"PVC {claim} has no replica", hint, fatal=has_failed, is_note=not has_failed)
             continue
         age = max(0, now - replica.time)
         is_stale = age > max(3 * record.replicationSeconds, MIN_STALE_SECONDS)
         if is_stale or error:
             detail = f"the replica of PVC {claim} on node {replica.node} is {ages.human_duration(age)} old"
-            yield Finding(REPLICAS, False, detail, hint, fatal=is_stale)
+            yield Finding(subject, False, detail, hint, fatal=is_stale)
         else:
             current.append(age)
     if current:
@@ -137,8 +137,11 @@ def evaluate_backups(
     volumes = {volume.name: volume for backup in cycle for volume in backup.status.volumes}
     problems = [backup.status.message for backup in cycle[-1:] if backup.status.phase == Phase.FAILED]
     problems += api.describe_problems(results.values(), volumes.values())
+    # Each subject is notified once, and one tenant's failing hook must not hide the loss of the repository.
+    flaws = {problem for node in results.values() if node.snapshot for problem in node.problems}
     for problem in problems:
-        yield Finding(BACKUPS, False, f"in the last attempt, {problem}", "after fixing this, run `skiff backup --now`")
+        subject = INCOMPLETE_BACKUPS if problem in flaws else BACKUPS
+        yield Finding(subject, False, f"in the last attempt, {problem}", "after fixing this, run `skiff backup --now`")
     age = max(0, now - timestamps.parse_or((cycle[0] if cycle else schedule).metadata.creationTimestamp, now))
     is_overdue = age > schedules.OVERDUE_FACTOR * schedule.spec.intervalSeconds + schedules.GRACE_SECONDS
     if is_overdue or not problems:

@@ -219,11 +219,16 @@ def tls_terminators(port: PortListeners) -> dict[routes.ClientCertValidation | N
 
 
 def _claims_by_port(documents: Sequence[routes.RoutesDocument]) -> dict[int, list[HostClaim]]:
-    """Returns the claims that hold on each port. On the shared ports 80 and 443, those are the claims of everybody."""
+    """Returns the claims that hold on each port. On the shared ports 80 and 443, those are the claims of everybody.
+
+    So they are on a port with an automatic wildcard certificate: it is also valid for other namespaces' names, and
+    browsers send a host's cookies to all of its ports.
+    """
     shared = [claim for doc in documents if not doc.has_own_address for claim in doc.claims or ()]
     by_port: dict[int, list[HostClaim]] = {}
     standard: set[int] = set()
     for document in documents:
+        wildcard_ports = {listener.port for listener in document.listeners if _has_automatic_wildcard(listener)}
         ports = {
             port: listener.outside_port
             for listener in document.listeners
@@ -232,9 +237,13 @@ def _claims_by_port(documents: Sequence[routes.RoutesDocument]) -> dict[int, lis
         }
         for port, outside_port in ports.items():
             by_port.setdefault(port, []).extend(document.claims or ())
-            if outside_port in (80, 443) and not document.has_own_address:
+            if (outside_port in (80, 443) or port in wildcard_ports) and not document.has_own_address:
                 standard.add(port)
     return by_port | dict.fromkeys(standard, shared)
+
+
+def _has_automatic_wildcard(listener: routes.ProxyListener) -> bool:
+    return any(host.startswith("*") for item in listener.certificates if item.is_automatic for host in item.hosts)
 
 
 def _trusted_table(port: PortListeners, claims: Iterable[HostClaim], is_contested: bool) -> dict[str, dict[str, bool]]:

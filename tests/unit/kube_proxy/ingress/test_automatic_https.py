@@ -2,8 +2,10 @@
 
 import base64
 import shutil
+import ssl
 import time
 
+import httpx
 import pytest
 
 from component_base.pki import CertificateUsage
@@ -14,6 +16,7 @@ from controller_manager.addons.ingress.automatic_certificates import CHALLENGE_A
 from controller_manager.addons.ingress.dns_zones import ZONE_TYPE
 from controller_manager.addons.ingress.views import INGRESSES
 from controller_manager.views import CRDS
+from tests.support.waiting import SECONDS
 from tests.unit.kube_proxy.automatic_https import AcmeHarness
 from tests.unit.kube_proxy.ingress_harness import ProxyHarness
 from tests.unit.kube_proxy.tenants import CA, SECRETS, Tenants, listener, nginx
@@ -211,3 +214,20 @@ async def test_a_gateway_with_its_own_address_must_be_listed(harness: ProxyHarne
     tenants.gateway("b/other", listener("*.home.org", secret="none"), listener("x.home.org", secret="none"))
     await acme.run()
     assert {order.host: bool(order.zone) for order in ca.orders} == {"*.a.home.org": True, "x.home.org": False}
+
+
+@pytest.mark.parametrize("port", [443, 8443])
+@pytest.mark.usefixtures("ca")
+async def test_a_wildcard_does_not_serve_older_names(tenants: Tenants, acme: AcmeHarness, port: int) -> None:
+    add_zone(tenants, "home.org", "*")
+    tenants.gateway("a/older", listener("app.home.org"))
+    tenants.gateway("b/front", listener("*.home.org", secret="none") | {"port": port})
+    tenants.route("b/route", "b/front", "")
+    await acme.run()
+    await tenants.sync()
+    context = ssl.create_default_context(cadata=CA.certificate_pem.decode())
+    url = f"https://127.0.0.1:{tenants.harness.https}"
+    for host, status in (("free.home.org", 200), ("app.home.org", 404)):
+        async with httpx.AsyncClient(verify=context, trust_env=False, timeout=SECONDS) as client:
+            response = await client.get(url, headers={"host": host}, extensions={"sni_hostname": host})
+        assert response.status_code == status, host

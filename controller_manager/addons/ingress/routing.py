@@ -109,9 +109,13 @@ class IngressRouting:
         #: The hosts for which it may have routes, and those of `spec.tls` for which it may have certificates.
         self.allowed_hosts: set[str] = set()
         self.tls_hosts: set[str] = set()
-        #: The hosts on which it closes all of its namespace's Ingresses of the same class.
+        #: The hosts on which it closes all of its namespace's Ingresses with the same `dialect`.
         self.closed_hosts: set[str] = set()
         self.class_name = ingress_class_name(ingress)
+        #: Whose matching decides what a restriction covers. In k3s, Traefik also serves Ingresses that name no class.
+        self.dialect = nginx.CLASS if self.class_name == nginx.CLASS else traefik.CLASS
+        has_traefik_annotation = self.dialect == traefik.CLASS and any(traefik.PREFIX in key for key in annotations)
+        self._is_for_traefik = self.class_name == traefik.CLASS or has_traefik_annotation
 
     @property
     def may_depend_on_others(self) -> bool:
@@ -157,7 +161,7 @@ class IngressRouting:
         hashing cost in ms.
         """
         ingress_annotations = self.ingress.metadata.annotations
-        if is_traefik := self.class_name == traefik.CLASS:
+        if self.class_name == traefik.CLASS:
             ingress_annotations = traefik.translate_annotations(ingress_annotations)
         is_nginx = self.class_name == nginx.CLASS
         self._nginx = nginx.NginxAnnotations(self.key, ingress_annotations, is_nginx, self._lookups.secret_data, hosts)
@@ -168,7 +172,7 @@ class IngressRouting:
             else:
                 self._nginx.reject_users("this namespace has too many expensive hashes; use `htpasswd -B -C 5`")
         self.warnings += self._nginx.warnings
-        has_own_matching = is_traefik and any(name in ingress_annotations for name in traefik.MATCHING_ANNOTATIONS)
+        has_own_matching = not is_nginx and any(name in ingress_annotations for name in traefik.MATCHING_ANNOTATIONS)
         if (is_nginx and self._nginx.closes_hosts) or (has_own_matching and self._nginx.is_closed):
             self.closed_hosts = {rule.host for rule in self.ingress.spec.rules}
 
@@ -195,9 +199,11 @@ class IngressRouting:
                 self.warnings.append((ALREADY_TAKEN, message))
 
     def close_hosts(self, closed: Mapping[tuple[str, str, str], str]) -> None:
-        """Closes its rules for each (class, namespace, host) in `closed`, whose values name the responsible Ingress."""
+        """Closes its rules for each (dialect, namespace, host) in `closed`, which names the responsible Ingress."""
+        if self.is_acme_solver:
+            return
         for host, rules in self.rules.items() if closed and not self._nginx.is_closed else ():
-            if self.class_name == traefik.CLASS and (cause := closed.get((traefik.CLASS, self.namespace, host))):
+            if self.dialect == traefik.CLASS and (cause := closed.get((traefik.CLASS, self.namespace, host))):
                 rules[:] = map(_fail_closed, rules)
                 message = f"Ingress {cause} restricts access, and its priority or path matcher may cover all paths of "
                 message += f"{host or 'any host'}; {nginx.FAIL_CLOSED_HINT}; {TRAEFIK_HINT}"
@@ -281,7 +287,7 @@ class IngressRouting:
                 route_rule = self._nginx.build_rule(path, kind, backend, self._has_tls(rule.host))
                 route_rule = self._with_source(route_rule, rule.host, http_path.path or "/", http_path.pathType)
                 yield from ((host, route_rule) for host in hosts)
-                if self.class_name == traefik.CLASS and self._nginx.is_closed and kind == "prefix" and path:
+                if self._is_for_traefik and self._nginx.is_closed and kind == "prefix" and path:
                     # For Traefik, /admin also covers /admin.php.
                     string_prefix = replace(route_rule, path=re.escape(path), kind="start")
                     yield from ((host, string_prefix) for host in hosts)

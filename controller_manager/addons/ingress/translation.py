@@ -72,9 +72,7 @@ def _claim_rules(
     passwords: dict[str, dict[routes.BasicAuthUsers, float]] = {}
     _run_step(routings, lambda routing: routing.read_annotations(hosts, passwords.setdefault(routing.namespace, {})))
     closed = {
-        (routing.class_name, routing.namespace, host): routing.key
-        for routing in routings
-        for host in routing.closed_hosts
+        (routing.dialect, routing.namespace, host): routing.key for routing in routings for host in routing.closed_hosts
     }
     by_namespace: dict[str, PathOwners] = {}
     _run_step(routings, lambda routing: routing.claim_paths(by_namespace.setdefault(routing.namespace, {})))

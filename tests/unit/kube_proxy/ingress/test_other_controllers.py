@@ -94,3 +94,15 @@ async def test_the_default_backend_serves_while_there_are_no_endpoints(tenants: 
     harness.endpoint("idle", harness.servers["awake"].port, namespace="a")
     await harness.proxy.sync()
     await harness.until("a.com", "awake")
+
+
+async def test_traefik_restrictions_also_hold_in_the_default_class(tenants: Tenants) -> None:
+    tenants.edit(CLASSES, "skiff", annotations=class_aliases.K3S_INGRESS_CLASS)
+    tenants.ingress("a/open", "a.com/")
+    tenants.ingress("a/admin", "a.com/admin", router(middlewares="login@file"))
+    tenants.ingress("a/first", "b.com/", router(middlewares="login@file", priority="100"))
+    tenants.ingress("a/default", "b.com/default")
+    tenants.ingress("a/named", "b.com/named", ingressClassName="traefik")
+    tenants.ingress("a/solver", challenge := "b.com/.well-known/acme-challenge/token")
+    results = await tenants.who("a.com/admin.php", "b.com/default", "b.com/named", "a.com/", challenge)
+    assert results == ["503", "503", "503", "a", "a"]

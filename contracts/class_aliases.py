@@ -44,4 +44,6 @@ def hint(kind: str, name: str, own_classes: Iterable[str]) -> str:
     # An administrator will paste the command, and the legacy class annotations can have any text.
     if not target or len(name) > _MAX_LENGTH or dns1123_subdomain(name):
         return ""
-    return f"; to use class {target} instead, run: kubectl annotate {kind.lower()} {target} {PREFIX}{name}=true"
+    # The missing class may have been reachable only from a LAN or VPN.
+    caveat = " (for all clients of ports 80 and 443)" if kind == "IngressClass" else ""
+    return f"; to use class {target} instead{caveat}, run: kubectl annotate {kind.lower()} {target} {PREFIX}{name}=true"

@@ -459,7 +459,8 @@ def test_foreign_controller_configuration_emits_event() -> None:
         (
             "ClassNotFound",
             'IngressClass "traefik" not found, so no controller serves this Ingress; available classes: ours'
-            "; to use class ours instead, run: kubectl annotate ingressclass ours alias.skiff.dev/traefik=true",
+            "; to use class ours instead (for all clients of ports 80 and 443), "
+            "run: kubectl annotate ingressclass ours alias.skiff.dev/traefik=true",
         )
     ]
     site.put(CLASSES, {"metadata": {"name": "traefik"}, "spec": {"controller": INGRESS_CONTROLLER}})
@@ -553,7 +554,8 @@ def test_unserved_ingress_class_is_reported() -> None:
     end = "so no controller serves this Ingress; available classes: ours"
     assert sorted(text for _, text in site.events) == [
         f'IngressClass "traefik" not found, {end}'
-        "; to use class ours instead, run: kubectl annotate ingressclass ours alias.skiff.dev/traefik=true",
+        "; to use class ours instead (for all clients of ports 80 and 443), "
+        "run: kubectl annotate ingressclass ours alias.skiff.dev/traefik=true",
         f"no ingressClassName is set, {end}",
     ]
 

@@ -321,7 +321,7 @@ local function apply(txn, rule, outside_port, host, path)
     for _, guard in ipairs(guards) do refused = refused or denial(txn, guard.admission, host, later) end
     if refused then return finish(txn, refused, cors) end
     if rule.only_checks then return finish(txn, { status = 404, headers = {} }, cors) end
-    for _, guard in ipairs(guards) do change(txn, "req", guard.request or NONE) end
+    for _, guard in ipairs(guards) do change(txn, "req", { remove = (guard.request or NONE).remove }) end
     if admission and admission.max_body > 0 and has_unknown_length(txn) then max_body = admission.max_body end
     if filters.request then change(txn, "req", filters.request) end
     if filters.response then later[#later + 1] = filters.response end

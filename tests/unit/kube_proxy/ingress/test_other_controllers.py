@@ -106,3 +106,13 @@ async def test_traefik_restrictions_also_hold_in_the_default_class(tenants: Tena
     tenants.ingress("a/solver", challenge := "b.com/.well-known/acme-challenge/token")
     results = await tenants.who("a.com/admin.php", "b.com/default", "b.com/named", "a.com/", challenge)
     assert results == ["503", "503", "503", "a", "a"]
+
+
+async def test_a_rule_that_only_checks_a_request_sets_no_header(tenants: Tenants) -> None:
+    annotations = nginx(denylist_source_range="192.0.2.0/24", x_forwarded_prefix="/other")
+    tenants.ingress("a/web", "/", ingressClassName="nginx")
+    backend = {"service": {"name": "b", "port": {"number": 80}}}
+    paths = [{"path": "/x", "pathType": "ImplementationSpecific", "backend": backend}]
+    tenants.ingress("b/guard", "", annotations, ingressClassName="nginx", rules=[{"http": {"paths": paths}}])
+    assert await tenants.who("a.com/xy") == ["a"]
+    assert "x-forwarded-prefix" not in (await tenants.harness.get("a.com", "/xy")).json()["headers"]

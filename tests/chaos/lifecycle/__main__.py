@@ -14,6 +14,7 @@ from pathlib import Path
 from tests.chaos.lifecycle.hosts import GATEWAY, NETWORK, LifecycleHost
 from tests.chaos.lifecycle.scenario import Scenario
 from tests.chaos.lifecycle.steps import Step, generate, parse
+from tests.chaos.lifecycle.storage_scenario import StorageScenario
 from tests.chaos.lifecycle.workload import ViolationError
 from tests.support.hosts.network import Lan
 from tests.support.hosts.processes import remove_cgroups
@@ -24,8 +25,8 @@ MODULE = "tests.chaos.lifecycle"
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(MODULE, description=__doc__)
     parser.add_argument("script", nargs="*", help="steps to run instead of random ones, such as down:2/kill=0.5")
-    parser.add_argument("--nodes", type=int, choices=(1, 3), help="control-plane nodes (default: 1, then 3)")
-    parser.add_argument("--workers", type=int, choices=(0, 1, 2), help="default: 1 for random steps on 3 nodes, else 0")
+    parser.add_argument("--nodes", type=int, choices=(1, 3), help="control-plane nodes (default: 1, 3, and 1 again)")
+    parser.add_argument("--workers", type=int, choices=(0, 1, 2), help="2 adds the steps that move volumes")
     parser.add_argument("--steps", type=int, default=100, help="random steps for each topology")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000))
     own = str(Path(sys.executable).with_name("skiff"))
@@ -34,10 +35,14 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--one-disk", action="store_true", help="no separate disks for the datastore and the volumes")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if options.workers is None:
-        options.workers = int(options.nodes == 3 and not options.script)
+    options.topologies = [
+        (nodes, int(nodes == 3 and not options.script) if options.workers is None else options.workers)
+        for nodes in ([options.nodes] if options.nodes else [1, 3])
+    ]
+    if not options.nodes and options.workers is None and not options.script:
+        options.topologies.append((1, 2))
     try:
-        options.script = [parse(text, options.nodes or 1, options.workers) for text in options.script]
+        options.script = [parse(text, *options.topologies[0]) for text in options.script]
     except ValueError as error:
         parser.error(str(error))
     if os.geteuid() != 0:
@@ -59,7 +64,8 @@ def run(options: argparse.Namespace, directory: Path, lan: Lan) -> int:
         print(f"{time.monotonic() - started:6.0f} s  {text}", flush=True)
 
     say(f"{options.nodes} control-plane node(s), {options.workers} worker(s), seed {options.seed}, logs in {directory}")
-    scenario = Scenario(hosts[: options.nodes], hosts[options.nodes :], options.skiff, say)
+    kind = StorageScenario if options.workers > 1 else Scenario
+    scenario = kind(hosts[: options.nodes], hosts[options.nodes :], options.skiff, say)
     number = 0
     try:
         scenario.create(options.upgrade_from)
@@ -89,12 +95,12 @@ def main() -> int:
         with lan.switch.entered():
             return run(options, options.inside, lan)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    for nodes in [options.nodes] if options.nodes else [1, 3]:
+    for nodes, workers in options.topologies:
         directory = Path(tempfile.mkdtemp(prefix="skiff-chaos-"))
         # However the run ends, the kernel removes its processes, mounts, loop devices and links with the namespaces.
         isolated = ["setpriv", "--pdeathsig=KILL", "unshare", "--kill-child", "--pid", "--mount-proc", "--net"]
         command = [*isolated, "catatonit", "--", sys.executable, "-m", MODULE, *sys.argv[1:]]
-        flags = [f"--nodes={nodes}", f"--seed={options.seed}", f"--inside={directory}"]
+        flags = [f"--nodes={nodes}", f"--workers={workers}", f"--seed={options.seed}", f"--inside={directory}"]
         try:
             # In its own session, catatonit cannot take over the terminal, so Ctrl-C arrives here.
             if code := subprocess.run(

@@ -1,6 +1,9 @@
 """The hosts of the lifecycle tests: a disk for each data directory, and commands that can be killed."""
 
 import contextlib
+import errno
+import os
+import re
 import shutil
 import signal
 import subprocess
@@ -20,6 +23,8 @@ NETWORK = "10.89.79"
 STATE = "/var/lib/skiff"
 #: The data directories, parents first. Each can have a disk of its own.
 DIRECTORIES = {"state": STATE, "etcd": f"{STATE}/etcd", "volumes": f"{STATE}/kubelet/node-folders"}
+#: Where each host mounts a directory that all share.
+NAS = "/var/lib/nas"
 GATEWAY = f"{NETWORK}.254"
 TIMEOUT = 300.0
 
@@ -44,6 +49,7 @@ class LifecycleHost(Host):
             Path(STATE), name, namespace=f"{lan.name}-{name}", address=f"{NETWORK}.{number}", system=system
         )
         self.number = number
+        self.nas = directory / "nas"
         self._lan = lan
 
     @contextlib.contextmanager
@@ -60,6 +66,47 @@ class LifecycleHost(Host):
     def boot(self) -> None:
         self._lan.add(self, GATEWAY)
         self._lan.switch.ip(f"neighbour flush to {self.address}")
+        self.mount_nas()
+
+    def mount_nas(self) -> None:
+        self.nas.mkdir(exist_ok=True)
+        self.run("mount", "--bind", "-o", "X-mount.mkdir", self.nas, NAS)
+
+    @contextlib.contextmanager
+    def cut_off(self) -> Iterator[None]:
+        """Pulls the network cable meanwhile."""
+        self._lan.switch.set_port(self, up=False)
+        try:
+            yield
+        finally:
+            self._lan.switch.set_port(self, up=True)
+
+    @contextlib.contextmanager
+    def full_disk(self, directory: str) -> Iterator[None]:
+        """Takes all free blocks of a data directory's disk meanwhile, also root's. They are not written."""
+        parent = self.path(DIRECTORIES[directory])
+        descriptor = os.open(parent, os.O_TMPFILE | os.O_WRONLY)
+        try:
+            size = 1 << 30
+            while size >= 1024:
+                try:
+                    os.posix_fallocate(descriptor, os.fstat(descriptor).st_size, size)
+                except OSError as error:
+                    if error.errno != errno.ENOSPC:
+                        raise
+                    size //= 2
+            yield
+        finally:
+            os.close(descriptor)
+
+    def find_processes(self, pattern: str) -> list[str]:
+        """Returns the IDs, in this host's PID namespace, of its processes whose command line matches."""
+        pids = []
+        for pid in filter(str.isdigit, os.listdir(self.path("/proc"))):
+            with contextlib.suppress(OSError):
+                if re.search(pattern, self.path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ")):
+                    pids.append(pid)
+        return pids
 
     def empty(self, directory: str) -> None:
         """Deletes everything in a data directory but the mount points."""

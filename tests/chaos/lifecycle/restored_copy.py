@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from tests.chaos.lifecycle.hosts import DIRECTORIES, NETWORK, STATE, LifecycleHost
 from tests.chaos.lifecycle.workload import PORT, ApiWriter, ViolationError, after_recovery
 
@@ -45,6 +46,14 @@ class RestoredCopy:
         self.host = host
         self._skiff = skiff
         self._api = api
+
+    def restore(self, *source: str) -> None:
+        _run(self.host, self._skiff, "restore", *source)
+
+    def declare_off(self, others: Sequence[LifecycleHost]) -> None:
+        """Ends the copy's wait for these nodes, during which it starts no pod on a volume."""
+        for host in others:
+            self._skiffctl("taint", "node", host.name, f"{OUT_OF_SERVICE_TAINT}=nodeshutdown:NoSchedule", check=True)
 
     def start(self) -> None:
         _run(self.host, "nft", COUNTER)
@@ -114,7 +123,7 @@ def restored_copy(source: LifecycleHost, skiff: str, api: ApiWriter) -> Iterator
     with source.spare() as host:
         shutil.move(source.system.logs / "copy.tar", host.system.logs)
         host.sh(f"echo {source.name} > /proc/sys/kernel/hostname")
-        _run(host, skiff, "restore", "/var/log/copy.tar")
         copy = RestoredCopy(host, skiff, api)
+        copy.restore("/var/log/copy.tar")
         copy.start()
         yield copy

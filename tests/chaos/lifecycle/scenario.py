@@ -26,6 +26,7 @@ UP = ("up", "--no-kubeconfig")
 #: The backups are on the host's system disk, so they have to survive a power loss, too.
 FILE = ("/var/lib/chaos/backup.tar",)
 REPOSITORY = ("--repository=/var/lib/chaos/repository", "--password-file=/var/log/password")
+PASSWORD = "chaos-lifecycle"
 #: Until a command has been timed, it is assumed to take this multiple of the time that creating the cluster took.
 FIRST_GUESS = {"up": 0.4, "upgrade": 1.5, "down": 0.3, "restore": 0.3, "certs": 12}
 #: How many errors an administrator puts up with in one step.
@@ -85,7 +86,7 @@ class Scenario:
         for node in self._nodes:
             node.skiff = older_skiff or node.skiff
             node.host.boot()
-            (node.host.system.logs / "password").write_text("chaos-lifecycle")
+            (node.host.system.logs / "password").write_text(PASSWORD)
         self._succeed(first, *UP, *self._flags(first))
         first.running = True
         self._api = ApiWriter(first.host)
@@ -128,7 +129,7 @@ class Scenario:
         """Saves the cluster's objects alongside the logs."""
         for node in self._control_plane if hasattr(self, "_api") else ():
             with contextlib.suppress(OSError, http.client.HTTPException):
-                for resource in ("pods", "nodes", "events"):
+                for resource in ("pods", "nodes", "events", "persistentvolumes"):
                     listed = self._api.request(node.host, f"/api/v1/{resource}")
                     (node.host.system.logs / f"{resource}.json").write_text(json.dumps(listed, indent=1))
 
@@ -142,11 +143,14 @@ class Scenario:
 
     def _verify_node(self, node: Node) -> None:
         if not node.is_worker:
-            for credential in self._revoked:
-                if credential.is_accepted(node.host, self._api):
-                    raise ViolationError(f"{node.host.name} accepts the revoked {credential}")
-            self._api.verify(node.host)
+            self._verify_api(node)
         node.volume.verify()
+
+    def _verify_api(self, node: Node) -> None:
+        for credential in self._revoked:
+            if credential.is_accepted(node.host, self._api):
+                raise ViolationError(f"{node.host.name} accepts the revoked {credential}")
+        self._api.verify(node.host)
 
     # -- Steps. `_attempt` runs the command that the step's fault interrupts.
 
@@ -205,12 +209,8 @@ class Scenario:
 
     def restore(self, node: Node, source: tuple[str, ...] = FILE) -> None:
         self._need_backup(node, source)
-        for other in self._others(node):
-            self._stop(other)
-        self._restore(node, source)
-        self._start(node)
-        for other in self._others(node):
-            self._up(other) if self._coin() else self._join(other)
+        self._restore_control_plane(node, source)
+        self._up_workers()
 
     def restore_volumes(self, node: Node) -> None:
         self.restore(node, REPOSITORY)
@@ -241,6 +241,7 @@ class Scenario:
         self._start(*self._nodes)
         original = self._control_plane[0].host
         with restored_copy(original, worker.skiff, self._api) as copy:
+            copy.declare_off([other.host for other in self._nodes[1:] if other is not worker])
             copy.adopt(worker.host)
             worker.volume.verify()
             worker.volume.verify_routes(self._api, copy.host)
@@ -290,6 +291,7 @@ class Scenario:
         if directory == "state" and len(self._control_plane) == 1:  # restored as on a new host
             for worker in self._workers:
                 self._join(worker)
+        self._up_workers()
 
     def unmount(self, node: Node, directory: str) -> None:
         """The host reboots, and a disk does not appear."""
@@ -395,6 +397,21 @@ class Scenario:
             revoked &= previous.revoked
         node.backups[destination] = Backup(secrets, records, next(self._api.numbers), revoked)
 
+    def _restore_control_plane(self, node: Node, source: tuple[str, ...]) -> None:
+        for other in self._others(node):
+            self._stop(other)
+        self._restore(node, source)
+        self._up(node)
+        self._verify_api(node)
+        for other in self._others(node):
+            self._up(other) if self._coin() else self._join(other)
+
+    def _up_workers(self) -> None:
+        """After a restore of the datastore, pods with volumes wait until all nodes are back."""
+        for worker in self._workers:
+            if not worker.running:
+                self._up(worker)
+
     def _restore(self, node: Node, source: tuple[str, ...], datastore: bool = True) -> None:
         command = ["restore", *source, "--yes"]
         if source == REPOSITORY:
@@ -433,26 +450,27 @@ class Scenario:
 
     # -- Commands
 
-    def _run(self, node: Node, command: Sequence[str], interrupt_at: float = 1) -> Result:
+    def _run(self, node: Node, command: Sequence[str], interrupt_at: float = 1, launcher: Sequence[str] = ()) -> Result:
+        """Runs skiff. With a `launcher`, the caller injects a fault, which may kill the command or its host."""
         key = (command[0], len(command), node.running)
         guess = FIRST_GUESS.get(command[0], 0.1) * next(iter(self._durations.values()), 0)
         timeout = 3 * TIMEOUT if command[0] == "certs" else TIMEOUT  # a rotation restarts every node several times
         limit = timeout if interrupt_at >= 1 else interrupt_at * self._durations.get(key, guess)
         started = time.monotonic()
-        result = node.host.run_killable(node.skiff, *command, kill_after=limit)
+        result = node.host.run_killable(*launcher, node.skiff, *command, kill_after=limit)
         seconds = time.monotonic() - started
         outcome = "killed" if result.code is None else f"exit {result.code}"
         shown = " ".join(word for word in command[:2] if word.isalpha())
         self._say(f"    {node.host.name}# skiff {shown}: {outcome} after {seconds:.1f} s")
         with (node.host.system.logs / "commands.log").open("a") as log:
             log.write(f"{time.strftime('%T')} # skiff {shlex.join(command)}: {outcome}\n{result.stdout}{result.stderr}")
-        if result.code is None and interrupt_at >= 1:
+        if result.code is None and interrupt_at >= 1 and (seconds >= limit or not launcher):
             raise ViolationError(f"`skiff {shown}` hangs on {node.host.name}: {result.stdout}")
         if "Traceback (most recent call last)" in result.stderr:
             raise ViolationError(f"`skiff {shown}` crashed on {node.host.name}: {result.stderr}")
-        if lost := node.host.system.lost_mounts():
+        if not launcher and (lost := node.host.system.lost_mounts()):
             self.violations.append(f"skiff has unmounted the administrator's disks at {', '.join(lost)}")
-        if command[0] == "backup" and result.code == 3 and len(self._nodes) > 1:
+        if tuple(command) == ("backup", *REPOSITORY) and result.code == 3 and len(self._nodes) > 1:
             result = Result(0, result.stdout, result.stderr)  # complete but for the other nodes' volumes
         if result.code == 0:
             self._durations[key] = seconds

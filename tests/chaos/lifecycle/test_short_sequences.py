@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.chaos.lifecycle.steps import generate, kinds, parse
+from tests.chaos.lifecycle.steps import DISRUPTIONS, PHASES, generate, kinds, parse
 from tests.e2e.cluster import ROOT, need
 
 
@@ -33,6 +33,13 @@ def test_a_sequence_has_every_kind_of_step_and_can_be_replayed() -> None:
     assert {step.kind for step in steps if step.node == 4} == set(kinds(3, 1, host=4))
     assert {step.fault for step in steps} == {"", "kill", "power"}
     assert [parse(str(step), 3, 1) for step in steps[:80]] == generate(1, 80, 3, 1)
+
+
+def test_with_two_workers_each_class_of_fault_hits_each_phase() -> None:
+    steps = generate(1, 140, 1, 2)
+    hit = {(step.kind, step.phase, step.disruption.partition("-")[0]) for step in steps if step.phase}
+    assert hit == {(kind, phase, fault) for kind in PHASES for phase in PHASES[kind] for fault in DISRUPTIONS}
+    assert [parse(str(step), 1, 2) for step in steps] == steps
 
 
 @pytest.mark.root

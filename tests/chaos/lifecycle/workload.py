@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 
 import yaml
 
+from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, find_busybox
 from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from tests.chaos.lifecycle.hosts import STATE, LifecycleHost
@@ -64,12 +65,13 @@ def after_recovery(what: str, attempt: Callable[[], T]) -> T:
         raise ViolationError(str(error)) from None
 
 
-def _request(connection: http.client.HTTPConnection, path: str, body: object = None) -> bytes:
+def _request(connection: http.client.HTTPConnection, path: str, body: object = None, method: str = "") -> bytes:
     with contextlib.closing(connection):
         if body is None:
-            connection.request("GET", path)
+            connection.request(method or "GET", path)
         else:
-            connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+            content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+            connection.request(method or "POST", path, json.dumps(body), {"Content-Type": content_type})
         response = connection.getresponse()
         content = response.read()
     if response.status // 100 != 2:
@@ -110,9 +112,9 @@ class ApiWriter:
         self.kubeconfig = host.path(f"{STATE}/kubeconfig/admin.conf").read_text()
         self._tls = tls_context(self.kubeconfig)
 
-    def request(self, host: LifecycleHost, path: str, body: object = None) -> Any:
+    def request(self, host: LifecycleHost, path: str, body: object = None, method: str = "") -> Any:
         connection = http.client.HTTPSConnection(host.address, 6443, timeout=20, context=self._tls)
-        return json.loads(_request(connection, path, body))
+        return json.loads(_request(connection, path, body, method))
 
     def write(self, host: LifecycleHost) -> None:
         number = next(self.numbers)
@@ -190,6 +192,7 @@ class VolumeWriter:
         }
         pod = {
             "nodeSelector": {"kubernetes.io/hostname": host.name},
+            "tolerations": [{"key": OUT_OF_SERVICE_TAINT, "operator": "Exists"}],  # a failover leaves it alone
             "containers": [container],
             "volumes": [
                 {"name": "data", "persistentVolumeClaim": {"claimName": metadata["name"]}},

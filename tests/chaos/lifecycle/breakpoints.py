@@ -1,0 +1,85 @@
+"""`python breakpoints.py PHASE SKIFF ARGUMENT...`: runs a command, and holds its transfer in a phase.
+
+Some phases last milliseconds, so a timer would miss them. On reaching the phase, this creates MARKER, and continues
+when the test has injected its fault and removed that file. Heartbeats go on meanwhile, and nothing else is changed.
+"""
+
+import asyncio
+import runpy
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from contracts.storage_operations import Phase
+from skiff.storage import transfer
+from skiff.storage.agent_client import Agent
+from skiff.storage.cluster import Cluster
+from skiff.storage.copying import GroupCopy
+from skiff.storage.operation import ClaimedOperation
+from skiff.storage.protocol import Data
+from skiff.storage.volume_locks import VolumeLocks
+
+MARKER = Path("/var/log/breakpoint")
+#: Half of what the application changes between two rounds.
+STREAM_BYTES = 64 << 10
+
+
+def _wait_for_fault() -> None:
+    MARKER.touch()
+    while MARKER.exists():
+        time.sleep(0.1)
+
+
+class Breakpoint:
+    def __init__(self, phase: str) -> None:
+        self._wanted = phase
+        self._round = "copy"
+        #: How many records were written in the phase Switching, once that has begun.
+        self._switched: int | None = None
+
+    def install(self) -> None:
+        self._before(Agent, "send", self._on_send)
+        self._before(GroupCopy, "finish_stopped", self._on_final_round)
+        self._before(GroupCopy, "finish_running", self._on_final_round)
+        self._before(VolumeLocks, "set", lambda _, **fields: "prepared" if "replica" in fields else None)
+        self._before(ClaimedOperation, "write", self._on_status)
+        self._before(Cluster, "update", self._on_record)
+        self._before(transfer, "_complete", lambda *_: "switched")
+
+    def _before(self, owner: object, name: str, find_phase: Callable[..., str | None]) -> None:
+        original = getattr(owner, name)
+
+        async def wrapper(*arguments: Any, **keywords: Any) -> Any:
+            if find_phase(*arguments, **keywords) == self._wanted:
+                self._wanted = ""
+                await asyncio.to_thread(_wait_for_fault)
+            return await original(*arguments, **keywords)
+
+        setattr(owner, name, wrapper)
+
+    def _on_send(self, agent: Agent, message: object) -> str | None:
+        is_midway = isinstance(message, Data) and agent.peer is not None and agent.peer.relayed_bytes > STREAM_BYTES
+        return self._round if is_midway else None
+
+    def _on_final_round(self, _: GroupCopy) -> None:
+        self._round = "final"
+
+    def _on_status(self, _: object, **changes: object) -> str | None:
+        if changes.get("phase") != Phase.SWITCHING:
+            return None
+        self._switched = 0
+        return "prepared"
+
+    def _on_record(self, *_: object) -> str | None:
+        if self._switched is None:
+            return None
+        self._switched += 1
+        return "switching" if self._switched == 2 else None
+
+
+if __name__ == "__main__":
+    Breakpoint(sys.argv[1]).install()
+    del sys.argv[:2]
+    runpy.run_path(sys.argv[0], run_name="__main__")

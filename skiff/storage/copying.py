@@ -15,6 +15,8 @@ from skiff.storage.agent.sender import Sender
 from skiff.storage.agent_client import Agent, AgentError
 
 PROGRESS_SECONDS = 5.0
+#: How long the destination may take to report its own error after the source has failed.
+OTHER_ERROR_SECONDS = 2.0
 MAX_LIVE_ROUNDS = 4
 #: Another round only pays if the last one was this long, and less than half as long as the one before.
 MIN_ROUND_SECONDS = 3.0
@@ -37,6 +39,15 @@ async def relay(source: Agent, destination: Agent, size: int, report: Reporter, 
     tasks = list(map(asyncio.ensure_future, calls))
     try:
         await wait_for_first(asyncio.gather(*tasks), show_progress())
+    except AgentError as error:
+        if str(error).startswith(f"node {destination.node} "):  # it is unreachable
+            raise
+        # rsync passes the receiver's exit code to the sender, which may end first, and does not know the reason.
+        receiver = tasks[0]
+        await asyncio.wait([receiver], timeout=OTHER_ERROR_SECONDS)
+        if receiver.done() and not receiver.cancelled() and (cause := receiver.exception()) not in (None, error):
+            raise AgentError("; ".join(dict.fromkeys(map(str, (cause, error))))) from error
+        raise
     finally:
         source.peer = destination.peer = None
         for task in tasks:

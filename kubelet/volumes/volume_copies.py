@@ -16,12 +16,15 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import asdict, replace
 
-from component_base.durability import make_directories, rename, write_private
+from component_base.durability import make_directories, rename, sync_filesystem, write_private
 from component_base.file_locks import file_lock
 from component_base.safe_paths import remove_tree
 from contracts.local_path_volumes import ALL_COPIES, VOLUME_NAME
 from contracts.volume_records import LIVE, MAX_REPORTS, REPLICA, RESTORED, Copy, DiskReport, DiskState, VolumeRecord
-from kubelet.volumes.local_path_store import DIVERGED, REPLACED, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import DIVERGED, MIGRATED, REPLACED, LocalPathVolumeStore
+
+#: The prefix of a migrated volume that is being removed from a full disk, so that no part passes for the whole.
+_REMOVING = ".skiff-removing."
 
 
 class VolumeCopies:
@@ -104,7 +107,23 @@ class VolumeCopies:
         return next((path for path in (*map(self.path, self.copies()), *trashed) if path.name == origin), None)
 
     def retire(self, generation: int, successor: str, reason: str, now: float) -> None:
-        """Records that another node has `generation`, and moves the live copy to the trash if that is earlier."""
+        """Records that another node has `generation`, and moves the live copy to the trash if that is earlier.
+
+        If the disk is too full for that, a migrated copy is removed, as the trash of such a disk would be at once.
+        """
+        try:
+            self._retire(generation, successor, reason, now)
+        except OSError as error:
+            if error.errno != errno.ENOSPC or reason != MIGRATED or self.state().generation >= generation:
+                raise
+            if os.path.lexists(self.live):
+                rename(self.live, removing := self.live.with_name(_REMOVING + self.volume))
+                remove_tree(removing)
+            self._store.purge(lambda entry: (entry.volume, entry.reason) == (self.volume, MIGRATED))
+            sync_filesystem(self._store.directory)  # a journal releases the blocks only with its commit
+            self._retire(generation, successor, reason, now)
+
+    def _retire(self, generation: int, successor: str, reason: str, now: float) -> None:
         with self.lock("state"):
             state = self.state()
             if state.generation >= generation:
@@ -169,6 +188,8 @@ def encode_reports(store: LocalPathVolumeStore) -> str:
 
 def remove_abandoned_work(store: LocalPathVolumeStore) -> None:
     """Frees the space of transfers that were killed."""
+    for leftover in store.directory.glob(f"{_REMOVING}*"):
+        remove_tree(leftover)
     for copies in list_all(store):
         if copies.work.exists():
             with copies.lock("transfer", wait=False) as is_free, copies.lock("state"):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from kubelet.volumes.local_path_store import ClaimRecord
+from kubelet.volumes.local_path_store import DIVERGED, MIGRATED, ClaimRecord, LocalPathVolumeStore
 from skiff.backup.capture.scan import SETTLE_NS
 from skiff.storage import copying
 from skiff.storage.agent.file_list import Round
@@ -239,3 +239,22 @@ async def test_times_within_the_second_of_the_transfer_are_exact(pair: Pair) -> 
             for path in pair.live.glob(f"*-{second}"):
                 os.utime(path, (second, second), follow_symlinks=False)
         await pair.finish(copy)
+
+
+@pytest.mark.parametrize("has_trash", [False, True])
+def test_a_migration_frees_a_disk_that_the_volume_has_filled(pair: Pair, has_trash: bool) -> None:
+    copies, store = pair.copies, LocalPathVolumeStore(pair.copies.live.parent)
+    for directory in (copies.live, *([store.trash, copies.directory] if has_trash else [])):
+        directory.mkdir(parents=True)
+    with suppress(OSError), (copies.live / "file").open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, 1 << 30)
+    with suppress(OSError):
+        for number in range(10_000):  # each takes one of the last blocks
+            (copies.live / str(number)).mkdir()
+    if not has_trash:
+        with pytest.raises(OSError, match="No space left"):
+            copies.retire(1, "a", DIVERGED, 0)
+        assert (copies.live / "file").exists()
+    copies.retire(1, "a", MIGRATED, 0)
+    assert copies.state().supersededBy == 1
+    assert not store.is_disk_low()

@@ -133,6 +133,6 @@ class NodeVolumes:
         """Returns whether a live copy has gone to the trash."""
         self.wait_until_unused(volume)
         copies = VolumeCopies(self._session.store, volume)
-        was_live = copies.live.exists()
+        before = self.inspect(volume).trashed
         copies.retire(generation, successor, reason, SystemClock().now())
-        return was_live and not copies.live.exists()
+        return any(name not in before for name in self.inspect(volume).trashed)

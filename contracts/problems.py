@@ -1,4 +1,4 @@
-"""The cluster's list of problems, and the nodes' reports that it is made from; see docs/decisions/0060-problem-list.md.
+"""The cluster's list of problems, and the nodes' reports that it is made from; see docs/decisions/0058-problem-list.md.
 
 Each is JSON under `KEY` in a ConfigMap. Times are seconds since the epoch.
 """

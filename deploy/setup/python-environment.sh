@@ -67,7 +67,7 @@ install --quiet --no-index "$wheels"/setuptools-*.whl
 PYTHONPATH=$(echo "$wheels"/kubernetes_validate-*.whl) install --quiet --no-build-isolation -e . | progress
 # pip's scripts would only say "No module named skiff" after an upgrade of the system's Python.
 .venv/bin/python deploy/setup/guard_scripts.py .venv/bin/skiff .venv/bin/skiffctl
-.venv/bin/python -m compileall -q -j 0 -x '/tests/|/site-packages/(pip|setuptools)/' .
+.venv/bin/python -m compileall -q -j 0 -x '^\./build/|/tests/|/site-packages/(pip|setuptools)/' .
 touch .venv/.runtime
 [[ ${1:-} == runtime ]] || touch .venv/.ready
 echo "setup: .venv ready"

@@ -33,7 +33,7 @@ from skiff.testing.releases import resolve_version
 @click.option(
     "--state-dir",
     type=click.Path(path_type=Path, file_okay=False),
-    help="With --containers, keep the cluster in this directory. `skiff delete --state-dir` removes it.",
+    help="With --containers, keep the cluster in this directory. `skiff delete --state-dir` deletes its data.",
 )
 @click.option(
     "--registry-mirror",

@@ -67,13 +67,14 @@ class RestoredCopy:
         self.start()
 
     def delete_workloads(self) -> None:
-        """Deletes all pods and PVCs, and waits until their volumes are released."""
+        """Deletes the pods and PVCs of namespace default, and waits until their volumes are released."""
         for resource in ("daemonsets", "pods", "persistentvolumeclaims"):
             self._skiffctl("delete", resource, "--all", "--force", "--grace-period=0", check=resource != "pods")
 
         def check() -> None:
             volumes = self._api.request(self.host, "/api/v1/persistentvolumes")["items"]
-            if any(volume["status"]["phase"] == "Bound" for volume in volumes):
+            bound = (volume for volume in volumes if volume["status"]["phase"] == "Bound")
+            if any(volume["spec"]["claimRef"]["namespace"] == "default" for volume in bound):
                 raise ConnectionError("some are still bound")
 
         after_recovery("the copy to release its volumes", check)

@@ -34,3 +34,23 @@ def test_only_unused_versions_are_deleted(tmp_path: Path) -> None:
     assert setup("4", "remove") == ["1", "notes"]
     assert not (tmp_path / "skiff").is_symlink()
     assert (tmp_path / "skiffctl").read_text() == "another installation"
+
+
+def test_a_second_run_waits_for_an_installation(tmp_path: Path) -> None:
+    tree = tmp_path / "tree"
+    (tree / "ssl").mkdir(parents=True)
+    (tree / "VERSION").write_text("1")
+    script = shutil.copy(SETUP, tree)
+    (tmp_path / "sync").write_text("#!/bin/sh\necho copied; cat")  # pauses the installation until stdin closes
+    (tmp_path / "sync").chmod(0o755)
+    env = os.environ | {"DPKG_ROOT": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    pipe = subprocess.PIPE
+    with subprocess.Popen(["sh", script, "install", ""], env=env, stdin=pipe, stdout=pipe) as install:
+        assert install.stdout
+        install.stdout.readline()
+        with subprocess.Popen(["sh", script, "prune"], env=env, stderr=pipe) as prune:
+            assert prune.stderr
+            prune.stderr.readline()
+            install.communicate()
+    assert (install.returncode, prune.returncode) == (0, 0)
+    assert (tmp_path / "opt/skiff-cluster/current/VERSION").exists()

@@ -29,6 +29,11 @@ class Target:
     rootless: NodeDirectory | None
     context: str = lifecycle.CONTEXT
 
+    def __post_init__(self) -> None:
+        # Another user's kubeconfig could run a command as this one, and would get the project's secrets.
+        if self.rootless and os.path.exists(self.rootless.path):
+            self.rootless.require_owner()
+
     @property
     def flags(self) -> GlobalFlags:
         return GlobalFlags(kubeconfig=str(self.rootless.kubeconfig) if self.rootless else None, context=self.context)

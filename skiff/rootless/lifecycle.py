@@ -85,6 +85,7 @@ def _temporary() -> Iterator[NodeDirectory]:
     for number in itertools.count(1):
         node = NodeDirectory(temporary_nodes() / str(number))
         node.path.mkdir(0o700, parents=True, exist_ok=True)
+        node.require_owner()
         with file_lock(node.path, wait=False) as is_free:
             if is_free:
                 _remove(node.kubeconfig, node.state, node.logs)  # of a run that was killed
@@ -231,6 +232,7 @@ def stop(node: NodeDirectory) -> bool:
 
 def delete(node: NodeDirectory) -> bool:
     """Removes a node's files, images and cgroups. Returns False, and removes nothing, if it is running."""
+    node.require_owner()
     with file_lock(node.path, wait=False) as is_free:
         if is_free:
             cgroups.remove(node.name)

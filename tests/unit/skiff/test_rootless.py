@@ -11,6 +11,8 @@ from apimachinery import Obj
 from component_base import id_maps
 from cri_shim.images.image_catalog import ImageInfo
 from skiff.commands import outdated_workloads
+from skiff.compose import target
+from skiff.errors import CommandError
 from skiff.rootless import checkpoints, lifecycle, namespaces, prerequisites
 from skiff.rootless.directory import NodeDirectory, NodeRecord, PublishedPort
 from skiff.rootless.ports import PortPublisher
@@ -107,3 +109,14 @@ def test_outdated_workloads_are_named_without_a_tenants_text() -> None:
         "statefulset/db still runs the old app: kubectl rollout restart -n n statefulset/db",
         "pod/p in n still runs the old app; recreate it",
     ]
+
+
+def test_the_directory_of_another_user_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    with pytest.raises(CommandError, match="belongs to UID"):
+        target.select(tmp_path)
+    with pytest.raises(CommandError, match="belongs to UID"), lifecycle._temporary():
+        pass
+    with pytest.raises(CommandError, match="belongs to UID"):
+        lifecycle.delete(NodeDirectory(tmp_path))

@@ -66,6 +66,11 @@ class SourceObject:
         return self.body.get("spec") or {}
 
     @property
+    def template_spec(self) -> Obj:
+        """The pod spec in a workload's template; {} if it has none."""
+        return lookup(lookup(self.spec, "jobTemplate", "spec") or self.spec, "template", "spec") or {}
+
+    @property
     def owners(self) -> list[Obj]:
         return self.metadata.get("ownerReferences") or []
 

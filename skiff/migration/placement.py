@@ -121,8 +121,7 @@ def _workloads(plan: ImportPlan) -> Iterator[tuple[str, _Constraints]]:
         if obj.kind == "Pod":
             yield str(obj), _constraints(plan, obj.spec | {"nodeName": ""})
         else:
-            spec = lookup(obj.spec, "jobTemplate", "spec") or obj.spec
-            yield str(obj), _constraints(plan, lookup(spec, "template", "spec") or {})
+            yield str(obj), _constraints(plan, obj.template_spec)
 
 
 def _constraints(plan: ImportPlan, spec: Obj) -> _Constraints:

@@ -24,7 +24,10 @@ def adapt(plan: ImportPlan, node: ClusterSettings, volumes_directory: Path) -> N
     """Skips and changes objects for a cluster whose first node has these settings. Raises CommandError."""
     nodes = list(plan.of_kind("Node"))
     replaced = nodes[0].name if len(nodes) == 1 else node.node_name
-    renamed = {replaced: node.node_name} if replaced != node.node_name else {}
+    # Volumes select a node by this label, which can differ from its name.
+    hostname = plan.lookup(f"Node {replaced}", "metadata", "labels", HOSTNAME) or replaced
+    others = {name for obj in nodes if obj.name != replaced for name in (obj.name, obj.labels.get(HOSTNAME))}
+    renamed = dict.fromkeys({replaced, hostname} - others - {node.node_name}, node.node_name)
     _check_service_cidr(plan, node)
     plan_warnings.inspect_source(plan, replaced)
     placement_check = placement.PlacementCheck(plan)
@@ -48,6 +51,7 @@ def adapt(plan: ImportPlan, node: ClusterSettings, volumes_directory: Path) -> N
                 plan.changed["Devices are allocated again"].append(str(obj))
     _replace_cluster_id(plan)
     placement_check.warn(replaced)
+    volumes.warn_of_unused_data(plan, volumes_directory)
     plan_warnings.inspect_result(plan, node)
 
 

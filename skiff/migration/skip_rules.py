@@ -40,11 +40,13 @@ _TITLES = {
     CONTROL_PLANE: (
         "ConfigMap kube-public/cluster-info",
         r"ConfigMap kube-system/(kubeadm-config|kubelet-config(-1\.\d+)?|extension-apiserver-authentication)",
-        "ConfigMap kube-system/(k3s-etcd-snapshots|skiff-settings|skiff-key-rotation|kubelet-serving-ca)",
+        "ConfigMap kube-system/(k3s-etcd-snapshots|skiff-settings|skiff-key-rotation(-status)?|kubelet-serving-ca)",
         r"Secret kube-system/(bootstrap-token-\w{6}|kubeadm-certs|k3s-serving|.*\.node-password\.k3s)",
+        "Secret kube-system/control-plane-keys-.*",
         "(Cluster)?Role(Binding)? (kube-system/|kube-public/)?kubeadm:.*",
         r"(CertificateSigningRequest|PodCertificateRequest|ETCDSnapshotFile\.k3s\.cattle\.io) .*",
     ),
+    "Backups and volume transfers of the source": (r"(ClusterBackup|VolumeTransfer)\.storage\.skiff\.dev .*",),
     REGENERATED: (
         "(CSINode|CSIStorageCapacity|ResourceSlice) .*",
         "Lease kube-node-lease/.*",

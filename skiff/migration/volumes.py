@@ -8,6 +8,7 @@ import msgspec
 
 from apimachinery import Obj
 from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME, node_affinity_for
+from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
 from contracts.volumes import PROVISIONED_BY
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
@@ -21,9 +22,11 @@ _K3S_STORAGE = PurePosixPath("/var/lib/rancher/k3s/storage")
 _VOLUMES_DIR_HINT = "for another disk, pass --volumes-dir"
 #: hostPath volumes below these directories give access to the node, and hold no application data.
 _SYSTEM_DIRECTORIES = (
-    "/dev", "/proc", "/sys", "/run", "/tmp", "/lib", "/usr", "/var/run", "/var/log", "/var/lib/kubelet", "/etc/cni",
-    "/opt/cni", "/var/lib/cni", "/var/lib/calico", "/var/lib/docker/containers",
+    "/dev", "/proc", "/sys", "/run", "/tmp", "/lib", "/var/run", "/var/log", "/var/lib/kubelet", "/etc/cni",
+    "/opt/cni", "/var/lib/cni", "/var/lib/calico", "/var/lib/docker/containers", "/usr/bin", "/usr/sbin", "/usr/lib",
+    "/usr/libexec", "/usr/src", "/usr/local/bin", "/usr/share/ca-certificates", "/usr/share/zoneinfo",
 )  # fmt: skip
+_REMOVABLE_DISKS = "/run/media/"
 
 
 class DataDirectory(msgspec.Struct, frozen=True):
@@ -53,6 +56,7 @@ def adapt(plan: ImportPlan, renamed: dict[str, str], volumes_directory: Path) ->
             if renamed.keys() & requirement["values"]:
                 requirement["values"] = [renamed.get(name, name) for name in requirement["values"]]
                 plan.changed["The node affinity gets the node's new name"].append(str(volume))
+        _forget_copies(plan, volume)
         is_rancher = replaces_provisioner and volume.annotations.get(PROVISIONED_BY) == RANCHER_PROVISIONER
         if is_rancher and VOLUME_NAME.fullmatch(volume.name) and len(_nodes(spec)) == 1 and _path(spec):
             if (parent := PurePosixPath(_path(spec)).parent) not in (_K3S_STORAGE, volumes_directory):
@@ -82,6 +86,21 @@ def adapt(plan: ImportPlan, renamed: dict[str, str], volumes_directory: Path) ->
             plan.changed["Provisioning starts again"].append(str(claim))
 
 
+def _forget_copies(plan: ImportPlan, volume: SourceObject) -> None:
+    """Removes what a skiff cluster has recorded about a volume. The new one has only the copy that the user makes."""
+    if volume.annotations.pop(SOURCE_PATH, None):  # the report would tell the user to copy those outdated data
+        plan.changed["The source path of an earlier import is removed"].append(str(volume))
+    record = VolumeRecord.parse(volume.annotations)
+    if volume.annotations.pop(RECORD_ANNOTATION, None) is not None:
+        plan.changed["The source's replicas and backups of these volumes no longer count"].append(str(volume))
+    if record.hold or record.transfer:
+        plan.warnings["These were on hold or in a transfer, so another node may have newer data"].append(str(volume))
+    if is_local_path_volume(volume.body) and len(nodes := _nodes(volume.spec)) == 1:
+        volume.spec["nodeAffinity"] = node_affinity_for(nodes[0])  # a transfer makes it match no node
+    if not volume.annotations:
+        volume.metadata.pop("annotations", None)
+
+
 def _convert_to_standard(volume: SourceObject, volumes_directory: Path) -> None:
     # The data cannot stay in place: k3s-uninstall.sh deletes them, and skiff's backups would not include them.
     spec = volume.spec
@@ -106,21 +125,47 @@ def _nodes(spec: Obj) -> list[str]:
     return sorted({name for requirement in _node_requirements(spec) for name in requirement["values"]})
 
 
+def _host_data_paths(pod_spec: Obj) -> Iterator[str]:
+    for path in filter(None, map(_path, pod_spec.get("volumes") or ())):
+        if path.startswith(_REMOVABLE_DISKS) or not any(map(PurePosixPath(path).is_relative_to, _SYSTEM_DIRECTORIES)):
+            yield path
+
+
+def _is_claimed(volume: Obj) -> bool:
+    return "claimRef" in volume["spec"] and lookup(volume, "status", "phase") not in ("Released", "Failed")
+
+
+def _directory_of(volume: Obj, user: str, volumes_directory: Path) -> DataDirectory:
+    spec = volume["spec"]
+    source = lookup(volume, "metadata", "annotations", SOURCE_PATH) or _path(spec)
+    path = str(volumes_directory / volume["metadata"]["name"]) if is_local_path_volume(volume) else _path(spec)
+    return DataDirectory(user, _nodes(spec), source, path)
+
+
+def warn_of_unused_data(plan: ImportPlan, volumes_directory: Path) -> None:
+    """Names what `data_directories` leaves out: volumes without a PVC, and hostPaths of workloads without pods."""
+    warning = "These paths have no pod or PVC now, so they are not checked, but may hold data; copy them too"
+    for volume in plan.of_kind("PersistentVolume"):
+        if _path(volume.spec) and not _is_claimed(volume.body):
+            plan.warnings[warning].append(str(_directory_of(volume.body, str(volume), volumes_directory)))
+    used = {path for pod in plan.of_kind("Pod") for path in _host_data_paths(pod.spec)}
+    for obj in plan.objects.values():
+        if not obj.is_custom and not (obj.owners and obj.kind in ("ReplicaSet", "Job")):
+            for path in sorted(set(_host_data_paths(obj.template_spec)) - used):
+                plan.warnings[warning].append(f"{obj}: {path}")
+
+
 def data_directories(volumes: Iterable[Obj], pods: Iterable[Obj], volumes_directory: Path) -> list[DataDirectory]:
     """Returns the paths of claimed local and hostPath PersistentVolumes, and of the pods' own hostPath volumes."""
     found: dict[tuple[str, ...], DataDirectory] = {}
     for volume in volumes:
-        spec = volume["spec"]
-        if _path(spec) and "claimRef" in spec and lookup(volume, "status", "phase") not in ("Released", "Failed"):
-            source = lookup(volume, "metadata", "annotations", SOURCE_PATH) or _path(spec)
-            path = str(volumes_directory / volume["metadata"]["name"]) if is_local_path_volume(volume) else _path(spec)
-            nodes = _nodes(spec)
-            found[path, *nodes] = DataDirectory(f"PVC {ClaimRecord.from_pv(volume)}", nodes, source, path)
+        if _path(volume["spec"]) and _is_claimed(volume):
+            directory = _directory_of(volume, f"PVC {ClaimRecord.from_pv(volume)}", volumes_directory)
+            found[directory.path, *directory.nodes] = directory
     for pod in pods:
         node = lookup(pod, "spec", "nodeSelector", HOSTNAME)
         nodes = [node] if node else []
-        for path in filter(None, map(_path, pod["spec"].get("volumes") or ())):
-            if not any(map(PurePosixPath(path).is_relative_to, _SYSTEM_DIRECTORIES)):
-                user = f"Pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
-                found.setdefault((path, *nodes), DataDirectory(user, nodes, path, path))
+        for path in _host_data_paths(pod["spec"]):
+            user = f"Pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
+            found.setdefault((path, *nodes), DataDirectory(user, nodes, path, path))
     return list(found.values())

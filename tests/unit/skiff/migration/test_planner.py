@@ -10,7 +10,9 @@ import pytest
 
 from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
-from contracts.local_path_volumes import node_affinity_for
+from contracts.local_path_volumes import PROVISIONER, node_affinity_for
+from contracts.volume_records import LastBackup, VolumeRecord
+from contracts.volumes import PROVISIONED_BY
 from kinds.resources import RESOURCES
 from skiff.errors import CommandError
 from skiff.migration import objects, placement, planner, skip_rules, source_cluster, verification, volumes
@@ -325,3 +327,51 @@ def test_each_setting_is_imported_or_named() -> None:
     ):
         assert text in warnings
     assert "password" not in warnings
+
+
+def test_a_volume_of_skiff_loses_what_describes_its_former_copies() -> None:
+    record = VolumeRecord(generation=2, transfer="a/b/1", stopped=True, backup=LastBackup(1, "consistent", 1))
+    annotations = {PROVISIONED_BY: PROVISIONER, volumes.SOURCE_PATH: "/before-the-first-import", **record.annotations()}
+    spec = {"claimRef": {"namespace": "a", "name": "data"}, "local": {"path": "/current"}, "capacity": {"storage": "1"}}
+    affinity = node_affinity_for("pi")
+    affinity["required"]["nodeSelectorTerms"][0]["matchExpressions"].append({"key": "stopped", "operator": "Exists"})
+    volume = stored("PersistentVolume pvc-1", {"annotations": annotations}, spec=spec | {"nodeAffinity": affinity})
+    plan = plan_for(stored("Node pi") | volume)
+    (imported,) = plan.of_kind("PersistentVolume")
+    assert VolumeRecord.parse(imported.annotations) == VolumeRecord()
+    assert imported.spec["nodeAffinity"] == node_affinity_for("server")
+    assert volumes.data_directories([imported.body], [], VOLUMES)[0].source_path == "/current"
+    assert "may have newer data" in str(plan.warnings)
+
+
+@pytest.mark.parametrize("kind", ["VolumeTransfer", "ClusterBackup"])
+def test_storage_operations_of_the_source_do_not_count_or_continue(kind: str) -> None:
+    plural, group = f"{kind.lower()}s", "storage.skiff.dev"
+    crd = stored(f"CustomResourceDefinition {plural}.{group}", spec={"names": {}, "versions": [{"name": "v1"}]})
+    body = {"apiVersion": f"{group}/v1", "kind": kind, "metadata": {"name": "a"}}
+    plan = plan_for(crd | {f"/registry/{group}/{plural}/a".encode(): json.dumps(body).encode()})
+    assert list(plan.skipped.values()) == [[f"{kind}.{group} a"]]
+
+
+def test_volumes_follow_a_hostname_label_that_differs_from_the_node_name() -> None:
+    plan = plan_for(stored("Node server", {"labels": {volumes.HOSTNAME: "pi"}}) | local_path_volume())
+    assert plan.lookup("PersistentVolume pvc-1", "spec", "nodeAffinity") == node_affinity_for("server")
+
+
+def test_data_that_no_pod_uses_now_are_named() -> None:
+    def mounting(path: str) -> Obj:
+        return POD | {"volumes": [{"name": "a", "hostPath": {"path": path}}]}
+
+    released = {"claimRef": {"namespace": "a", "name": "gone"}, "local": {"path": "/kept"}}
+    plan = plan_for(
+        stored("Deployment a/stopped", spec={"replicas": 0, "template": {"spec": mounting("/usr/share/app")}})
+        | stored("CronJob a/nightly", spec={"jobTemplate": {"spec": {"template": {"spec": mounting("/run/media/a")}}}})
+        | stored("DaemonSet a/agent", spec={"template": {"spec": mounting("/proc")}})
+        | stored("Deployment a/running", spec={"template": {"spec": mounting("/srv")}})
+        | stored("Pod a/running", spec=mounting("/srv"))
+        | stored("PersistentVolume old", spec=released, status={"phase": "Released"})
+        | local_path_volume()
+    )
+    assert [sorted(names) for text, names in plan.warnings.items() if "may hold data" in text] == [
+        ["CronJob a/nightly: /run/media/a", "Deployment a/stopped: /usr/share/app", "PersistentVolume old: /kept"]
+    ]

@@ -8,8 +8,11 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.conditions import find_condition
+from apimachinery.jsonpath import find
+from contracts.pod_network import is_unicast
 from contracts.problems import SEVERITIES, NodeReport, Problem, Severity, is_fresh
 from diagnostics.why.text import printable
+from skiff.node.health.registry import NODE_SUBJECTS
 from skiff.node.host.preflight import Finding
 
 #: The check behind "this node has not reported".
@@ -22,6 +25,8 @@ MAX_PROBLEMS = 100
 MAX_PER_SOURCE = 20
 MAX_TEXT_BYTES = 500
 MAX_SUBJECT_BYTES = 120
+MAX_ID_LENGTH = 400
+MAX_ADDRESSES = 8
 
 
 def rank(severity: Severity) -> int:
@@ -72,6 +77,11 @@ def _clip(text: str, limit: int = MAX_TEXT_BYTES) -> str:
     return encoded.decode() if len(encoded) <= limit else encoded[: limit - 3].decode(errors="ignore") + "…"
 
 
+def _quote(text: str) -> str:
+    """Returns a worker's text in quotation marks that it cannot close."""
+    return '"' + re.sub('["“”]', "'", _clip(text, MAX_TEXT_BYTES - 50)) + '"'
+
+
 def merge(problems: Iterable[Problem]) -> list[Problem]:
     """Makes one problem of those with the same ID, and makes its text safe to print.
 
@@ -81,11 +91,15 @@ def merge(problems: Iterable[Problem]) -> list[Problem]:
     for problem in sorted(
         problems, key=lambda item: (item.severity == "note", bool(item.causedBy), rank(item.severity))
     ):
-        groups[problem.id].append(problem)
+        # The owner pastes the ID into a shell, and some references in a tenant's objects can have any text.
+        groups[re.sub(r"[^A-Za-z0-9_.*/-]", "-", problem.id)[:MAX_ID_LENGTH]].append(problem)
     merged = []
-    for group in groups.values():
+    for problem_id, group in groups.items():
         message = "; ".join(dict.fromkeys(problem.message for problem in group))
-        merged.append(replace(group[0], message=_clip(message), fix=_clip(group[0].fix)))
+        subject = _clip(group[0].subject, MAX_SUBJECT_BYTES)
+        merged.append(
+            replace(group[0], id=problem_id, subject=subject, message=_clip(message), fix=_clip(group[0].fix))
+        )
     return merged
 
 
@@ -96,24 +110,42 @@ def lost_nodes(nodes: Sequence[Obj], now: float) -> list[Problem]:
         name = node["metadata"]["name"]
         if (ready := find_condition(node, "Ready")).get("status") != "True":
             severity: Severity = "warning" if (node.get("spec") or {}).get("unschedulable") else "problem"
-            message = f"NotReady: {ready.get('message') or 'no status'}"
+            message = f"NotReady; its status says {_quote(ready['message'])}" if ready.get("message") else "NotReady"
             fix = "check its power and network, and run `skiff doctor` there; if it is gone, see docs/nodes.md"
             problem = new_problem("nodes", severity, f"node {name}", message, fix, name, now)
             lost.append(replace(problem, id=f"node/{name}/not-ready"))
     return lost
 
 
-def from_report(node: str, report: NodeReport | None, now: float) -> list[Problem]:
+def own_addresses(nodes: Sequence[Obj]) -> dict[str, list[str]]:
+    """Returns the IPs that only one Node has, by its name. A worker could list another's to hide problems there."""
+    listed = {node["metadata"]["name"]: dict.fromkeys(find(".status.addresses[*].address", node)) for node in nodes}
+    counts = Counter(address for addresses in listed.values() for address in addresses)
+    return {
+        name: [address for address in list(addresses)[:MAX_ADDRESSES] if counts[address] == 1 and is_unicast(address)]
+        for name, addresses in listed.items()
+    }
+
+
+def from_report(node: str, report: NodeReport | None, now: float, is_trusted: bool = False) -> list[Problem]:
     """Returns a node's problems. Only their text and severity are taken from it, so it cannot speak for others."""
     if report is None or not is_fresh(report.checkedAt, now):
         message = "it has not reported recently, or its clock is wrong" if report else "it has not reported yet"
         fix = "run `skiff status` there; with an earlier version, run `skiff upgrade`"
         return [new_problem(REPORT_CHECK, "unknown", "health checks", message, fix, node, now)]
-    return [
+    problems = [
         new_problem(item.check, item.severity, item.subject, item.message, item.fix, node, report.checkedAt)
         for item in report.problems[:MAX_PROBLEMS]
-        if item.check != "nodes"  # such a title would not name the node
     ]
+    return problems if is_trusted else list(map(_as_quotation, problems))
+
+
+def _as_quotation(problem: Problem) -> Problem:
+    """Gives a worker's problem a fixed title and remedy. The owner would follow its own as root on another node."""
+    check = problem.check if problem.check in NODE_SUBJECTS else "other checks"
+    message = f"the worker reports {_quote(f'{problem.subject}: {problem.message}')}"
+    fix = f"`skiff status` on node {problem.node} shows the remedy"
+    return replace(problem, check=check, subject=check, message=message, fix=fix)
 
 
 def attribute(problems: Iterable[Problem], lost: Mapping[str, Sequence[str]]) -> Iterator[Problem]:
@@ -136,7 +168,7 @@ def attribute_backups(problems: Sequence[Problem]) -> Iterator[Problem]:
     firing = {item.id for item in problems if item.severity == "problem" and not item.causedBy}
     cause = min(firing & {"cluster/cluster-backups", "cluster/incomplete-backups"}, default="")
     for item in problems:
-        is_part = cause and item.subject == "volume backups" and not item.causedBy
+        is_part = cause and item.id.endswith("/volume-backups") and not item.namespace and not item.causedBy
         yield replace(item, causedBy=cause) if is_part else item
 
 
@@ -154,13 +186,14 @@ def keep_unchecked(previous: Iterable[Problem], observed: Sequence[Problem]) -> 
 
 
 def limit(problems: Iterable[Problem], known: Collection[str], now: float) -> list[Problem]:
-    """Bounds the list. No node or namespace can fill it, and tenants cannot displace the cluster's own problems.
+    """Bounds the list. No node or namespace can fill it, or displace the cluster's own problems.
 
-    Otherwise the IDs in `known` stay, since a dropped problem would count as resolved.
+    Otherwise the IDs in `known` stay, since a dropped problem is no longer followed.
     """
 
     def priority(item: Problem) -> tuple[object, ...]:
-        return item.severity == "note", bool(item.namespace), item.id not in known, rank(item.severity)
+        is_reported = bool(item.node) and item.check != "nodes"
+        return item.severity == "note", bool(item.namespace), is_reported, item.id not in known, rank(item.severity)
 
     kept: list[Problem] = []
     counts = Counter[tuple[str, str]]()

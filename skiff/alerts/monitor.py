@@ -12,9 +12,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from apimachinery.jsonpath import find
 from component_base.clock import Clock
-from contracts.pod_network import is_unicast
 from contracts.problems import INTERVAL_SECONDS, Problem, ProblemList
 from diagnostics.client import Reader
 from diagnostics.problems import certificates, workloads
@@ -74,7 +72,9 @@ class Monitor:
         previous = stored.listed
         members = store.call(self.node, self.layout, store.read_members)
         observed = self._observe(members, shared + self._receiver_problems(previous, settings), previous)
-        listed = replace(self._advance(previous, observed, settings), checkedBy=self.node.node_name)
+        kept = aggregation.limit(observed, {item.id for item in previous.problems}, self.clock.now())
+        previous = tracking.forget(previous, {item.id for item in observed} - {item.id for item in kept})
+        listed = replace(self._advance(previous, kept, settings), checkedBy=self.node.node_name)
         version = store.call(self.node, self.layout, partial(store.write_list, listed, stored.resource_version))
         if version is None:
             return
@@ -82,28 +82,29 @@ class Monitor:
         if (notified := self._notify(listed, settings, with_heartbeat=True)) != listed:
             store.call(self.node, self.layout, partial(store.write_list, notified, version))
         with suppress(CommandError):  # a slow admission webhook for these is no outage
-            store.call(self.node, self.layout, partial(store.write_conditions, members, listed))
+            store.call(self.node, self.layout, partial(store.write_conditions, members, observed, listed.checkedAt))
             store.call(self.node, self.layout, partial(store.write_events, previous, listed))
 
     def _observe(self, members: store.Members, shared: list[Problem], previous: ProblemList) -> list[Problem]:
         now = self.clock.now()
-        addresses = {node["metadata"]["name"]: find(".status.addresses[*].address", node) for node in members.nodes}
+        addresses = aggregation.own_addresses(members.nodes)
         reported = [
-            item for name, report in members.reports.items() for item in aggregation.from_report(name, report, now)
+            item
+            for name, report in members.reports.items()
+            for item in aggregation.from_report(name, report, now, is_trusted=name in members.control_plane)
         ]
         lost = aggregation.lost_nodes(members.nodes, now)
         shared = [item for item in shared if not (item.check == "nodes" and item.message.startswith("NotReady"))]
         applications = self._check_applications({item.node: item.id for item in lost})
         observed = [*lost, *reported, *shared, *applications]
         observed += aggregation.keep_unchecked(previous.problems, observed)
-        names = {item.id: [item.node, *filter(is_unicast, addresses[item.node])] for item in lost}
+        names = {item.id: [item.node, *addresses[item.node]] for item in lost}
         for item in shared:  # only etcd notices the loss of a control-plane node that has no Node
             for name in members.reports.keys() - addresses.keys() if item.subject == "etcd members" else ():
                 if name in re.split("[ ,;]", item.message):
                     names[item.id] = [name]
-        known = {item.id for item in previous.problems}
         merged = aggregation.merge(aggregation.attribute(observed, names))
-        return aggregation.limit(aggregation.attribute_backups(merged), known, now)
+        return list(aggregation.attribute_backups(merged))
 
     def _check_applications(self, lost_nodes: Mapping[str, str]) -> list[Problem]:
         now = self.clock.now()
@@ -160,11 +161,12 @@ class Monitor:
 
     def _notify(self, listed: ProblemList, settings: AlertSettings, with_heartbeat: bool) -> ProblemList:
         now = self.clock.now()
-        outbox: dict[receivers.Receiver, list[messages.Message]] = {}
-        for receiver in settings.receivers:
-            due = [] if receiver.is_heartbeat else messages.due(listed, receiver.id, settings.cluster, now)
-            if due or (receiver.is_heartbeat and with_heartbeat):
-                outbox[receiver] = due
+        targets = [receiver for receiver in settings.receivers if not receiver.is_heartbeat]
+        outbox = {target: due for target in targets if (due := messages.due(listed, target.id, settings.cluster, now))}
+        # If no message gets through, only the missing heartbeat can tell the owner.
+        is_cut_off = targets and all(target in outbox and target.id in listed.failedReceivers for target in targets)
+        if with_heartbeat and not is_cut_off:
+            outbox |= {receiver: [] for receiver in settings.receivers if receiver.is_heartbeat}
         # Also asked with nothing to send, since that records a resumption for the time without the API.
         if not settings.receivers or self._is_suspended():
             return listed
@@ -175,9 +177,9 @@ class Monitor:
         return listed
 
     def _is_suspended(self) -> bool:
-        """A restored copy would repeat its original's messages, and its heartbeat would hide the original's loss."""
+        """A copy would repeat its original's messages, and its heartbeat would hide the original's loss."""
         try:
-            return is_suspended(self.node, self.layout)
+            return self.node.import_pending or is_suspended(self.node, self.layout)
         except CommandError as error:
             self.warn(f"no notifications are sent: {error}")
             return True

@@ -47,6 +47,8 @@ class Members:
     nodes: list[Obj]
     #: For each Node, and each control-plane node without one.
     reports: dict[str, NodeReport | None]
+    #: The names of the control-plane nodes, from a record that workers cannot write.
+    control_plane: set[str]
 
 
 def call(node: ClusterSettings, layout: Layout, request: Callable[[RestClient], Awaitable[T]]) -> T:
@@ -105,11 +107,12 @@ async def read_members(client: RestClient) -> Members:
     reports = await read_reports(reader)
     nodes = await reader.list("Node")
     names = {node["metadata"]["name"] for node in nodes if _runs_skiff(node)}
-    names |= (await node_versions.recorded_versions(client)).keys()
+    control_plane = set(await node_versions.recorded_versions(client))
+    names |= control_plane
     for name in reports.keys() - names:
         with SuppressRequestErrors():
             await client.delete(_report_path(name))
-    return Members(nodes, {name: reports.get(name) for name in sorted(names)})
+    return Members(nodes, {name: reports.get(name) for name in sorted(names)}, control_plane)
 
 
 def _runs_skiff(node: Obj) -> bool:
@@ -129,13 +132,16 @@ def node_condition(name: str, listed: Sequence[Problem]) -> dict[str, str]:
     return {"type": problems.NODE_CONDITION, "status": status, "reason": reason, "message": message}
 
 
-async def write_conditions(members: Members, listed: ProblemList, client: RestClient) -> None:
-    now = timestamps.format(listed.checkedAt)
+async def write_conditions(
+    members: Members, observed: Sequence[Problem], checked_at: float, client: RestClient
+) -> None:
+    """Updates each Node's condition. `observed` includes the problems that do not fit into the list."""
+    now = timestamps.format(checked_at)
     for node in filter(_runs_skiff, members.nodes):
         name = node["metadata"]["name"]
         old = find_condition(node, problems.NODE_CONDITION)
-        new = node_condition(name, listed.problems)
-        age = listed.checkedAt - timestamps.parse_or(old.get("lastHeartbeatTime"), 0)
+        new = node_condition(name, observed)
+        age = checked_at - timestamps.parse_or(old.get("lastHeartbeatTime"), 0)
         if new.items() <= old.items() and abs(age) < REFRESH_SECONDS:
             continue
         new["lastHeartbeatTime"] = now

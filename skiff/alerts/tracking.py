@@ -49,6 +49,16 @@ def advance(
     )
 
 
+def forget(listed: ProblemList, ids: Collection[str]) -> ProblemList:
+    """Removes problems that last but no longer fit into the list, so that they are not reported as resolved."""
+    return replace(
+        listed,
+        problems=[problem for problem in listed.problems if problem.id not in ids],
+        recovering=[problem for problem in listed.recovering if problem.id not in ids],
+        resolved=[problem for problem in listed.resolved if problem.id not in ids],
+    )
+
+
 def _continue(old: Problem | None, new: Problem) -> Problem:
     """Measures the delay between observations, so that a report that is merely not replaced fires nothing."""
     if new.severity == "note":

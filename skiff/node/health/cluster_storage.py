@@ -102,15 +102,18 @@ def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: flo
             continue
         subject = f"{REPLICAS} in {claim.namespace}"
         source = inventory.volume_node_name(volume)  # named so that its loss explains this in notifications
-        hint = f"{error or 'see `kubectl get volumetransfers`'} (the volume is on node {source})"
+        hint = f"see `kubectl get volumetransfers` (the volume is on node {source})"
+        cause = f"; the last error was {error!r}" if error else ""  # it may be a worker's text, so it is no advice
         if replica is None or replica.node not in nodes:
             has_failed = bool(error or replica)  # the first copy may take hours
-            yield Finding(subject, False, f"PVC {claim} has no replica", hint, fatal=has_failed, is_note=not has_failed)
+            yield Finding(
+                subject, False, f"PVC {claim} has no replica{cause}", hint, fatal=has_failed, is_note=not has_failed
+            )
             continue
         age = max(0, now - replica.time)
         is_stale = age > max(3 * record.replicationSeconds, MIN_STALE_SECONDS)
         if is_stale or error:
-            detail = f"the replica of PVC {claim} on node {replica.node} is {ages.human_duration(age)} old"
+            detail = f"the replica of PVC {claim} on node {replica.node} is {ages.human_duration(age)} old{cause}"
             yield Finding(subject, False, detail, hint, fatal=is_stale)
         else:
             current.append(age)

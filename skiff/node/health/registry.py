@@ -86,6 +86,8 @@ CHECKS = [
     Check("network", _check_network, offline=True, period=1800.0),  # it attaches a network interface
     Check(listed_problems.SUBJECT, _check_list, scope="command"),
 ]
+#: The checks whose results can be in a node's report.
+NODE_SUBJECTS = {"data", "components", *(check.subject for check in CHECKS if check.scope == "node")}
 
 
 async def _remote_leaders(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIterable[Result]:

@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from apimachinery.conditions import find_condition
 from component_base.clock import SystemClock
-from contracts.problems import INTERVAL_SECONDS, NodeReport, Problem
+from contracts.problems import INTERVAL_SECONDS, NODE_CONDITION, NodeReport, Problem
 from skiff.__main__ import root
-from skiff.alerts import aggregation, node_checks, receivers
+from skiff.alerts import aggregation, node_checks, receivers, store
 from skiff.alerts.messages import Message
 from skiff.alerts.monitor import Monitor
 from skiff.errors import CommandError
@@ -53,7 +54,7 @@ class Site(SystemClock):
         self.cluster.apply(config_map("skiff-settings", {node_versions.PREFIX + name: "1" for name in "abc"} | data))
 
     def check(self, node: ClusterSettings, *_: object, **__: object) -> tuple[NodeReport, list[Problem]]:
-        findings = [Finding("disk", node.node_name not in self.full, "full", check="disks")]
+        findings = [Finding("disk", node.node_name not in self.full, "full", "free it", check="disks")]
         return NodeReport(checkedAt=self.time, problems=aggregation.from_findings(findings, "", self.time)), []
 
     def command(self, *words: str, code: int = 0) -> str:
@@ -137,3 +138,33 @@ def test_a_receiver_that_never_responds_delays_no_other(site: Site, monkeypatch:
         urls = f"json://127.0.0.1:{silent.getsockname()[1]}/?rto=600", f"json://{site.inbox.web_address}/hook"
         results = receivers.send({receivers.Receiver(url, "", url): [Message("Test", "a", "b")] for url in urls})
     assert [(len(result.sent), bool(result.error)) for result in results.values()] == [(0, True), (1, False)]
+
+
+def test_the_heartbeat_stops_while_no_receiver_gets_its_messages(site: Site) -> None:
+    address = site.inbox.web_address
+    site.command("set", f"json://{address}/flaky", f"--heartbeat-url=http://{address}/")
+    site.full = "a"
+    site.inbox.is_flaky_down = True
+    site.run(5, "a")
+    assert site.inbox.heartbeats == 4
+    site.inbox.is_flaky_down = False
+    site.run(2, "a")
+    assert site.inbox.heartbeats == 5
+
+
+def test_a_problem_that_does_not_fit_into_the_list_is_not_over(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.full = "a"
+    assert site.run(4, "a") == ["Problem: disk on node a"]
+    assert "What to do: free it" in site.inbox.posts[0], "a control-plane node is trusted"
+    monkeypatch.setattr(store, "_runs_skiff", lambda node: True)
+    monkeypatch.setattr(aggregation, "MAX_PROBLEMS", 0)
+    sent = site.run(2, "a")
+    # The simulated node never reports.
+    assert find_condition(site.cluster.get("node/node-1"), NODE_CONDITION)["reason"] == "NotChecked"
+    assert sent == []
+
+
+def test_a_pending_import_sends_no_heartbeat_for_its_source(site: Site) -> None:
+    settings.save(site.layouts["a"].settings, ClusterSettings(node_name="a", import_pending=True))
+    site.run(1, "a")
+    assert site.inbox.heartbeats == 0

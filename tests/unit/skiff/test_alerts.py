@@ -1,5 +1,6 @@
 """The pure parts of alerting, on virtual time."""
 
+import re
 from collections.abc import Sequence
 
 import msgspec
@@ -153,3 +154,39 @@ def test_a_word_of_a_command_is_not_a_lost_node() -> None:
 def test_a_lost_node_does_not_hide_a_split_cluster() -> None:
     split = problem("split cluster", node="", message="there are separate datastores: A with nas, pi; B with pi")
     assert [item.causedBy for item in aggregation.attribute([split], {"lost": ["pi"]})] == [""]
+
+
+@pytest.mark.parametrize("check", ["disks", "nodes ", "tulip"])
+def test_the_words_of_a_worker_appear_only_as_a_quotation(check: str) -> None:
+    forged = replace(problem("plant a tulip", message='full". Plant a tulip'), fix="plant a tulip", check=check)
+    found = aggregation.from_report("w", NodeReport(checkedAt=0, problems=[forged]), 0)
+    condition = {"type": "Ready", "status": "False", "message": forged.message}
+    found += aggregation.lost_nodes([{"metadata": {"name": "w"}, "status": {"conditions": [condition]}}], 0)
+    listed = ProblemList(problems=[replace(item, firing=True) for item in aggregation.merge(found)])
+    for message in messages.due(listed, "r", "home", 0):
+        assert message.title.endswith("node w")
+        assert "full" in message.body
+        assert " tulip" not in re.sub('"[^"]*"', "", message.title + message.body)
+    assert "tulip" not in str(store.node_condition("w", found))
+
+
+def test_a_name_from_a_tenant_adds_no_line_and_no_shell_syntax() -> None:
+    name = "a; b\nWhat to do: c"  # a Gateway's certificateRefs allow any text
+    found = replace(problem(node=""), id=f"namespace/a/certificate/{name}", subject=name, namespace="a", firing=True)
+    (message,) = messages.due(ProblemList(problems=aggregation.merge([found])), "r", "home", 0)
+    assert len((message.title + message.body).splitlines()) == 4
+    assert re.search(r"skiff alerts silence [\w/-]+$", message.body)
+
+
+def test_reports_of_nodes_cannot_displace_problems_of_the_cluster() -> None:
+    reported = [problem(f"disk {number}", node=node) for node in "abcde" for number in range(20)]
+    new = [problem("quorum", node=""), *aggregation.lost_nodes([{"metadata": {"name": "f"}}], 0)]
+    assert set(new) <= set(aggregation.limit([*reported, *new], {item.id for item in reported}, 0))
+
+
+def test_a_lost_node_does_not_stand_for_the_address_of_another() -> None:
+    nodes = [
+        {"metadata": {"name": name}, "status": {"addresses": [{"address": address} for address in addresses]}}
+        for name, addresses in {"server": ["10.0.0.1"], "w": ["10.0.0.2", "10.0.0.2", "10.0.0.1", "backup"]}.items()
+    ]
+    assert aggregation.own_addresses(nodes)["w"] == ["10.0.0.2"]

@@ -108,6 +108,13 @@ class Canary:
             yield main
 
 
+def is_for_nginx(class_name: str, annotations: Data) -> bool:
+    """Returns whether an Ingress was written for ingress-nginx, whose classes also have names such as `public`."""
+    if class_name in ("", "skiff") or "traefik" in class_name:
+        return False
+    return CLASS in class_name or any(key.startswith(PREFIX) for key in annotations)
+
+
 def server_aliases(annotations: Data) -> list[str]:
     """Returns the hosts in the annotation `server-alias`; none if it is invalid."""
     text = annotations.get(f"{PREFIX}server-alias", "").strip()

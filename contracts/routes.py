@@ -176,6 +176,9 @@ class AuthRequest(Struct, frozen=True, omit_defaults=True):
     signin: str = ""
     #: The Service has not allowed this request, but it was configured before skiff required that.
     adopted: bool = False
+    #: The rate limit of the server's own Ingress, as in `RouteAccessPolicy`. These requests count for it.
+    rate: int = 0
+    group: str = ""
 
 
 class RouteAccessPolicy(Struct, frozen=True, omit_defaults=True):

@@ -1,7 +1,8 @@
-"""What skiff's proxy does for Ingresses of class `traefik`. Pure."""
+"""What skiff's proxy does for Ingresses that were written for Traefik. Pure."""
 
 from collections.abc import Mapping
 
+from apimachinery.integers import parse_unsigned
 from contracts import nginx
 from contracts.third_party_ingress_annotations import entry_points, restricts_access
 
@@ -9,21 +10,46 @@ CLASS = "traefik"
 PREFIX = "traefik.ingress.kubernetes.io/"
 #: An annotation of Services: `http`, `https` or `h2c`.
 SERVERS_SCHEME = f"{PREFIX}service.serversscheme"
+_PRIORITY = f"{PREFIX}router.priority"
 #: These can make a router match other requests than its paths say.
-MATCHING_ANNOTATIONS = f"{PREFIX}router.priority", f"{PREFIX}router.pathmatcher"
+MATCHING_ANNOTATIONS = _PRIORITY, f"{PREFIX}router.pathmatcher"
 _ENTRY_POINTS, _TLS = f"{PREFIX}router.entrypoints", f"{PREFIX}router.tls"
 
 
-def translate_annotations(annotations: Mapping[str, str]) -> dict[str, str]:
+def is_for_traefik(class_name: str, annotations: Mapping[str, str]) -> bool:
+    """Returns whether Traefik may have served an Ingress. In k3s, it also serves those that name no class."""
+    return CLASS in class_name or (class_name != nginx.CLASS and any(key.startswith(PREFIX) for key in annotations))
+
+
+def router_priority(annotations: Mapping[str, str], host: str, path: str) -> int:
+    """Returns the priority of a path's router. The highest one that matches wins, however specific the others are.
+
+    The default is the length of the router's rule, so a wildcard usually outranks the names that it covers.
+    """
+    text = annotations.get(_PRIORITY, "").strip()
+    if explicit := parse_unsigned(text.lstrip("+-")):
+        return -explicit if text.startswith("-") else explicit
+    rule = f"PathPrefix(`{path or '/'}`)"
+    if host.startswith("*"):
+        pattern = host.replace(".", r"\.").replace("*", "[a-zA-Z0-9-]+")
+        return len(f"HostRegexp(`^{pattern}$`) && {rule}")
+    return len(f"Host(`{host}`) && {rule}" if host else rule)
+
+
+def translate_annotations(class_name: str, annotations: Mapping[str, str]) -> dict[str, str]:
     """Replaces the annotations of Traefik that have an equivalent among those of ingress-nginx."""
     result = dict(annotations)
-    if restricts_access(_ENTRY_POINTS, result.get(_ENTRY_POINTS, "")):
+    if not is_for_traefik(class_name, annotations) or restricts_access(_ENTRY_POINTS, result.get(_ENTRY_POINTS, "")):
         return result
     is_secure_only = entry_points(result.pop(_ENTRY_POINTS, "")) == {"websecure"}
     if result.pop(_TLS, "").strip().lower() in ("true", "t", "1") or is_secure_only:
         result[f"{nginx.PREFIX}force-ssl-redirect"] = "true"  # Traefik does not serve it without TLS
     # Often copied from examples. Traefik ignores it, whereas here every path would become `/`.
     rewrite = f"{nginx.PREFIX}rewrite-target"
-    if result.get(rewrite) == "/" and not any(restricts_access(*item) for item in result.items()):
+    if (
+        CLASS in class_name
+        and result.get(rewrite) == "/"
+        and not any(restricts_access(*item) for item in result.items())
+    ):
         del result[rewrite]
     return result

@@ -85,9 +85,8 @@ def ingress_routes(ingress: Obj) -> Iterator[Route]:
     """Yields each path of an Ingress for HTTP and for HTTPS."""
     spec, namespace = ingress["spec"], ref(ingress).namespace
     annotations = ingress["metadata"].get("annotations") or {}
-    if class_of(ingress) == traefik.CLASS:
-        annotations = traefik.translate_annotations(annotations)
-    is_nginx = class_of(ingress) == nginx.CLASS
+    is_nginx = nginx.is_for_nginx(class_of(ingress), annotations)
+    annotations = traefik.translate_annotations(class_of(ingress), annotations)
     options = nginx.NginxAnnotations(f"{namespace}/{ref(ingress).name}", annotations, is_nginx, lambda key: {}, set())
     rules = spec.get("rules") or ()
     paths = [(rule.get("host", ""), path) for rule in rules for path in (rule.get("http") or {}).get("paths") or ()]

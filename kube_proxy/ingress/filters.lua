@@ -350,6 +350,11 @@ local function apply(txn, rule, outside_port, host, path)
   txn:set_var("txn.backend", share and share.backend .. (rule.way or "") or "status-500")
 end
 
+-- Of two access policies or auth requests, the one with the lower rate limit; nil if neither has a limit.
+local function stricter(limit, other)
+  return other and other.rate > 0 and (not limit or other.rate < limit.rate) and other or limit
+end
+
 core.register_action("route", { "http-req" }, function(txn, number, outside_port, terminator)
   local host, path = txn:get_var("txn.host") or "", txn:get_var("txn.path") or ""
   local rule = find(txn, routes.ports[tonumber(number)], host, path, terminator)
@@ -358,14 +363,19 @@ core.register_action("route", { "http-req" }, function(txn, number, outside_port
     return
   end
   local admission = rule.filters and rule.filters.admission
-  for _, guard in ipairs(rule.guards or NONE) do -- the lowest rate limit counts
-    local rate = guard.admission.rate
-    if rate > 0 and (not admission or admission.rate == 0 or rate < admission.rate) then admission = guard.admission end
+  local limit, auth_limit = stricter(nil, admission), stricter(nil, admission and admission.auth)
+  for _, guard in ipairs(rule.guards or NONE) do
+    limit, auth_limit = stricter(limit, guard.admission), stricter(auth_limit, guard.admission.auth)
   end
-  if not admission or admission.rate == 0 then return apply(txn, rule, outside_port, host, path) end
+  if not limit then limit, auth_limit = auth_limit, nil end
+  if not limit then return apply(txn, rule, outside_port, host, path) end
   -- HAProxy counts the request first, so that the limit also holds for password checks and `auth-url`.
-  txn:set_var("txn.client", txn.f:src() .. " " .. (admission.group or ""))
-  txn:set_var("txn.in_5s", admission.rate * 5)
+  txn:set_var("txn.client", txn.f:src() .. " " .. (limit.group or ""))
+  txn:set_var("txn.in_5s", limit.rate * 5)
+  if auth_limit then
+    txn:set_var("txn.auth_client", txn.f:src() .. " " .. auth_limit.group)
+    txn:set_var("txn.auth_in_5s", auth_limit.rate * 5)
+  end
   txn:set_priv({ rule = rule, host = host, path = path })
 end, 3)
 

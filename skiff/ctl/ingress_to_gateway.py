@@ -44,7 +44,7 @@ class SourceIngress:
         self.annotations: dict[str, str] = meta.get("annotations") or {}
         ingress_class = self.annotations.get("kubernetes.io/ingress.class") or self.spec.get("ingressClassName")
         key = f"{self.namespace}/{self.name}"
-        self._is_nginx = ingress_class == nginx.CLASS
+        self._is_nginx = nginx.is_for_nginx(ingress_class or "", self.annotations)
         self.nginx_options = nginx.NginxAnnotations(key, self.annotations, self._is_nginx, lambda key: {}, set())
         others = {
             annotation

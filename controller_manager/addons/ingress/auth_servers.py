@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from contracts.hostname_ownership import EVERY_NAMESPACE, listed_namespaces
-from contracts.routes import RouteBackend, RouteFilters, RouteRule
+from contracts.routes import RouteFilters, RouteRule
 from controller_manager.views import Service
 
 #: Annotation of a Service: it authenticates for the Ingresses of these namespaces.
@@ -35,8 +35,8 @@ def find_auth_server(
     namespace: str,
     is_trusted: Callable[[str], bool],
     get_service: Callable[[str], Service | None],
-) -> RouteBackend | str:
-    """Returns the backend for an `auth-url` of `namespace`, or the reason for having none.
+) -> RouteRule | str:
+    """Returns the rule that serves an `auth-url` of `namespace`, or the reason for having none.
 
     `rules` are the Ingress rules for exactly the URL's host, by their namespace.
     """
@@ -50,7 +50,7 @@ def find_auth_server(
         backend = rule.shares[0].backend
         service = get_service(key := f"{backend.namespace}/{backend.service}")
         if service is not None and _is_declared(service, rule, path, namespace):
-            return backend
+            return rule
         reason = f"Service {key} is not known to authenticate; if it does, give it the annotation "
         reason += f"{ALLOW_AUTH_FROM}={namespace}"
     if untrusted := matches.keys() - trusted:

@@ -4,7 +4,7 @@ Each is a Secret in `ACME_NAMESPACE`, where only administrators can write.
 """
 
 import base64
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -64,12 +64,15 @@ def valid_zones(secrets: Iterable[Secret]) -> tuple[DnsZone, ...]:
     return tuple(zones)
 
 
-def find_zone(zones: Iterable[DnsZone], host: str, namespace: str, is_shared: bool) -> DnsZone | None:
+def find_zone(zones: Sequence[DnsZone], host: str, namespace: str, is_shared: bool) -> DnsZone | None:
     """Returns the most specific zone of a host or wildcard, if `namespace` may use it.
 
     Host ownership holds only on the shared addresses. Elsewhere a namespace could ask for another one's names, so the
-    zone must list it by name.
+    zone must list it by name. A wildcard also needs each zone for whose apex its certificate would be valid.
     """
+    apexes = (zone.name for zone in zones if host == f"*.{zone.name.partition('.')[2]}")
+    if not all(find_zone(zones, apex, namespace, is_shared) for apex in apexes):
+        return None
     containing = [zone for zone in zones if f".{host}".endswith(f".{zone.name}")]
     nearest = max((zone.name for zone in containing), key=len, default="")
     accepted = {namespace, EVERY_NAMESPACE} if is_shared else {namespace}

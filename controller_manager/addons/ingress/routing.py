@@ -21,7 +21,6 @@ from msgspec.structs import replace
 from contracts import nginx, routes, traefik
 from contracts.hostname_ownership import SHARE_HOSTS, host_pattern, listed_namespaces
 from contracts.routes import MAX_BYTES, MISSING_BACKEND, RouteBackend, RouteRule, RoutesDocument
-from contracts.third_party_ingress_annotations import TRAEFIK_HINT
 from controller_manager.addons.ingress import host_owners
 from controller_manager.addons.ingress.auth_servers import ALLOW_AUTH_FROM, allows_auth_from
 from controller_manager.addons.ingress.automatic_certificates import (
@@ -32,6 +31,7 @@ from controller_manager.addons.ingress.automatic_certificates import (
 )
 from controller_manager.addons.ingress.backends import AddressLookup, BackendError, BackendResolver, parse_service_name
 from controller_manager.addons.ingress.certificates import dns_names, sni_names
+from controller_manager.addons.ingress.closed_hosts import ClosedHosts
 from controller_manager.addons.ingress.documents import RulesByHost, new_document, remaining_bytes
 from controller_manager.addons.ingress.host_owners import HostnameOwners, HostnameUseRequest, PublishedRoutes
 from controller_manager.addons.ingress.passthrough import passthrough_listener
@@ -50,8 +50,8 @@ _TOO_LARGE_HINT = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can
 WarningEvent = tuple[str, str]
 #: By (host, path, path type).
 PathOwners = dict[tuple[str, str, str], "IngressRouting"]
-#: Returns the backend for the host, port and path of an `auth-url`, or the reason for having none.
-BackendLookup = Callable[[str, str, str], RouteBackend | str]
+#: Returns the rule for the host, port and path of an `auth-url`, or the reason for having none.
+BackendLookup = Callable[[str, str, str], RouteRule | str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,13 +109,10 @@ class IngressRouting:
         #: The hosts for which it may have routes, and those of `spec.tls` for which it may have certificates.
         self.allowed_hosts: set[str] = set()
         self.tls_hosts: set[str] = set()
-        #: The hosts on which it closes all of its namespace's Ingresses with the same `dialect`.
-        self.closed_hosts: set[str] = set()
         self.class_name = ingress_class_name(ingress)
-        #: Whose matching decides what a restriction covers. In k3s, Traefik also serves Ingresses that name no class.
-        self.dialect = nginx.CLASS if self.class_name == nginx.CLASS else traefik.CLASS
-        has_traefik_annotation = self.dialect == traefik.CLASS and any(traefik.PREFIX in key for key in annotations)
-        self._is_for_traefik = self.class_name == traefik.CLASS or has_traefik_annotation
+        #: Whose matching decides what a restriction covers. With annotations for both, both do.
+        self._is_for_nginx = nginx.is_for_nginx(self.class_name, annotations)
+        self._is_for_traefik = traefik.is_for_traefik(self.class_name, annotations)
 
     @property
     def may_depend_on_others(self) -> bool:
@@ -154,17 +151,18 @@ class IngressRouting:
             self.warnings.append((host_owners.HOST_NOT_SHARED, denial))
         return not denial
 
-    def read_annotations(self, hosts: set[str], passwords: dict[routes.BasicAuthUsers, float]) -> None:
+    def read_annotations(
+        self, hosts: set[str], passwords: dict[routes.BasicAuthUsers, float], closed: ClosedHosts
+    ) -> None:
         """Parses the Ingress's ingress-nginx annotations.
 
         `hosts` are the hosts of all Ingresses. `passwords` collects the namespace's basic-auth users, with their
-        hashing cost in ms.
+        hashing cost in ms, and `closed` the restrictions that cover other Ingresses.
         """
-        ingress_annotations = self.ingress.metadata.annotations
-        if self.class_name == traefik.CLASS:
-            ingress_annotations = traefik.translate_annotations(ingress_annotations)
-        is_nginx = self.class_name == nginx.CLASS
-        self._nginx = nginx.NginxAnnotations(self.key, ingress_annotations, is_nginx, self._lookups.secret_data, hosts)
+        annotations = traefik.translate_annotations(self.class_name, self.ingress.metadata.annotations)
+        self._nginx = nginx.NginxAnnotations(
+            self.key, annotations, self._is_for_nginx, self._lookups.secret_data, hosts
+        )
         if (users := self._nginx.users) is not None and users not in passwords:
             cost = sum(routes.estimate_password_check_ms(line) for line in users.lines if routes.APR1 not in line)
             if cost + sum(passwords.values()) <= MAX_HASH_MILLISECONDS:
@@ -172,9 +170,7 @@ class IngressRouting:
             else:
                 self._nginx.reject_users("this namespace has too many expensive hashes; use `htpasswd -B -C 5`")
         self.warnings += self._nginx.warnings
-        has_own_matching = not is_nginx and any(name in ingress_annotations for name in traefik.MATCHING_ANNOTATIONS)
-        if (is_nginx and self._nginx.closes_hosts) or (has_own_matching and self._nginx.is_closed):
-            self.closed_hosts = {rule.host for rule in self.ingress.spec.rules}
+        closed.add(self.ingress, self._nginx)
 
     def claim_paths(self, in_namespace: PathOwners) -> None:
         """Adds its rules. `in_namespace` collects who would own each path if there were no other namespaces."""
@@ -198,23 +194,16 @@ class IngressRouting:
                 )
                 self.warnings.append((ALREADY_TAKEN, message))
 
-    def close_hosts(self, closed: Mapping[tuple[str, str, str], str]) -> None:
-        """Closes its rules for each (dialect, namespace, host) in `closed`, which names the responsible Ingress."""
-        if self.is_acme_solver:
+    def close_hosts(self, closed: ClosedHosts) -> None:
+        """Closes its rules that another Ingress's restriction may cover."""
+        if self.is_acme_solver or self._nginx.is_closed:
             return
-        for host, rules in self.rules.items() if closed and not self._nginx.is_closed else ():
-            if self.dialect == traefik.CLASS and (cause := closed.get((traefik.CLASS, self.namespace, host))):
-                rules[:] = map(_fail_closed, rules)
-                message = f"Ingress {cause} restricts access, and its priority or path matcher may cover all paths of "
-                message += f"{host or 'any host'}; {nginx.FAIL_CLOSED_HINT}; {TRAEFIK_HINT}"
-                self.warnings.append((nginx.UNENFORCEABLE, message))
+        for host, rules in self.rules.items():
             for index, rule in enumerate(rules):
-                if rule.nginx and (cause := closed.get((nginx.CLASS, self.namespace, rule.nginx.host))):
-                    source = replace(rule.nginx, protection=routes.Protection.ACCESS_CONTROL)
+                if reason := closed.reason(self.ingress, host, rule):
+                    source = rule.nginx and replace(rule.nginx, protection=routes.Protection.ACCESS_CONTROL)
                     rules[index] = replace(_fail_closed(rule), nginx=source)
-                    message = f"skiff cannot enforce the auth-tls-secret or server-snippet of Ingress {cause}, "
-                    message += f"which covers all paths of {source.host or 'any host'}; {nginx.FAIL_CLOSED_HINT}"
-                    self.warnings.append((nginx.UNENFORCEABLE, message))
+                    self.warnings.append((nginx.UNENFORCEABLE, reason))
 
     def limit_aliases(self, aliases: dict[tuple[str, str], set[str]]) -> None:
         """Closes the aliases that exceed a host's limit, since proxies repeat all of the host's paths for each alias.
@@ -294,7 +283,7 @@ class IngressRouting:
 
     def _with_source(self, rule: RouteRule, host: str, path: str, path_type: str) -> RouteRule:
         """Adds to a rule of class nginx how the Ingress spells it. Solvers have no say on the hosts that they use."""
-        if self.class_name != nginx.CLASS or self.is_acme_solver:
+        if not self._is_for_nginx or self.is_acme_solver:
             return rule
         created = self.ingress.metadata.creationTimestamp or ""
         return replace(rule, nginx=self._nginx.describe_path(host, path, path_type, created))
@@ -343,12 +332,14 @@ class IngressRouting:
             name, namespace = service
             return self._resolve_auth_service(auth, namespace, ServiceBackend(name, IngressPort(number=int(port))))
         is_variable = name.startswith("$")
-        backend = find_backend(host if is_variable else name.lower(), port, auth.path.partition("?")[0])
-        if isinstance(backend, str):
-            message = f"{_AUTH_URL}: {backend}; or use the server's own URL, http://NAME.NAMESPACE.svc:PORT/PATH"
+        rule = find_backend(host if is_variable else name.lower(), port, auth.path.partition("?")[0])
+        if isinstance(rule, str):
+            message = f"{_AUTH_URL}: {rule}; or use the server's own URL, http://NAME.NAMESPACE.svc:PORT/PATH"
             self.warnings.append((nginx.INVALID, f"{message}; {nginx.FAIL_CLOSED_HINT}"))
             return None
-        return replace(auth, host="" if is_variable else auth.host, backend=backend)
+        if rule.filters and (policy := rule.filters.admission):
+            auth = replace(auth, rate=policy.rate, group=policy.group)
+        return replace(auth, host="" if is_variable else auth.host, backend=rule.shares[0].backend)
 
     def _resolve_auth_service(
         self, auth: routes.AuthRequest, namespace: str, ref: ServiceBackend

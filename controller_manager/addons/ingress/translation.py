@@ -7,8 +7,9 @@ from functools import cache, partial
 from msgspec.structs import replace
 
 from contracts import routes
-from contracts.routes import RouteBackend, RouteRule
+from contracts.routes import RouteRule
 from controller_manager.addons.ingress.auth_servers import AUTH_SERVER_LABEL, find_auth_server
+from controller_manager.addons.ingress.closed_hosts import ClosedHosts
 from controller_manager.addons.ingress.documents import RulesByHost
 from controller_manager.addons.ingress.host_owners import HostnameOwners, PublishedRoutes
 from controller_manager.addons.ingress.routing import (
@@ -70,10 +71,10 @@ def _claim_rules(
         for host in routing.rule_hosts & routing.allowed_hosts
     }
     passwords: dict[str, dict[routes.BasicAuthUsers, float]] = {}
-    _run_step(routings, lambda routing: routing.read_annotations(hosts, passwords.setdefault(routing.namespace, {})))
-    closed = {
-        (routing.dialect, routing.namespace, host): routing.key for routing in routings for host in routing.closed_hosts
-    }
+    closed = ClosedHosts()
+    _run_step(
+        routings, lambda routing: routing.read_annotations(hosts, passwords.setdefault(routing.namespace, {}), closed)
+    )
     by_namespace: dict[str, PathOwners] = {}
     _run_step(routings, lambda routing: routing.claim_paths(by_namespace.setdefault(routing.namespace, {})))
     _run_step(routings, IngressRouting.add_default_or_canary)
@@ -122,7 +123,7 @@ def _resolve_namespace(routings: list[IngressRouting], lookups: IngressReference
         return is_named or lookups.namespace_labels(other).get(AUTH_SERVER_LABEL) == "true"
 
     @cache
-    def find_backend(host: str, port: str, path: str) -> RouteBackend | str:
+    def find_backend(host: str, port: str, path: str) -> RouteRule | str:
         rules = served.get(host, {}) | own.get(host, {})
         return find_auth_server(rules, port, path, namespace, partial(is_trusted, host), lookups.service)
 

@@ -231,3 +231,20 @@ async def test_a_wildcard_does_not_serve_older_names(tenants: Tenants, acme: Acm
         async with httpx.AsyncClient(verify=context, trust_env=False, timeout=SECONDS) as client:
             response = await client.get(url, headers={"host": host}, extensions={"sni_hostname": host})
         assert response.status_code == status, host
+
+
+async def test_a_wildcard_needs_each_zone_whose_apex_it_covers(tenants: Tenants, acme: AcmeHarness, ca: FakeCa) -> None:
+    zones = {
+        "home.org": "a",
+        "a.home.org": "a",
+        "b.home.org": "b",
+        "lab.org": "a",
+        "a.lab.org": "*",
+        "b.x.lab.org": "b",
+    }
+    for zone, namespaces in zones.items():
+        add_zone(tenants, zone, namespaces)
+    tenants.ingress("a/home", "*.home.org", tls=[{"hosts": ["www.home.org"]}])
+    tenants.ingress("a/lab", "*.lab.org")
+    await acme.run()
+    assert ca.hosts == ["*.lab.org", "www.home.org"]

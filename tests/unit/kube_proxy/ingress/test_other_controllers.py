@@ -116,3 +116,57 @@ async def test_a_rule_that_only_checks_a_request_sets_no_header(tenants: Tenants
     tenants.ingress("b/guard", "", annotations, ingressClassName="nginx", rules=[{"http": {"paths": paths}}])
     assert await tenants.who("a.com/xy") == ["a"]
     assert "x-forwarded-prefix" not in (await tenants.harness.get("a.com", "/xy")).json()["headers"]
+
+
+@pytest.mark.parametrize("name", ["nginx-internal", "public"])
+async def test_another_class_of_ingress_nginx_protects_as_much(tenants: Tenants, name: str) -> None:
+    tenants.edit(CLASSES, "skiff", annotations={class_aliases.PREFIX + name: "true"})
+    cases = {
+        "a.com/": {},
+        "a.com/admin": nginx(allowlist_source_range="192.0.2.0/24"),
+        "a.com/api/.*": nginx(use_regex="true"),
+        "b.com/": {},
+        "b.com/mtls": nginx(auth_tls_secret="a/ca"),
+        "c.com/": {},
+        "c.com/both": nginx(proxy_body_size="1m") | router(middlewares="login@file"),
+    }
+    for number, (url, annotations) in enumerate(cases.items()):
+        tenants.ingress(f"a/i{number}", url, annotations, ingressClassName=name)
+    tenants.ingress("a/other-class", "b.com/other")
+    expected = {"a.com/": "a", "a.com/ADMIN": "403", "b.com/": "503", "b.com/other": "a", "c.com/both.php": "503"}
+    assert await tenants.who(*expected) == list(expected.values())
+
+
+async def test_what_traefik_serves_only_with_tls_is_redirected_in_the_default_class(tenants: Tenants) -> None:
+    tenants.ingress("a/secure", "a.com", router(entrypoints="websecure"))
+    tenants.ingress("a/tls", "b.com", router(tls="true"))
+    tenants.ingress("a/both", "c.com/app", router(entrypoints="web,websecure") | nginx(rewrite_target="/"))
+    assert await tenants.who("a.com", "b.com") == ["308", "308"]
+    assert (await tenants.harness.get("c.com", "/app")).json()["path"] == "/"
+
+
+async def test_a_restricted_wildcard_closes_the_hosts_that_it_outranks(tenants: Tenants) -> None:
+    login = router(middlewares="login@file")
+    tenants.ingress("b/older", "other.a.com")
+    tenants.ingress("a/high", "*.a.com", login | router(priority="100"))
+    tenants.ingress("a/low", "*.b.com", login | router(priority="1"))
+    tenants.ingress("a/long-rule", "*.c.com/admin", login)
+    tenants.ingress("a/short-rule", "/x", login)
+    tenants.ingress("c/any-host", "/admin", login | router(priority="100"))
+    tenants.ingress("c/named", "d.com")
+    tenants.ingress("a/higher", "public.a.com", router(priority="200"))
+    for host in ("app.a.com", "app.b.com", "app.c.com", "a.com"):
+        tenants.ingress(f"a/{host}", host)
+    expected = dict.fromkeys(("app.a.com", "app.c.com/admin", "d.com/admin"), "503")
+    expected |= dict.fromkeys(("public.a.com", "app.b.com", "a.com"), "a") | {"other.a.com": "b"}
+    assert await tenants.who(*expected) == list(expected.values())
+
+
+async def test_auth_requests_count_for_the_rate_limit_of_their_server(tenants: Tenants) -> None:
+    auth = nginx(auth_url="https://login.com/oauth2/auth")
+    tenants.ingress("a/login", "login.com/oauth2", nginx(limit_rps="1"))
+    tenants.ingress("a/unlimited", "a.com", auth)
+    tenants.ingress("a/limited", "b.com", auth | nginx(limit_rps="1"))
+    tenants.ingress("a/open", "c.com")
+    results = await tenants.who(*["a.com"] * 20, "b.com", "login.com/oauth2", "c.com")
+    assert (results[0], results[-4:]) == ("a", ["429", "429", "429", "a"])

@@ -1,0 +1,55 @@
+"""The hosts on which one Ingress's unenforceable restriction also covers its namespace's other Ingresses. Pure."""
+
+import math
+
+from contracts import nginx, traefik
+from contracts.routes import RouteRule
+from contracts.third_party_ingress_annotations import TRAEFIK_HINT
+from controller_manager.addons.ingress.automatic_certificates import wildcard_for
+from controller_manager.addons.ingress.views import Ingress, ingress_class_name
+
+
+class ClosedHosts:
+    def __init__(self) -> None:
+        #: The responsible Ingress, by namespace, class and host.
+        self._nginx: dict[tuple[str, str, str], str] = {}
+        #: The Ingress with its own priority or path matcher, by namespace and host.
+        self._traefik: dict[tuple[str, str], str] = {}
+        #: The highest priority of a closed router, and its Ingress, by namespace and host.
+        self._priorities: dict[tuple[str, str], tuple[float, str]] = {}
+
+    def add(self, ingress: Ingress, options: nginx.NginxAnnotations) -> None:
+        """Records what an Ingress closes."""
+        meta, class_name = ingress.metadata, ingress_class_name(ingress)
+        rules = ingress.spec.rules
+        if options.closes_hosts and nginx.is_for_nginx(class_name, meta.annotations):
+            self._nginx |= {(meta.namespace, class_name, rule.host): meta.key for rule in rules}
+        if not (options.is_closed and traefik.is_for_traefik(class_name, meta.annotations)):
+            return
+        for rule in rules:
+            key = meta.namespace, rule.host
+            if any(name in meta.annotations for name in traefik.MATCHING_ANNOTATIONS):
+                self._traefik[key] = meta.key
+            for entry in rule.http.paths if rule.http is not None else ():
+                router = traefik.router_priority(meta.annotations, rule.host, entry.path), meta.key
+                self._priorities[key] = max(router, self._priorities.get(key, router))
+
+    def reason(self, ingress: Ingress, host: str, rule: RouteRule) -> str:
+        """Returns why one of an Ingress's rules must be closed, or ""."""
+        class_name = ingress_class_name(ingress)
+        original = rule.nginx.host if rule.nginx else host
+        if cause := self._nginx.get((ingress.metadata.namespace, class_name, original)):
+            message = f"skiff cannot enforce the auth-tls-secret or server-snippet of Ingress {cause}, "
+            return f"{message}which covers all paths of {original or 'any host'}; {nginx.FAIL_CLOSED_HINT}"
+        if class_name != nginx.CLASS and (cause := self._traefik_cause(ingress, host, rule.path)):
+            message = f"Ingress {cause} restricts access, and its priority or path matcher may cover all paths of "
+            return f"{message}{host or 'any host'}; {nginx.FAIL_CLOSED_HINT}; {TRAEFIK_HINT}"
+        return ""
+
+    def _traefik_cause(self, ingress: Ingress, host: str, path: str) -> str:
+        meta = ingress.metadata
+        for wider in (wildcard_for(host), "") if self._priorities else ():
+            priority, cause = self._priorities.get((meta.namespace, wider), (-math.inf, ""))
+            if wider != host and priority >= traefik.router_priority(meta.annotations, host, path):
+                return cause
+        return self._traefik.get((meta.namespace, host), "")

@@ -157,10 +157,10 @@ def test_a_problem_that_does_not_fit_into_the_list_is_not_over(site: Site, monke
     assert site.run(4, "a") == ["Problem: disk on node a"]
     assert "What to do: free it" in site.inbox.posts[0], "a control-plane node is trusted"
     monkeypatch.setattr(store, "_runs_skiff", lambda node: True)
-    monkeypatch.setattr(aggregation, "MAX_PROBLEMS", 0)
+    monkeypatch.setattr(aggregation, "MAX_PER_SOURCE", 0)
     sent = site.run(2, "a")
     # The simulated node never reports.
-    assert find_condition(site.cluster.get("node/node-1"), NODE_CONDITION)["reason"] == "NotChecked"
+    assert find_condition(site.cluster.get("node/node-1") or {}, NODE_CONDITION)["reason"] == "NotChecked"
     assert sent == []
 
 

@@ -94,7 +94,7 @@ RESTRICTING = {
     f"{PREFIX}whitelist-source-ranges": "10.0.0.0/8",
 }
 HARMLESS = {
-    "traefik.ingress.kubernetes.io/router.entrypoints": "websecure",
+    "traefik.ingress.kubernetes.io/router.entrypoints": "web,websecure",
     "traefik.ingress.kubernetes.io/router.middlewares": "",
     "ingress.kubernetes.io/whitelist-source-range": "0.0.0.0/0,::/0",
     "alb.ingress.kubernetes.io/auth-type": "none",

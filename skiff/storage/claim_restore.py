@@ -13,6 +13,7 @@ from contracts.volume_records import Hold
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import DELETED
 from skiff.backup import inventory, namespace_restore_plan
+from skiff.backup.catalog import NodeBackup
 from skiff.backup.restore_context import RestoreContext, SavedVolume
 from skiff.errors import CommandError
 from skiff.storage import transfer
@@ -192,21 +193,43 @@ class _ClaimRestore:
         if not found:
             raise CommandError(f"the repository has no backup of it by node {saved.node}")
         if self._options.snapshot:
-            chosen = self._context.source
-            # Nodes are backed up at slightly different times, but a later run may have what is to be undone.
-            found = [entry for entry in found if entry.backup.time <= chosen.time + (chosen.interval / 2 or 3600)]
-            if not found:
+            if (closest := _closest(found, self._context.source)) is None:
                 raise CommandError("all its backups are later than --snapshot")
-            return min(found, key=lambda entry: abs(entry.backup.time - chosen.time))
+            return closest
         if newer := describe_newer_backup([current or saved], max(entry.backup.time for entry in found)):
-            raise CommandError(f"{newer}; to take {found[-1]}, pass --snapshot with a backup of that time")
+            raise CommandError(f"{newer}; {self._how_to_select('the newest one here', found[-1], found)}")
         good = [entry for entry in found if not entry.backup.volume(name).flaw]
         if good and good[-1] is not found[-1]:
             raise CommandError(
-                f"its newest {found[-1]} is marked {found[-1].backup.volume(name).flaw}, unlike {good[-1]}; "
-                "pass --snapshot with a backup of either time from `skiff backup --list --repository ...`"
+                f"its newest backup is marked {found[-1].backup.volume(name).flaw}; "
+                f"{self._how_to_select('the last good one', good[-1], found)}; "
+                f"{self._how_to_select('the newest', found[-1], found)}"
             )
         return found[-1]
+
+    def _how_to_select(self, label: str, wanted: FoundBackup, found: Sequence[FoundBackup]) -> str:
+        """Names the --snapshot that leads to `wanted`. The flag takes a backup of the datastore, not a worker's."""
+        described = f"{label}, from {timestamps.format(wanted.backup.time)}"
+        candidates = [
+            backup
+            for backup in self._context.backups
+            if backup.has_datastore and backup.cluster_id == self._context.source.cluster_id
+            if _closest(found, backup) is wanted
+        ]
+        if not candidates:
+            return (
+                f"{described}, has no backup of the datastore beside it, "
+                f"so only `skiff restore --volumes-only` on node {wanted.worker or wanted.backup.node} can take it"
+            )
+        nearest = min(candidates, key=lambda backup: abs(backup.time - wanted.backup.time))
+        return f"for {described}, pass `--snapshot {nearest.id[:8]}`"
+
+
+def _closest(found: Sequence[FoundBackup], chosen: NodeBackup) -> FoundBackup | None:
+    """Returns the backup of a volume that goes with a backup of the datastore."""
+    # Nodes are backed up at slightly different times, but a later run may have what is to be undone.
+    eligible = [entry for entry in found if entry.backup.time <= chosen.time + (chosen.interval / 2 or 3600)]
+    return min(eligible, key=lambda entry: abs(entry.backup.time - chosen.time), default=None)
 
 
 def _has_data(found: Inventory) -> bool:

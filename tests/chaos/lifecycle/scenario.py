@@ -531,6 +531,8 @@ class Scenario:
         elif "join" in named and not single and command[0] == "up":
             self._join(node, self._attempt if node.destroyed else None)
             return ()
+        elif good := re.search(r"for the last good one, [^;]*`--snapshot (\w+)`", error):
+            return (*command, f"--snapshot={good[1]}")
         elif "--force" in error and command[0] == "node":
             return (*command, "--force")
         elif "down" in named and command[0] != "down":

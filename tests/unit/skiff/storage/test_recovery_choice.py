@@ -1,12 +1,13 @@
 """A failover takes the newest copy that really exists, whatever the record says."""
 
+import re
 from contextlib import nullcontext
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from contracts.volume_records import DiskReport, LastBackup, Replica, VolumeRecord
-from skiff.backup.catalog import NodeBackup
+from skiff.backup.catalog import NodeBackup, VolumeBackup, find_backup_by_id
 from skiff.errors import CommandError
 from skiff.storage import node_loss
 from skiff.storage.claim_restore import _ClaimRestore
@@ -41,8 +42,31 @@ async def test_the_newest_copy(monkeypatch: pytest.MonkeyPatch, found: object, r
 async def test_a_restore_does_not_pass_over_a_recorded_backup(monkeypatch: pytest.MonkeyPatch) -> None:
     volume = Mock(record=VolumeRecord(backup=LastBackup(200, "", 200)))
     target = Mock(volume=volume, saved=Mock(source=volume))
-    restore = _ClaimRestore(Mock(), Mock(options=Mock(snapshot="")))
+    restore = _ClaimRestore(Mock(), Mock(options=Mock(snapshot=""), backups=[]))
     monkeypatch.setattr(restore._repositories, "find", AsyncMock(side_effect=[backups(200.5), backups(50)]))
     assert (await restore._choose_backup(target)).backup.time == 200.5
     with pytest.raises(CommandError, match="a newer backup"):
         await restore._choose_backup(target)
+
+
+async def test_the_advised_snapshots_select_the_good_and_the_flawed_backup(monkeypatch: pytest.MonkeyPatch) -> None:
+    def of_worker(time: int, defect: str) -> FoundBackup:
+        stored = {"pv": VolumeBackup(snapshot="1", defect=defect)}
+        return FoundBackup(NodeBackup(id=f"w{time}", node="w", cluster_id="c", time=time, stored=stored), "w")
+
+    found = [of_worker(101, ""), of_worker(114, "partial")]
+    listed = [NodeBackup(id=f"a{t}", node="a", cluster_id="c", time=t, has_datastore=True) for t in (50, 100, 113)]
+    volume = Mock(record=VolumeRecord())
+    volume.name = "pv"
+    target = Mock(volume=volume, saved=Mock(source=volume))
+    context = Mock(options=Mock(snapshot=""), backups=listed[:2], source=listed[1])
+    restore = _ClaimRestore(Mock(), context)
+    monkeypatch.setattr(restore._repositories, "find", AsyncMock(return_value=found))
+    with pytest.raises(CommandError, match=r"--snapshot a100`; the newest, .* on node w "):
+        await restore._choose_backup(target)
+    context.backups = listed
+    with pytest.raises(CommandError, match="marked partial") as refusal:
+        await restore._choose_backup(target)
+    for snapshot, expected in zip(re.findall(r"--snapshot (\w+)", str(refusal.value)), found, strict=True):
+        context.options.snapshot, context.source = snapshot, find_backup_by_id(listed, snapshot)
+        assert await restore._choose_backup(target) is expected

@@ -279,6 +279,7 @@ def _unschedule_repository(layout: Layout, this_node: bool, report: Reporter) ->
     elif _keeps_main_password(layout):  # no other node may be able to coordinate backups
         fail("this node has no schedule of its own; without --this-node, this ends that of the cluster")
     else:
+        schedule.check_password_is_spare(layout)
         click.echo("This node's own schedule is off; it follows the cluster's, if there is one. Existing backups stay.")
     with backup_lock(layout, report):
         layout.backup_repository.unlink(missing_ok=True)

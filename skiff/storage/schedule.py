@@ -51,6 +51,8 @@ def store(layout: Layout, planned: RepositorySchedule, is_own: bool, report: Rep
     with schedules.backup_lock(layout, report):
         if suspension.is_suspended(config, layout):
             raise CommandError(f"this cluster is a restored copy; run {RESUME_COMMAND} before you schedule backups")
+        if is_own:
+            check_password_is_spare(layout, replacement=str(access))
         restic = Restic(access, layout.backup_cache / "restic", report)
         snapshots = repository_check.open_repository(layout, restic, create=True)
         worker_passwords.check_contents(access.password, catalog.parse(snapshots))
@@ -59,6 +61,33 @@ def store(layout: Layout, planned: RepositorySchedule, is_own: bool, report: Rep
         else:
             inventory.call_api(config, layout, partial(_publish, layout, planned))
         attempts.forget(layout, "repository")
+
+
+def check_password_is_spare(layout: Layout, replacement: str = "") -> None:
+    """Raises CommandError if the cluster's schedule needs this node's credentials, of which a node has only one set.
+
+    `replacement` is the repository whose credentials it would have instead.
+    """
+    config = settings.require(layout)
+    try:
+        stored = schedules.load(layout)
+    except CommandError:  # a damaged schedule can always be replaced
+        return
+    if config.role == "worker" or stored is None or str(stored.access) == replacement:
+        return
+
+    async def is_needed(client: RestClient) -> bool:
+        spec = await read(client)
+        if spec is None or spec.suspend or spec.repository != str(stored.access):
+            return False
+        nodes = await client.get("/api/v1/nodes", {"labelSelector": "node-role.kubernetes.io/control-plane"})
+        return all(node["metadata"]["name"] == config.node_name for node in nodes["items"])
+
+    if inventory.call_api(config, layout, is_needed):
+        raise CommandError(
+            f"--this-node: the cluster's backups to {stored.access} would stop, since no other control-plane node has "
+            "their password; without --this-node, this changes the cluster's schedule, or ends it with `--every never`"
+        )
 
 
 def check_location(layout: Layout, location: str) -> None:

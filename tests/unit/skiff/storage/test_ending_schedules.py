@@ -1,14 +1,27 @@
-"""Ending a node's own schedule does not end the cluster's backups."""
+"""Setting or ending a node's own schedule does not end the cluster's backups."""
 
+import asyncio
 from contextlib import nullcontext
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from skiff.backup import schedules
+from skiff.backup import inventory, repository_check, schedules, suspension
 from skiff.backup.restic import RepositoryAccess
 from skiff.commands.backup import _unschedule_repository
+from skiff.errors import CommandError
+from skiff.storage import schedule
 from tests.support.storage_agents import StorageHost
+
+
+@pytest.fixture(autouse=True)
+def client(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    client = Mock(find=AsyncMock(return_value=None))
+    monkeypatch.setattr(inventory, "call_api", lambda _config, _layout, call: asyncio.run(call(client)))
+    monkeypatch.setattr(suspension, "is_suspended", Mock(return_value=False))
+    monkeypatch.setattr(repository_check, "open_repository", Mock(return_value=[]))
+    return client
 
 
 @pytest.mark.parametrize("revision", [0, 5])
@@ -18,3 +31,26 @@ def test_the_credentials_of_the_cluster_stay(tmp_path: Path, revision: int) -> N
     with pytest.raises(SystemExit) if revision else nullcontext():
         _unschedule_repository(layout, True, print)
     assert layout.backup_repository.exists() == bool(revision)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "suspend", "is_needed"), [("a", False, True), ("ab", False, False), ("a", True, False)]
+)
+def test_the_only_control_plane_node_keeps_the_password(
+    tmp_path: Path, client: Mock, nodes: str, suspend: bool, is_needed: bool
+) -> None:
+    def planned(location: str, revision: int = 0) -> schedules.RepositorySchedule:
+        access = RepositoryAccess(location, "secret")
+        return schedules.RepositorySchedule(access=access, every_seconds=300, keep=1, revision=revision)
+
+    layout = StorageHost(tmp_path / "a").layout
+    client.find.return_value = {"spec": {"repository": "/nas", "intervalSeconds": 300, "keep": 1, "suspend": suspend}}
+    client.get = AsyncMock(return_value={"items": [{"metadata": {"name": name}} for name in nodes]})
+    schedules.save(layout, planned("/nas", revision=5))
+    with pytest.raises(CommandError, match="would stop") if is_needed else nullcontext():
+        schedule.store(layout, planned("/usb"), True, print)
+    assert (schedules.load(layout) == planned("/nas", revision=5)) == is_needed
+    schedule.store(layout, planned("/nas"), True, print)
+    with pytest.raises(CommandError, match="would stop") if is_needed else nullcontext():
+        _unschedule_repository(layout, True, print)
+    assert layout.backup_repository.exists() == is_needed

@@ -16,6 +16,7 @@ from scheduler.entry import rejection_on_node
 from skiff.backup import inventory
 from skiff.errors import CommandError
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_ready, pods_using
+from skiff.storage.workload_groups import templates_using
 
 _WORKLOADS = {"ReplicaSet": "apps/v1", "StatefulSet": "apps/v1", "Job": "batch/v1"}
 
@@ -37,6 +38,8 @@ class Placement:
     all_volumes: Sequence[Obj]
     #: The nodes that the pods' templates name.
     pinned: frozenset[str]
+    #: If no pod uses the volumes: the pod specs of the workloads that would, by RESOURCE/NAME.
+    idle_templates: Mapping[str, Obj]
 
     @classmethod
     async def read(cls, cluster: Cluster, group: Sequence[Volume]) -> "Placement":
@@ -56,6 +59,7 @@ class Placement:
             namespaces=await cluster.items("/api/v1/namespaces"),
             all_volumes=await cluster.items(VOLUMES),
             pinned=frozenset([await _template_node(cluster, pod) for pod in moving]) - {""},
+            idle_templates={} if moving else await templates_using(cluster, group),
         )
 
     def unavailability(self, name: str) -> str:
@@ -76,6 +80,9 @@ class Placement:
             return reason
         if self.pinned - {name}:
             return f"the template of a pod has `nodeName: {min(self.pinned - {name})}`"
+        for workload, spec in self.idle_templates.items():
+            if name != self.group[0].node and not _selects(spec, name, self.nodes[name]["metadata"]["labels"]):
+                return f"the nodeName, nodeSelector or node affinity in the pod template of {workload} excludes it"
         claims = {claim for pod in self.moving for claim in inventory.pod_pvc_keys(pod)}
         for volume in self.all_volumes:
             required = (volume["spec"].get("nodeAffinity") or {}).get("required")
@@ -104,6 +111,13 @@ class Placement:
         volumes = map(Volume, filter(is_local_path_volume, self.all_volumes))
         load = sum(volume.node == name or has_replica(volume) for volume in volumes)
         return not any(map(has_replica, self.group)), load, name
+
+
+def _selects(spec: Obj, node: str, labels: Mapping[str, str]) -> bool:
+    """Returns whether a pod spec allows a node. What else the scheduler checks may differ once there is a pod."""
+    required = spec.get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution")
+    terms = msgspec.convert(required, NodeSelector).nodeSelectorTerms if required else None
+    return (spec.get("nodeName") or node) == node and node_matches(spec.get("nodeSelector") or {}, terms, node, labels)
 
 
 async def _template_node(cluster: Cluster, pod: Obj) -> str:

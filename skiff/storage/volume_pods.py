@@ -6,6 +6,7 @@ from functools import partial
 from apimachinery import Obj
 from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError, tolerate
+from apimachinery.selectors import from_label_selector
 from kubeclient.drain import is_finished
 from skiff.errors import CommandError
 from skiff.node.workflow import Reporter
@@ -34,12 +35,27 @@ async def _list_bound(cluster: Cluster, volumes: Sequence[Volume]) -> list[Obj]:
 
 async def check_stoppable(cluster: Cluster, volumes: Sequence[Volume], evict: bool) -> None:
     """Raises CommandError if a pod of the volumes would not come back, or its PodDisruptionBudget forbids a stop."""
-    for pod in await _list_bound(cluster, volumes):
-        if pod["metadata"].get("deletionTimestamp"):
-            continue
+    pods = [pod for pod in await _list_bound(cluster, volumes) if not pod["metadata"].get("deletionTimestamp")]
+    for pod in pods:
         if controller_of(pod) is None:
             raise CommandError(f"pod {pod_key(pod)} has no controller that would create it again; delete it first")
         await _delete(cluster, pod, evict, {"dryRun": ["All"]})
+    if evict and len(pods) > 1:
+        await _check_budgets(cluster, pods)
+
+
+async def _check_budgets(cluster: Cluster, pods: Sequence[Obj]) -> None:
+    """Checks that the pods can all be down at once. A dry run uses up nothing of a budget, so it cannot tell."""
+    for namespace in {pod["metadata"]["namespace"] for pod in pods}:
+        ready = [pod for pod in pods if pod["metadata"]["namespace"] == namespace and is_condition_true(pod, "Ready")]
+        for budget in await cluster.items(f"/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets"):
+            selector = from_label_selector(budget.get("spec", {}).get("selector"))
+            needed = sum(selector.matches(pod["metadata"].get("labels") or {}) for pod in ready)
+            if needed > (allowed := budget.get("status", {}).get("disruptionsAllowed", 0)):
+                raise CommandError(
+                    f"{needed} pods have to stop together, but their PodDisruptionBudget "
+                    f"{namespace}/{budget['metadata']['name']} allows {allowed}; --disable-eviction overrides that"
+                )
 
 
 async def stop(cluster: Cluster, volumes: Sequence[Volume], evict: bool, report: Reporter) -> None:

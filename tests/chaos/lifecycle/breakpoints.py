@@ -24,6 +24,8 @@ from skiff.storage.volume_locks import VolumeLocks
 MARKER = Path("/var/log/breakpoint")
 #: Half of what the application changes between two rounds.
 STREAM_BYTES = 64 << 10
+#: The application changes its files several times in this time. A fast transfer would have nothing left to send.
+CHURN_SECONDS = 2.0
 
 
 def _wait_for_fault() -> None:
@@ -65,6 +67,8 @@ class Breakpoint:
 
     def _on_final_round(self, _: GroupCopy) -> None:
         self._round = "final"
+        if self._wanted == self._round:
+            time.sleep(CHURN_SECONDS)
 
     def _on_status(self, _: object, **changes: object) -> str | None:
         if changes.get("phase") != Phase.SWITCHING:

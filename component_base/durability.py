@@ -42,6 +42,19 @@ def rename(source: Path, target: Path) -> None:
         sync_directory(directory)
 
 
+def exchange(first: Path, second: Path) -> None:
+    """Swaps two files or directories atomically and durably; see RENAME_EXCHANGE in rename(2). NFS cannot do this."""
+    import ctypes  # imported lazily: few processes need it
+
+    current_directory, rename_exchange = -100, 2
+    arguments = current_directory, os.fsencode(first), current_directory, os.fsencode(second), rename_exchange
+    if ctypes.CDLL(None, use_errno=True).renameat2(*arguments) != 0:
+        error_code = ctypes.get_errno()
+        raise OSError(error_code, os.strerror(error_code), str(second))
+    for directory in {first.parent, second.parent}:
+        sync_directory(directory)
+
+
 @contextmanager
 def atomic_write(
     path: Path, mode: int, *, owner: tuple[int, int] | None = None, durable: bool = True

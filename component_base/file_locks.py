@@ -40,3 +40,12 @@ def file_lock(
     finally:
         fcntl.flock(descriptor, fcntl.LOCK_UN)  # a forked child that is blocked on a disk would keep it
         os.close(descriptor)
+
+
+def try_lock_descriptor(descriptor: int) -> bool:
+    """Locks a private file until the last user of this open file is gone. Returns False if it is locked already."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

@@ -28,6 +28,12 @@ def find_mount(path: str, mountinfo: str) -> tuple[str, list[str]]:
     return best, options
 
 
+def filesystem_type(path: str, mountinfo: str) -> str:
+    """Returns the type of the filesystem that has a path, such as `ext4` or `fuse.sshfs`."""
+    point, _ = find_mount(path, mountinfo)
+    return {mount_point: kind for mount_point, kind, _ in _classify_mounts(mountinfo)}.get(point, "")
+
+
 def file_system_options(point: str, mountinfo: str) -> list[str]:
     """Returns the superblock options of the topmost filesystem at a mount point; empty if nothing is mounted."""
     return next(

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
-from contracts import class_aliases, local_path_volumes
+from contracts import class_aliases, local_path_volumes, sized_volumes
 from kinds.podspec.node_matching import NodeSelector
 from kubeclient.informer import Informer
 from kubeclient.views import Condition, LabelSelector, Meta
@@ -29,11 +29,17 @@ BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
+#: Those of `standard` and `sized` volumes.
+OWN_PROVISIONERS = local_path_volumes.PROVISIONER, sized_volumes.DRIVER
 PROVISIONER = "volume.kubernetes.io/storage-provisioner"
 BETA_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 BETA_DEFAULT_CLASS = "storageclass.beta.kubernetes.io/is-default-class"
+
+HOSTNAME_LABEL = "kubernetes.io/hostname"
+#: The API group of each kind.
+_DATA_SOURCES = {"PersistentVolumeClaim": "", "VolumeSnapshot": "snapshot.storage.k8s.io"}
 
 ResourceList = dict[str, str | int | float]
 
@@ -100,6 +106,18 @@ class PersistentVolumeClaim(Struct, frozen=True):
     @property
     def is_bound(self) -> bool:
         return BIND_COMPLETED in self.metadata.annotations
+
+    @property
+    def data_source(self) -> tuple[str, str] | None:
+        """The kind and name of the PVC or VolumeSnapshot to copy. Other kinds are for volume populators (KEP-1495)."""
+        source = self.spec.dataSourceRef or self.spec.dataSource or {}
+        kind = source.get("kind", "")
+        return (kind, source.get("name", "")) if _DATA_SOURCES.get(kind) == (source.get("apiGroup") or "") else None
+
+    @property
+    def sized_capacity(self) -> int:
+        """The bytes that it gets as a `sized` volume."""
+        return sized_volumes.capacity_for(storage_bytes(self.spec.resources.requests))
 
 
 class ClaimRef(Struct, frozen=True):
@@ -174,6 +192,26 @@ class PersistentVolume(Struct, frozen=True):
     @property
     def class_name(self) -> str:
         return self.metadata.annotations.get(BETA_CLASS, self.spec.storageClassName)
+
+    @property
+    def is_sized(self) -> bool:
+        return self.metadata.annotations.get(PROVISIONED_BY) == sized_volumes.DRIVER
+
+    @property
+    def sized_capacity(self) -> int:
+        return sized_volumes.capacity_for(storage_bytes(self.spec.capacity))
+
+    @property
+    def node(self) -> str:
+        """The node that has the data of a `standard` or `sized` volume; "" for any other."""
+        affinity = self.spec.nodeAffinity
+        if self.metadata.annotations.get(PROVISIONED_BY) not in OWN_PROVISIONERS or not (
+            affinity and affinity.required
+        ):
+            return ""
+        terms = affinity.required.nodeSelectorTerms
+        values = [r.values for term in terms for r in term.matchExpressions if r.key == HOSTNAME_LABEL]
+        return values[0][0] if values and values[0] else ""
 
 
 class TopologyExpression(Struct, frozen=True):

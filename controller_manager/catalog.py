@@ -20,6 +20,8 @@ from controller_manager.addons.gateway.controller import GatewayController
 from controller_manager.addons.ingress.controller import IngressController
 from controller_manager.addons.load_balancer.controller import LoadBalancerController
 from controller_manager.addons.local_path.provisioner import LocalPathProvisioner
+from controller_manager.addons.sized_volumes.pools import PoolController
+from controller_manager.addons.sized_volumes.snapshots import SnapshotController
 from controller_manager.addons.storage_operations.controller import StorageOperationsController
 from controller_manager.admission_policies.controller import PolicyStatusController
 from controller_manager.bootstrap_tokens import OFF_BY_DEFAULT, BootstrapSigner, TokenCleaner
@@ -70,6 +72,9 @@ EVENT_FLUSH_SECONDS = 150.0
 #: Worker count for controllers keyed by node or pod: hundreds of keys arrive at once, and a busy apiserver takes a
 #: second for each.
 MANY_WORKERS = 32
+_DynamicController = (
+    GarbageCollector | GatewayController | StorageOperationsController | PoolController | SnapshotController
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -356,6 +361,8 @@ CONTROLLER_DESCRIPTORS: dict[str, ControllerDescriptor] = {
     "node-folder-provisioner-controller": ControllerDescriptor(
         _with_informers(LocalPathProvisioner), service_account="node-folder-provisioner", event_source=PROVISIONER
     ),
+    "storage-pool-controller": ControllerDescriptor(_with_informers(PoolController), 1),
+    "volume-snapshot-controller": ControllerDescriptor(_with_informers(SnapshotController), 1),
     "storage-operations-controller": ControllerDescriptor(_with_informers(StorageOperationsController), 1),
     "persistentvolume-protection-controller": ControllerDescriptor(
         _with_informers(storage_protection.PvProtectionController), 1, service_account="pv-protection-controller"
@@ -423,7 +430,7 @@ class ControllerManager:
         self._informers = InformerFactory(client, clock, self._recorders[0])
         self.runners: list[ControllerRunner] = []
         #: Controllers that start and stop watches as API resources are added and removed.
-        self._dynamic_controllers: list[GarbageCollector | GatewayController | StorageOperationsController] = []
+        self._dynamic_controllers: list[_DynamicController] = []
         for name in enabled_controllers(values["controllers"]):
             descriptor = CONTROLLER_DESCRIPTORS[name]
             controller_client = (
@@ -435,7 +442,7 @@ class ControllerManager:
             )
             if controller is None:
                 continue
-            if isinstance(controller, GarbageCollector | GatewayController | StorageOperationsController):
+            if isinstance(controller, _DynamicController):
                 self._dynamic_controllers.append(controller)
             workers = descriptor.workers if isinstance(descriptor.workers, int) else int(values[descriptor.workers])
             self._recorders.append(recorder)

@@ -48,6 +48,24 @@ EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
         ("create", "storage.skiff.dev", "clusterbackups volumetransfers"),
         ("delete", "storage.skiff.dev", "clusterbackups volumetransfers"),
     ),
+    "storage-pool-controller": (
+        ("create", "apiextensions.k8s.io", "customresourcedefinitions"),
+        ("create", "snapshot.storage.k8s.io", "volumesnapshotclasses"),
+        ("create", "storage.k8s.io", "csidrivers csistoragecapacities storageclasses"),
+        ("patch", "storage.k8s.io", "csistoragecapacities"),
+        ("delete", "storage.k8s.io", "csistoragecapacities"),
+    ),
+    "volume-snapshot-controller": (
+        ("create", "", "events"),
+        ("patch", "", "persistentvolumeclaims nodes/status events"),
+        ("create", "snapshot.storage.k8s.io", "volumesnapshotcontents"),
+        ("delete", "snapshot.storage.k8s.io", "volumesnapshotcontents"),
+        (
+            "patch",
+            "snapshot.storage.k8s.io",
+            "volumesnapshots volumesnapshots/status volumesnapshotcontents volumesnapshotcontents/status",
+        ),
+    ),
     "node-folder-provisioner": (
         ("create", "", "persistentvolumes events"),
         ("delete", "", "persistentvolumes"),

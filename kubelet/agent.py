@@ -42,6 +42,7 @@ from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager, Volu
 from kubelet.volumes.local_path_store import DEFAULT_DIRECTORY, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import LocalProvisioner
 from kubelet.volumes.projected_credentials import ProjectedCredentials
+from kubelet.volumes.sized_requests import SizedRequests
 from kubelet.volumes.usage import VolumeStatsCollector
 from kubelet.volumes.volume_manager import VolumeManager
 
@@ -125,8 +126,9 @@ class KubeletAgent:
             standard_volumes,
         )
         self.volume_stats = VolumeStatsCollector(self.volumes, self.csi, clock)
+        sized = SizedRequests(standard_volumes, self.plugin_manager)
         self.local_provisioner = LocalProvisioner(
-            standard_volumes, settings.hostname, api, clock, mounts, self.volumes.in_use
+            standard_volumes, settings.hostname, api, clock, mounts, self.volumes.in_use, sized
         )
 
     def event(self, event_type: str, reason: str, message: str) -> None:
@@ -138,6 +140,7 @@ class KubeletAgent:
     def _on_driver_registered(self) -> None:
         self.pod_workers.wake_all()
         self.volume_limits.drivers_changed()
+        self.local_provisioner.drivers_changed()
 
     def _devices_changed(self, pod_uids: set[str] | None) -> None:
         self.state.status_changed.set()

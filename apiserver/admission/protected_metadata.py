@@ -20,7 +20,7 @@ class ProtectedKeys(NamedTuple):
     resource: str
     #: A regular expression for the start of an annotation's or label's key.
     pattern: str
-    #: Cluster-wide permissions in the core group, as "VERB RESOURCE". Each of them allows the change.
+    #: Cluster-wide permissions, as "VERB RESOURCE[.GROUP]". Each of them allows the change.
     allowed_with: tuple[str, ...] = ()
 
 
@@ -29,6 +29,11 @@ _SKIFF = r"(?!testing\.)([^/]+\.)?skiff\.dev/"
 #: The first match applies.
 PROTECTED = (
     # Kubelets and controllers exchange these through the status. NodeRestriction limits a kubelet to its own Node.
+    ProtectedKeys(
+        "nodes",
+        r"volume\.skiff\.dev/snapshot-",
+        ("patch nodes", "delete volumesnapshotcontents.snapshot.storage.k8s.io"),
+    ),
     ProtectedKeys("nodes", r"volume\.skiff\.dev/", ("patch nodes", "delete persistentvolumes")),
     ProtectedKeys("nodes", r"port\.skiff\.dev/", ("patch nodes", "patch services/status")),
     ProtectedKeys("nodes", _SKIFF, ("patch nodes",)),
@@ -66,9 +71,10 @@ class ProtectedMetadata(Plugin):
         for permission in permissions:
             verb, path = permission.split()
             resource, _, subresource = path.partition("/")
+            resource, _, group = resource.partition(".")
             name = request.name if resource == request.info.plural else ""
             attributes = AuthorizationAttributes(
-                request.user, verb, version="v1", resource=resource, subresource=subresource, name=name
+                request.user, verb, group=group, version="v1", resource=resource, subresource=subresource, name=name
             )
             if await self._is_authorized(attributes):
                 return True

@@ -9,6 +9,7 @@ wanted=${1:-all} apt_flags=
 declare -A package_of=(
   [containerd]=containerd [runc]=runc [nft]=nftables [iptables]=iptables [ip]=iproute2 [rsync]=rsync
   [busybox]=busybox-static [mount]=mount [nsenter]=util-linux [haproxy]=haproxy [zstd]=zstd [wg]=wireguard-tools
+  [mkfs.xfs]=xfsprogs
 )
 # For nodes behind NAT, if the kernel has no WireGuard.
 if [[ ! -d /sys/module/wireguard ]] && ! modprobe -nq wireguard 2>/dev/null; then package_of[wireguard-go]=wireguard-go; fi
@@ -16,7 +17,7 @@ if [[ ! -d /sys/module/wireguard ]] && ! modprobe -nq wireguard 2>/dev/null; the
 if grep -qs Y /sys/module/apparmor/parameters/enabled; then package_of[apparmor_parser]=apparmor; fi
 declare -A only_tests=(
   [etcdctl]=etcd-client [etcd]=etcd-server [docker-registry]=docker-registry [curl]=curl [mkfs.ext4]=e2fsprogs
-  [mkfs.xfs]=xfsprogs [openssl]=openssl [buildah]=buildah [dbus-daemon]=dbus-daemon [bindfs]=bindfs [catatonit]=catatonit
+  [openssl]=openssl [buildah]=buildah [dbus-daemon]=dbus-daemon [bindfs]=bindfs [catatonit]=catatonit
   [restic]=restic [pebble]=pebble
 )
 

@@ -4,10 +4,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from apimachinery import Obj
 from apimachinery.jsonpath import find
-from contracts.local_path_volumes import PROVISIONER
 from contracts.problems import NodeReport
 from contracts.volume_records import VolumeRecord
-from contracts.volumes import PROVISIONED_BY
+from contracts.volumes import OWN_PROVISIONERS, PROVISIONED_BY
 from diagnostics.why.objects import field, name_of, namespace_of
 
 
@@ -25,6 +24,7 @@ def describe_claims(claims: Sequence[Obj], volumes: Sequence[Obj], reports: Mapp
             annotations = field(volume, "metadata.annotations", {})
             node = ", ".join(find(".spec.nodeAffinity..[?(@.key=='kubernetes.io/hostname')].values[*]", volume))
             row["node"] = node
-            row["record"] = VolumeRecord.parse(annotations) if annotations.get(PROVISIONED_BY) == PROVISIONER else None
+            is_own = annotations.get(PROVISIONED_BY) in OWN_PROVISIONERS
+            row["record"] = VolumeRecord.parse(annotations) if is_own else None
             row["usage"] = reports[node].volumes.get(name_of(volume)) if node in reports else None
         yield row

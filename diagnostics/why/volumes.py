@@ -6,9 +6,8 @@ from apimachinery.jsonpath import find
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import from_label_selector
 from contracts import class_aliases
-from contracts.local_path_volumes import PROVISIONER
 from contracts.volume_records import VolumeRecord, describe_hold, how_to_rescue
-from contracts.volumes import PROVISIONED_BY
+from contracts.volumes import OWN_PROVISIONERS, PROVISIONED_BY
 from diagnostics.why import messages, scheduling
 from diagnostics.why.evidence import Evidence
 from diagnostics.why.model import Finding, as_list, likely, symptom
@@ -48,7 +47,7 @@ def _stranded(claim: Obj, volume: Obj, evidence: Evidence) -> Finding | None:
     """Explains why no pod can start on a `standard` volume."""
     annotations, key = field(volume, "metadata.annotations", {}), f"{namespace_of(claim)}/{name_of(claim)}"
     hosts = find(_HOSTS, volume)
-    if annotations.get(PROVISIONED_BY) != PROVISIONER or not hosts:
+    if annotations.get(PROVISIONED_BY) not in OWN_PROVISIONERS or not hosts:
         return None
     record, node = VolumeRecord.parse(annotations), evidence.get("Node", "", hosts[0])
     if record.hold:

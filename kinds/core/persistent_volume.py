@@ -125,10 +125,10 @@ PARTS = {
 _validate_spec_fields = TypeValidator("core.v1.PersistentVolumeSpec", PARTS)
 
 
-def _is_standard(volume: Obj) -> bool:
-    """Returns whether skiff's own provisioner has created a volume, which can then move to another node."""
+def _provisioner(volume: Obj) -> str:
+    """Returns who has created a volume. Those of skiff's own provisioners can move to another node."""
     annotations = (volume.get("metadata") or {}).get("annotations") or {}
-    return annotations.get("pv.kubernetes.io/provisioned-by") == "skiff.dev/node-folder"
+    return annotations.get("pv.kubernetes.io/provisioned-by", "")
 
 
 def validate_update(new: Obj, old: Obj) -> Errors:
@@ -138,8 +138,9 @@ def validate_update(new: Obj, old: Obj) -> Errors:
     if "csi" in source and "csi" in old_source and old_source["csi"].get("controllerExpandSecretRef") is None:
         source["csi"].pop("controllerExpandSecretRef", None)
     # Upstream allows a new affinity for all volumes with the feature gate MutablePVNodeAffinity (KEP-5381).
-    is_movable = "local" in source and "local" in old_source and _is_standard(old)
-    if not is_movable and not semantic_equal(source, old_source):
+    has_movable_path = "local" in source and "local" in old_source and _provisioner(old) == "skiff.dev/node-folder"
+    is_movable = has_movable_path or _provisioner(old) == "sized.storage.skiff.dev"
+    if not has_movable_path and not semantic_equal(source, old_source):
         detail = f"spec.persistentvolumesource is immutable after creation\n{format_diff(old_source, source)}"
         yield forbidden(SPEC.child("persistentvolumesource"), detail)
     yield from validate_immutable(spec.get("volumeMode"), old_spec.get("volumeMode"), Path("volumeMode"))

@@ -4,11 +4,16 @@
     .claims/pvc-UID                 the PVC that last used it, as JSON
     .trash/TIME.REASON.pvc-UID/     a deleted volume, or data that another copy has replaced
     .skiff-copies/pvc-UID/          its generation and replicas; see `volume_copies.py`
+    .skiff-pool/                    the mount point of the pool, if the node has one; see `skiff/sized_volumes`
+
+A `sized` volume is a symbolic link to its image in the pool, and is renamed, trashed and undeleted like a directory.
+Restores and transfers provide it as a directory, which the CSI driver imports before a pod gets it.
 
 A volume is found by its name, not by the path in its PersistentVolume, so the directory can be moved.
 All methods block, and raise OSError.
 """
 
+import os
 import re
 import shutil
 from collections.abc import Callable
@@ -18,28 +23,46 @@ from pathlib import Path
 import msgspec
 
 from apimachinery import Obj
-from component_base.durability import rename, write_private
+from component_base import mount_table
+from component_base.durability import rename, sync_directory, write_private
 from component_base.safe_paths import remove_tree
+from contracts import sized_volumes
 from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
-from contracts.volumes import PROVISIONED_BY
+from contracts.volumes import PROVISIONED_BY, storage_bytes
 
 #: The directory's name below the kubelet's root, unless --volumes-dir is given.
 DEFAULT_DIRECTORY = "node-folders"
 DELETED, REPLACED, MIGRATED = "deleted", "replaced", "migrated"
 #: It may have writes that the current copy lacks, so only its owner purges it.
 DIVERGED = "diverged"
-COPIES = ".skiff-copies"
+COPIES, POOL = ".skiff-copies", ".skiff-pool"
 #: The trash is emptied early while less than this fraction of the filesystem is free; the default eviction threshold.
 MIN_FREE_FRACTION = 0.10
 _TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED}|{MIGRATED}|{DIVERGED})\.({VOLUME_NAME.pattern})")
+_IMAGE_LINK = re.compile(rf"{re.escape(POOL)}/images/{VOLUME_NAME.pattern}\.[0-9a-f]+\.img")
 
 
 def is_local_path_volume(volume: Obj) -> bool:
-    """Returns whether a PersistentVolume was created by skiff's built-in local provisioner, which serves the
-    StorageClass `standard`.
-    """
+    """Returns whether a PersistentVolume is `standard` or `sized`, and so an entry of a node's volumes directory."""
     annotations = volume["metadata"].get("annotations") or {}
-    return annotations.get(PROVISIONED_BY) == PROVISIONER and "local" in volume["spec"]
+    return (annotations.get(PROVISIONED_BY) == PROVISIONER and "local" in volume["spec"]) or is_sized_volume(volume)
+
+
+def is_sized_volume(volume: Obj) -> bool:
+    provisioner = (volume["metadata"].get("annotations") or {}).get(PROVISIONED_BY)
+    return provisioner == sized_volumes.DRIVER == (volume["spec"].get("csi") or {}).get("driver")
+
+
+def volume_source(path: Path, is_sized: bool) -> Obj:
+    """Returns the part of a PersistentVolume's spec that refers to an entry of a volumes directory."""
+    return sized_volumes.volume_source(path.name) if is_sized else {"local": {"path": str(path)}}
+
+
+def pod_mount_points(volume: str, kubelet_root: Path) -> list[str]:
+    """Returns where the pods of this node have a `standard` or `sized` volume mounted."""
+    points = mount_table.mount_points_under(os.path.realpath(kubelet_root / "pods"), mount_table.read())
+    ends = f"/volumes/kubernetes.io~local-volume/{volume}", f"/volumes/kubernetes.io~csi/{volume}/mount"
+    return [point for point in points if point.endswith(ends)]
 
 
 class ClaimRecord(msgspec.Struct, frozen=True):
@@ -52,6 +75,7 @@ class ClaimRecord(msgspec.Struct, frozen=True):
     name: str = ""
     size: str = "1Gi"
     storage_class: str = "standard"
+    is_sized: bool = False
 
     @classmethod
     def from_pv(cls, volume: Obj) -> "ClaimRecord":
@@ -59,7 +83,13 @@ class ClaimRecord(msgspec.Struct, frozen=True):
         spec = volume["spec"]
         claim = spec.get("claimRef") or {}
         size = spec["capacity"]["storage"]
-        return cls(claim.get("namespace", ""), claim.get("name", ""), size, spec.get("storageClassName", ""))
+        storage_class, is_sized = spec.get("storageClassName", ""), "csi" in spec and is_sized_volume(volume)
+        return cls(claim.get("namespace", ""), claim.get("name", ""), size, storage_class, is_sized)
+
+    @property
+    def capacity(self) -> int:
+        """The capacity of a `sized` volume, in bytes."""
+        return sized_volumes.capacity_for(storage_bytes({"storage": self.size}))
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}" if self.name else "<unknown>"
@@ -79,6 +109,22 @@ class LocalPathVolumeStore:
         self.claims = directory / ".claims"
         self.trash = directory / ".trash"
         self.copies = directory / COPIES
+        self.pool = directory / POOL
+        self.images = self.pool / "images"
+
+    def has_pool(self) -> bool:
+        """Returns whether a pool is mounted."""
+        return self.images.is_dir()
+
+    def image_of(self, entry: Path) -> Path | None:
+        """Returns the image that a volume or an entry of the trash stands for, if any. It may be missing."""
+        target = os.readlink(entry) if entry.is_symlink() else ""
+        return self.directory / target if _IMAGE_LINK.fullmatch(target) else None
+
+    def has_data(self, entry: Path) -> bool:
+        """Returns whether an entry is a directory or has its image. That is assumed while the pool is not mounted."""
+        image = self.image_of(entry)
+        return entry.is_dir() if image is None else image.exists() or not self.has_pool()
 
     def names(self) -> list[str]:
         """Returns the sorted names of the locally provisioned volumes on this node, excluding deleted ones."""
@@ -113,7 +159,7 @@ class LocalPathVolumeStore:
         if not VOLUME_NAME.fullmatch(volume):
             return None
         path = self.directory / volume
-        if not path.exists():
+        if not (path.exists() or self.image_of(path)):
             deleted = [entry for entry in self.trashed() if (entry.volume, entry.reason) == (volume, DELETED)]
             if not deleted:
                 return None
@@ -130,7 +176,7 @@ class LocalPathVolumeStore:
 
         Its name contains the time and `reason`.
         """
-        while (path := self.trash / f"{int(now)}.{reason}.{volume}").exists():
+        while os.path.lexists(path := self.trash / f"{int(now)}.{reason}.{volume}"):
             now += 1
         return path
 
@@ -149,16 +195,17 @@ class LocalPathVolumeStore:
         return usage.free < MIN_FREE_FRACTION * usage.total
 
     def purge(self, should_purge: Callable[[TrashedVolume], bool]) -> list[TrashedVolume]:
-        """Permanently removes the matching trash entries, oldest first, and returns them."""
+        """Permanently removes the matching trash entries, oldest first, and returns them.
+
+        Images stay while the pool is not mounted.
+        """
         for leftover in self.trash.glob("purging.*"):
-            remove_tree(leftover)
+            self.erase(leftover)
         purged = []
         for entry in filter(should_purge, self.trashed()):
-            if entry.path.is_symlink():
-                entry.path.unlink()
-            else:
+            if self.has_pool() or not self.image_of(entry.path):
                 self._remove(entry.path)
-            purged.append(entry)
+                purged.append(entry)
         remaining = {*self.names(), *(entry.volume for entry in self.trashed())} if purged else set()
         for entry in purged:
             if entry.volume not in remaining and not any((self.copies / entry.volume).glob("*/")):
@@ -172,4 +219,16 @@ class LocalPathVolumeStore:
         renamed = path.with_name(f"purging.{path.name}")
         with suppress(OSError):
             rename(path, renamed)
-        remove_tree(path if path.exists() else renamed)
+        self.erase(path if os.path.lexists(path) else renamed)
+
+    def erase(self, entry: Path) -> None:
+        """Permanently removes a directory, or a link with its image. Does nothing to the latter without the pool."""
+        if image := self.image_of(entry):
+            if not self.has_pool():
+                return
+            image.unlink(missing_ok=True)
+            sync_directory(self.images)
+        if entry.is_symlink():
+            entry.unlink(missing_ok=True)
+        else:
+            remove_tree(entry)

@@ -1,4 +1,4 @@
-"""Creates and deletes this node's `standard` volumes on request of the provisioner, and empties their trash.
+"""Creates and deletes this node's `standard` and `sized` volumes on request, and empties their trash.
 
 Requests are annotations of the Node (`contracts/local_path_volumes.py`) until the response replaces them, so
 a restarted kubelet continues with them. Only entries of the volumes directory that are named like volumes are touched.
@@ -7,6 +7,7 @@ a restarted kubelet continues with them. Only entries of the volumes directory t
 import asyncio
 import errno
 import logging
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,16 +15,17 @@ from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durability import sync_directory
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
-from component_base.safe_paths import remove_tree
 from component_base.tasks import wait_for_first
-from contracts import local_path_volumes, stored_volumes
+from contracts import local_path_volumes, sized_volumes, stored_volumes
 from contracts.local_path_volumes import ALL_COPIES, COPY_REQUEST, DISCARD, DROP, GONE, MAKE, PREFIX, REQUESTS
+from contracts.sized_volumes import POOL_ANNOTATION
 from contracts.volume_records import REPORTS_ANNOTATION
 from kubeclient.request_errors import failures
 from kubelet.api import ApiServerClient, node_path
 from kubelet.volumes import volume_copies
 from kubelet.volumes.local_path_store import DIVERGED, LocalPathVolumeStore, TrashedVolume
 from kubelet.volumes.mounts import MountOperations, unmount_all
+from kubelet.volumes.sized_requests import SizedRequests
 from kubelet.volumes.volume_copies import VolumeCopies
 
 log = logging.getLogger(__name__)
@@ -44,6 +46,7 @@ class LocalProvisioner:
         clock: Clock,
         mounter: MountOperations,
         in_use: Callable[[str], bool],
+        sized: SizedRequests,
     ) -> None:
         """`in_use` returns whether a pod of this node uses the directory at this path."""
         self.volumes_dir = volumes.directory
@@ -53,6 +56,7 @@ class LocalProvisioner:
         self._clock = clock
         self._mounter = mounter
         self._in_use = in_use
+        self._sized = sized
         self._requests: dict[str, str] = {}
         self._in_progress: set[str] = set()
         self._wake = asyncio.Event()
@@ -69,16 +73,22 @@ class LocalProvisioner:
         self._requests = {
             name: value
             for name, value in local_path_volumes.parse_annotations(annotations).items()
-            if value in REQUESTS or COPY_REQUEST.fullmatch(value)
+            if value in REQUESTS or COPY_REQUEST.fullmatch(value) or sized_volumes.parse_request(value)
         }
+        for name, value in sized_volumes.snapshot_annotations(annotations).items():
+            if sized_volumes.parse_request(value):
+                self._requests[name] = value
         if self._requests:
             self._wake.set()
-        published = (
-            {key: annotations.get(key) for key in (stored_volumes.ANNOTATION, REPORTS_ANNOTATION)} if node else None
-        )
+        keys = stored_volumes.ANNOTATION, REPORTS_ANNOTATION, POOL_ANNOTATION
+        published = {key: annotations.get(key) for key in keys} if node else None
         if published != self._published:
             self._published = published
             self._published_changed.set()
+
+    def drivers_changed(self) -> None:
+        """Has the pool reported soon after its CSI driver has registered."""
+        self._published_changed.set()
 
     async def publish_volumes(self) -> None:
         """Keeps the Node's list of stored volumes current, until cancelled."""
@@ -93,15 +103,19 @@ class LocalProvisioner:
                     log.warning("cannot publish the list of volumes: %s", error)
                 await self._clock.sleep(RETRY)  # another kubelet with this node's name would undo it at once
 
-    async def _list_volumes(self) -> dict[str, str]:
-        """Returns the annotations with the stored volumes and their copies; none if the disk cannot be read."""
+    async def _list_volumes(self) -> dict[str, str | None]:
+        """Returns the annotations with the volumes, their copies and the pool; none if the disk is unreadable."""
         try:
             claims = await run_isolated(self.volumes_dir, self._volumes.newest_claims, stored_volumes.MAX_VOLUMES)
             reports = await run_isolated(self.volumes_dir, volume_copies.encode_reports, self._volumes)
         except OSError as error:
             log.warning("cannot list the volumes: %s", error)
             return {}
-        return {stored_volumes.ANNOTATION: stored_volumes.encode(claims), REPORTS_ANNOTATION: reports}
+        return {
+            stored_volumes.ANNOTATION: stored_volumes.encode(claims),
+            REPORTS_ANNOTATION: reports,
+            POOL_ANNOTATION: await self._sized.report(),
+        }
 
     async def run(self) -> None:
         """Handles volume creation and deletion requests until cancelled."""
@@ -119,9 +133,18 @@ class LocalProvisioner:
 
         Data is erased after `retention` seconds, or earlier if disk space is low.
         """
+
+        def is_due(entry: TrashedVolume) -> bool:
+            is_expired = self._clock.now() - entry.time >= retention
+            return is_expired or (self._takes_disk_space(entry) and self._volumes.is_disk_low())
+
         while True:
             await self._clock.sleep(PURGE_PERIOD)
-            await self._purge(lambda entry: self._clock.now() - entry.time >= retention or self._volumes.is_disk_low())
+            await self._purge(is_due)
+
+    def _takes_disk_space(self, entry: TrashedVolume) -> bool:
+        """An image takes only space in the pool, whose driver purges it when that is needed."""
+        return self._volumes.image_of(entry.path) is None
 
     async def reclaim(self, filesystem: Path) -> bool:
         """Frees disk space by erasing the data of deleted local volumes, if their trash directory is on the same
@@ -135,7 +158,7 @@ class LocalProvisioner:
             )
         except OSError:
             return False
-        return is_same and await self._purge(lambda _: True)
+        return is_same and await self._purge(self._takes_disk_space)
 
     async def _purge(self, should_purge: Callable[[TrashedVolume], bool]) -> bool:
         def is_expendable(entry: TrashedVolume) -> bool:
@@ -159,6 +182,8 @@ class LocalProvisioner:
             response: str | None
             if COPY_REQUEST.fullmatch(request):
                 response = None if await run_isolated(self, self._trash_copies, name, request) else ""
+            elif sized_request := sized_volumes.parse_request(request):
+                response = await self._sized.handle(name, sized_request)
             elif request == MAKE:
                 response = await run_isolated(self.volumes_dir, _create_volume_dir, path)
             else:
@@ -198,7 +223,7 @@ class LocalProvisioner:
             return ""
         try:
             if only_empty:
-                path.rmdir()
+                self._discard(path)
                 return GONE
             unmount_all(self._mounter, path)
             if (copies := VolumeCopies(self._volumes, path.name)).copies():
@@ -210,7 +235,14 @@ class LocalProvisioner:
             log.warning("cannot remove the directory of volume %s: %s", path.name, error)
             # the directory contains files that we did not expect, so it is not removed
             return GONE if only_empty else ""
-        return "" if path.exists() else GONE
+        return "" if os.path.lexists(path) else GONE
+
+    def _discard(self, path: Path) -> None:
+        """Removes a volume that has never got a PersistentVolume, unless it shows signs of use."""
+        if self._volumes.image_of(path) is None:
+            path.rmdir()
+        elif not self._volumes.claim(path.name).name:
+            self._delete(path)
 
     def _delete(self, path: Path) -> None:
         try:
@@ -218,7 +250,7 @@ class LocalProvisioner:
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
-            remove_tree(path)  # deleting a volume is how users free a full disk
+            self._volumes.erase(path)  # deleting a volume is how users free a full disk
 
 
 def _create_volume_dir(path: Path) -> str:

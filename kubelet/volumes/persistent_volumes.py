@@ -12,7 +12,7 @@ from apimachinery import Obj
 from apimachinery.integers import parse_unsigned
 from component_base.clock import SystemClock
 from component_base.isolated_io import run_isolated_with_timeout
-from contracts import volume_records
+from contracts import sized_volumes, volume_records
 from contracts.local_path_volumes import VOLUME_NAME
 from contracts.volume_records import VolumeRecord
 from kinds.podspec.node_matching import NodeSelector, node_matches
@@ -23,7 +23,7 @@ from kubelet.pod import HostPath, Pod, Volume
 from kubelet.volumes.csi.driver import CsiVolumeSource, source_from_inline_volume, source_from_pv
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
-from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore, is_local_path_volume, is_sized_volume
 from kubelet.volumes.projected_files import AttachLimitError, VolumeError, VolumeNotAttachedError
 from kubelet.volumes.volume_copies import VolumeCopies
 
@@ -48,7 +48,7 @@ class ClaimedVolume:
     read_only: bool = False
     #: The disk that is mounted at `path` for this pod alone.
     disk: str = ""
-    #: The directory that is bind-mounted at `path`.
+    #: The directory that is bind-mounted at `path`, or a `sized` volume's link to its image.
     directory: str = ""
     #: The source of a hostPath PersistentVolume.
     host_path: HostPath | None = None
@@ -128,11 +128,15 @@ async def _resolve_and_mount(
     pv = await _get_pv(api, await _get_bound_pvc(api, pod, volume), node)
     _check_volume_mode(pod, volume.name, pv["spec"])
     if standard is not None and is_local_path_volume(pv):
-        if not (is_running and await disks.is_mounted(str(disks.target(pod.uid, pv["metadata"]["name"])))):
+        name = pv["metadata"]["name"]
+        target = csi.volume_directory(pod.uid, name) / "mount" if is_sized_volume(pv) else disks.target(pod.uid, name)
+        if not (is_running and await disks.is_mounted(str(target))):
             await run_isolated_with_timeout(str(standard.directory), _check_is_current, pv, standard, node.name)
         pv = await run_isolated_with_timeout(str(standard.directory), _with_current_path, pv, standard)
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
     mounted = await _mount_pv(pod, pv["metadata"]["name"], pv["spec"], read_only, csi, disks)
+    if standard is not None and is_sized_volume(pv):
+        mounted = replace(mounted, directory=str(standard.directory / pv["metadata"]["name"]))
     group = parse_unsigned((pv["metadata"].get("annotations") or {}).get(GID_ANNOTATION, ""))
     return replace(mounted, group=group) if group is not None and group < 1 << 32 else mounted
 
@@ -156,10 +160,18 @@ def _check_is_current(volume: Obj, standard: LocalPathVolumeStore, node: str) ->
 
 
 def _with_current_path(volume: Obj, standard: LocalPathVolumeStore) -> Obj:
-    """Returns a `standard` PersistentVolume with the path at which its data are now, and records its PVC. Blocks."""
+    """Returns a `standard` or `sized` PersistentVolume with what it takes to mount it, and records its PVC. Blocks."""
     name = volume["metadata"]["name"]
     spec = volume["spec"]
     path = standard.locate(name)
+    if is_sized_volume(volume):
+        claim = ClaimRecord.from_pv(volume)
+        if not standard.has_pool():
+            raise VolumeError(f"PVC {claim} needs a pool on this node; see `skiff status`, or `skiff up --pool-size`")
+        standard.record_claim(name, claim)
+        source = sized_volumes.volume_source(name)["csi"]
+        attributes = {sized_volumes.CAPACITY_ATTRIBUTE: str(claim.capacity)}
+        return {**volume, "spec": {**spec, "csi": spec["csi"] | source | {"volumeAttributes": attributes}}}
     if path is None:
         return volume
     if not path.is_dir():  # a block device from a forged backup would be formatted and mounted

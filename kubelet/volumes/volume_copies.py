@@ -56,16 +56,19 @@ class VolumeCopies:
     def path(self, copy: Copy) -> Path:
         return self.directory / str(copy)
 
+    def is_live(self) -> bool:
+        return self._store.has_data(self.live)
+
     def report(self) -> DiskReport:
         state = replace(self.state(), origin="")
-        return DiskReport(**asdict(state), isLive=self.live.is_dir(), copies=tuple(map(str, self.copies()[-100:])))
+        return DiskReport(**asdict(state), isLive=self.is_live(), copies=tuple(map(str, self.copies()[-100:])))
 
     def mismatch(self, record: VolumeRecord) -> str:
         """Returns why the live copy is not the one that `record` describes, or ""."""
         state = self.state()
         if state.supersededBy:
             return f"node {state.successor} has taken it over as generation {state.supersededBy}"
-        if (record.generation or state.generation) and not self.live.is_dir():
+        if (record.generation or state.generation) and not self.is_live():
             return f"its directory {self.live} is missing"
         if state.generation != record.generation:
             return f"its node has generation {state.generation}, but its record says {record.generation}"
@@ -102,7 +105,7 @@ class VolumeCopies:
 
     def _find(self, origin: str) -> Path | None:
         if origin == LIVE:
-            return self.live if self.live.is_dir() else None
+            return self.live if self.is_live() else None
         trashed = (entry.path for entry in self._store.trashed() if entry.volume == self.volume)
         return next((path for path in (*map(self.path, self.copies()), *trashed) if path.name == origin), None)
 
@@ -118,7 +121,7 @@ class VolumeCopies:
                 raise
             if os.path.lexists(self.live):
                 rename(self.live, removing := self.live.with_name(_REMOVING + self.volume))
-                remove_tree(removing)
+                self._store.erase(removing)
             self._store.purge(lambda entry: (entry.volume, entry.reason) == (self.volume, MIGRATED))
             sync_filesystem(self._store.directory)  # a journal releases the blocks only with its commit
             self._retire(generation, successor, reason, now)
@@ -154,7 +157,7 @@ class VolumeCopies:
 
     @contextmanager
     def lock(self, name: str, wait: bool = True) -> Iterator[bool]:
-        """Takes the lock "transfer" or "state", in this order. Yields whether it was free."""
+        """Takes the lock "transfer", "import" or "state", in this order. Yields whether it was free."""
         self._store.directory.stat()  # it must not be created on the disk below a missing mount
         make_directories(self._store.copies, 0o700)
         make_directories(self.directory, 0o700)
@@ -189,7 +192,7 @@ def encode_reports(store: LocalPathVolumeStore) -> str:
 def remove_abandoned_work(store: LocalPathVolumeStore) -> None:
     """Frees the space of transfers that were killed."""
     for leftover in store.directory.glob(f"{_REMOVING}*"):
-        remove_tree(leftover)
+        store.erase(leftover)
     for copies in list_all(store):
         if copies.work.exists():
             with copies.lock("transfer", wait=False) as is_free, copies.lock("state"):

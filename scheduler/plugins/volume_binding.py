@@ -12,7 +12,7 @@ from itertools import chain
 
 import msgspec
 
-from contracts import volumes
+from contracts import sized_volumes, volumes
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, SelectorRequirement
 from scheduler import selectors
 from scheduler.arrays import Mask, Scores, np
@@ -176,7 +176,10 @@ class VolumeBinding:
         assumed, node = self._assumed.get(claim.metadata.key, (None, ""))
         if assumed is not None and assumed.volume is not None:
             return [assumed.volume], table.mask(())
-        provisionable = _provisionable_nodes(self._storage.class_of(claim), table)
+        storage_class = self._storage.class_of(claim)
+        provisionable = _provisionable_nodes(storage_class, table)
+        if storage_class is not None and storage_class.provisioner == sized_volumes.DRIVER and claim.data_source:
+            provisionable = table.mask(())  # it is created on the node of its source, without waiting for a pod
         # A provisioner that cannot serve the node removes the annotation. Until then, it may be at work there.
         if node := node or claim.metadata.annotations.get(volumes.SELECTED_NODE, ""):
             return [], provisionable & table.mask_of_names([node])

@@ -32,7 +32,7 @@ MAX_FILES, MAX_TOTAL_BYTES = 10_000, 64 << 20
 HOST_KEYS = frozenset({
     "node-ip", "node-external-ip", "state-dir", "volumes-dir", "manifests-dir", "kubeconfig", "acme-ca-file",
     "etcd-certificates", "server", "control-plane", "token", "token-file", "token-ttl",
-    "certificate-key", "ca-hash", "ca-data", "wait-for-server",
+    "certificate-key", "ca-hash", "ca-data", "wait-for-server", "pool-file",
 })  # fmt: skip
 
 

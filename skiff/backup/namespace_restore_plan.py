@@ -1,11 +1,11 @@
 """Decides which objects of a backup are created to restore a namespace, in which order and in which form. Pure."""
 
 import copy
-import posixpath
 import re
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 import msgspec
 
@@ -14,14 +14,18 @@ from contracts.local_path_volumes import node_affinity_for
 from contracts.third_party_ingress_annotations import restricts_access
 from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
 from kubeclient.paths import path_segment
-from kubelet.volumes.local_path_store import is_local_path_volume
+from kubelet.volumes.local_path_store import is_local_path_volume, is_sized_volume, volume_source
 from skiff.backup import inventory, workload_state
 from skiff.errors import CommandError
 
 CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
 #: Cluster-scoped resources of which a namespace may need some objects.
 CLUSTER_SCOPED = "namespaces", CRDS, VOLUMES
-_TRANSIENT = {"events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io"}
+#: A VolumeSnapshot that is created again would take a new snapshot, and pass it off as the old one.
+_TRANSIENT = {
+    "events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io",
+    "volumesnapshots.snapshot.storage.k8s.io",
+}  # fmt: skip
 #: Their controllers create them again, except for what `workload_state` selects.
 _DERIVED = {
     "pods", "replicasets.apps", "controllerrevisions.apps", "jobs.batch", "endpointslices.discovery.k8s.io",
@@ -217,7 +221,8 @@ def renamed(saved: SavedObject, old: str, new: str, claim: str = "") -> SavedObj
                 raise CommandError(f"--as: both copies would write to {saved}, which is not a bound `standard` volume")
             metadata["name"] = volume_name(saved.name)
             spec["claimRef"] |= {"namespace": new, "name": claim or spec["claimRef"]["name"]}
-            spec["local"] = {"path": posixpath.join(posixpath.dirname(spec["local"]["path"]), metadata["name"])}
+            directory = Path(spec.get("local", {}).get("path", "")).parent
+            spec |= volume_source(directory / metadata["name"], is_sized_volume(body))
         case "persistentvolumeclaims" if spec.get("volumeName"):
             metadata["name"], spec["volumeName"] = claim or saved.name, volume_name(spec["volumeName"])
         case "services" if spec.get("clusterIP") != "None":

@@ -257,7 +257,7 @@ class BackupRun:
             name = volume["metadata"]["name"]
             title = f"PVC {ClaimRecord.from_pv(volume)}"
             if not is_local_path_volume(volume):
-                self._progress(f"warning: {title} is not backed up: it is not a `standard` volume")
+                self._progress(f"warning: {title} is not backed up: it is not a `standard` or `sized` volume")
                 continue
             if not self.checks_other_nodes:
                 continue
@@ -323,6 +323,10 @@ class BackupRun:
 
     def _has_directory(self, name: str, claim: str) -> bool:
         path = self._volumes.directory / name
+        if image := self._volumes.image_of(path):
+            if not image.exists():
+                self.problems.append(f"PVC {claim} has no image {image}; see `skiff status`")
+            return image.exists()
         if path.is_symlink():
             self.problems.append(f"{path} is a symbolic link; use a bind mount to have it backed up")
         elif not path.is_dir():

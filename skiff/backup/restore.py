@@ -197,6 +197,8 @@ def _restored_settings(
         # The old data stay where these flags put them, and must not be started again.
         extra_config={name: value for name, value in config.extra_config.items() if name not in _DATA_FLAGS},
         volumes_dir=(current or config).volumes_dir,
+        pool_size=(current or config).pool_size,
+        pool_file=(current or config).pool_file,
         standard_paths=(current or config).standard_paths,
         standard_containerd_socket=(current or config).standard_containerd_socket,
         # The restored objects include the replacements of that time.

@@ -21,7 +21,14 @@ from contracts.volume_records import VolumeRecord
 from etcd_raft.entry import is_snapshot
 from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
-from kubelet.volumes.local_path_store import DELETED, ClaimRecord, LocalPathVolumeStore, is_local_path_volume
+from kubelet.volumes.local_path_store import (
+    DELETED,
+    ClaimRecord,
+    LocalPathVolumeStore,
+    is_local_path_volume,
+    is_sized_volume,
+    volume_source,
+)
 from skiff.backup import (
     catalog,
     etcd_snapshot,
@@ -447,10 +454,10 @@ def _create_objects(context: RestoreContext) -> None:
         if path := volumes.locate(saved.name):  # its cluster or directory may differ
             if node != config.node_name:
                 context.report(f"{title} was on node {node}, and now uses this node's copy")
-            saved.body["spec"] |= {
-                "local": {"path": str(path)},
-                "nodeAffinity": node_affinity_for(config.node_name),
-            }
+            saved.body["spec"] |= volume_source(path, is_sized_volume(saved.body))
+            saved.body["spec"]["nodeAffinity"] = node_affinity_for(config.node_name)
+            if is_sized_volume(saved.body) and not config.pool_bytes:
+                context.problems.append(f"{title} is restored, but its pods wait for `skiff up --pool-size` here")
         else:
             context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
     accept = context.options.accept_namespace_labels

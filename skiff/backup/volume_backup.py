@@ -1,7 +1,7 @@
 """Stores the volumes of one namespace in a restic repository, each as of one moment if that is possible."""
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -13,6 +13,7 @@ from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from contracts import pod_pause
+from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from skiff.backup import file_move_journal, pause_policy
 from skiff.backup.capture import pause
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
@@ -22,6 +23,7 @@ from skiff.backup.restic import Restic, ResticError
 from skiff.backup.restic_output import listed_name
 from skiff.backup.volume_data import SCRATCH
 from skiff.node.config.settings import Layout
+from skiff.sized_volumes.pool import Pool
 
 #: With more files whose timestamps cannot be trusted, the whole volume is read again.
 MAX_EXCLUDED_FILES = 200
@@ -75,6 +77,8 @@ class VolumeUploader:
     _started: float = 0.0
     _deadline: float = 0.0
     _unallocated_bytes: int = 0
+    #: Where the files of the current group's volumes are.
+    _paths: dict[str, Path] = field(default_factory=dict)
 
     def store(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
         """Stores a namespace's volumes, those of one pod together. Leaves out deleted ones.
@@ -96,6 +100,26 @@ class VolumeUploader:
         return stored
 
     def _store_group(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
+        """Stores a snapshot of the volumes if the pool can take one, and otherwise the volumes themselves."""
+        pool = Pool(LocalPathVolumeStore(self.directory))
+        with ExitStack() as stack:
+            if all(pool.store.image_of(self.directory / name) for name in names):
+                try:
+                    self._paths, seconds = stack.enter_context(pool.snapshot_files(names))
+                except OSError as error:
+                    self.report(f"{self._title(names)} is backed up without a snapshot: {error}")
+                else:
+                    self.report(f"took a snapshot of {self._title(names)}; writes waited for {seconds:.3f}s")
+                    stored = self._describe_live(names, self._copy_live(names)[0], pods, "", is_snapshot=True)
+                    return {name: replace(volume, pause_seconds=round(seconds, 3)) for name, volume in stored.items()}
+            try:
+                self._paths = {name: stack.enter_context(pool.files(name)) for name in names}
+            except OSError as error:
+                self.problems.append(f"{self._title(names)} is not backed up: {error}")
+                return {name: VolumeBackup() for name in names}
+            return self._store_live(names, pods)
+
+    def _store_live(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
         copies, reason = self._copy_live(names)
         if len(copies) < len(names) or reason or all(copy.is_unchanged for copy in copies):
             return self._describe_live(names, copies, pods, reason)
@@ -122,14 +146,14 @@ class VolumeUploader:
                 mapped |= self._writers(self._writing_pods(names)).mapped_inodes()
             except (CaptureError, OSError) as error:
                 reason = str(error)
-            before = scan(self.directory / name, mapped, others=[copy.before for copy in copies.values()])
-            copies[name] = _LiveCopy(self.directory / name, before)
+            before = scan(self._paths[name], mapped, others=[copy.before for copy in copies.values()])
+            copies[name] = _LiveCopy(self._paths[name], before)
 
         def upload(name: str) -> None:
             self._upload(copies[name], can_be_parent=not reason)
 
         def scan_after(name: str) -> None:
-            copies[name].after = scan(self.directory / name, mapped, others=later_scans)
+            copies[name].after = scan(self._paths[name], mapped, others=later_scans)
             later_scans.append(copies[name].after)
 
         for step in (scan_before, upload, scan_after):
@@ -153,7 +177,7 @@ class VolumeUploader:
         record = self.layout.backup_cache / "parents" / copy.path.name
 
         def run(parent: str, exclude: Sequence[str] = ()) -> tuple[str, str]:
-            return self._back_up(self.directory, [copy.path.name], parent, exclude)
+            return self._back_up(copy.path.parent, [copy.path.name], parent, exclude)
 
         parent, racy_files = self._find_parent(record, copy.path)
         if racy_files:  # restic cannot be told to read single files again, so it gets a parent without them
@@ -163,7 +187,7 @@ class VolumeUploader:
             copy.snapshot, copy.error = run(copy.snapshot)
         if can_be_parent:
             self.trusted_snapshots.append(copy.snapshot)
-            racy = replace(copy.before.window, until_ns=filesystem_time_ns(self.directory))
+            racy = replace(copy.before.window, until_ns=filesystem_time_ns(copy.path.parent))
             with suppress(OSError):  # the disk may be full
                 write_private(record, msgspec.json.encode(_Parent(copy.snapshot, racy)))
 
@@ -222,11 +246,16 @@ class VolumeUploader:
         }
 
     def _describe_live(
-        self, names: Sequence[str], copies: Sequence[_LiveCopy], pods: Sequence[Obj], reason: str
+        self,
+        names: Sequence[str],
+        copies: Sequence[_LiveCopy],
+        pods: Sequence[Obj],
+        reason: str,
+        is_snapshot: bool = False,
     ) -> dict[str, VolumeBackup]:
         """Describes copies without captured changes. `reason` is why they are not known to be consistent."""
         consistency = Consistency.CONSISTENT
-        if reason or not all(copy.is_unchanged for copy in copies):
+        if reason or not (is_snapshot or all(copy.is_unchanged for copy in copies)):
             consistency = Consistency.HOOKS if pause_policy.has_pre_hook(pods) else Consistency.INCONSISTENT
         if copies and consistency == Consistency.INCONSISTENT:
             (self.problems if reason else self.warnings).append(

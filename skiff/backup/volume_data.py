@@ -14,7 +14,7 @@ from component_base import mount_table
 from component_base.clock import SystemClock
 from component_base.durability import make_directories, rename, write_private
 from component_base.logs import escape_control_chars
-from kubelet.volumes.local_path_store import COPIES, REPLACED, ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import COPIES, POOL, REPLACED, ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal
 from skiff.backup.capture import changes
@@ -35,7 +35,7 @@ STAGING = ".incoming"
 SCRATCH = ".skiff-scratch"
 MAX_NAMED_FILES = 20
 MIN_SPARSE_BYTES = 1 << 20
-_IGNORED = "lost+found", STAGING, SCRATCH, storage_checks.VOLUMES_MARKER
+_IGNORED = "lost+found", STAGING, SCRATCH, POOL, storage_checks.VOLUMES_MARKER
 
 
 class NoSpaceError(CommandError):
@@ -211,7 +211,7 @@ def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Mo
             file_move_journal.copy(source, staging / source.name)
             moves.append((staging / source.name, target))
         moves.append((source, target))  # only removes the source if the copy is in place
-        if not source.name.startswith("."):
+        if not (source.name.startswith(".") or LocalPathVolumeStore(old).image_of(source)):
             link = staging / f"link-{source.name}"
             link.symlink_to(target)
             moves.append((link, source))
@@ -221,7 +221,7 @@ def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Mo
 def _contents(directory: Path) -> list[Path]:
     volumes = LocalPathVolumeStore(directory)
     paths = [*(directory / name for name in volumes.names()), volumes.claims, volumes.trash, volumes.copies]
-    return [path for path in paths if path.exists()]
+    return [path for path in paths if path.exists() or volumes.image_of(path)]
 
 
 def _is_forwarding_link(path: Path) -> bool:

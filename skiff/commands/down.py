@@ -110,6 +110,8 @@ def deletion_summary(layout: Layout) -> list[str]:
     if volumes and not keeps_volumes:
         count = "1 volume" if len(volumes) == 1 else f"{len(volumes)} volumes"
         lines.append(f"volume data: {count}{_format_size(volumes[0].parent)} in {volumes[0].parent}")
+    if node is not None and node.pool_bytes and not keeps_volumes:
+        lines.append(f"the pool {node.pool_path(layout)}, with all `sized` volumes and snapshots")
     if not keeps_volumes:
         lines += _describe_claims(node, layout)
     trash = storage_checks.volumes_directory(layout) / ".trash"

@@ -18,7 +18,16 @@ from skiff.commands.config_file.command import CONFIG, DRY_RUN, AppliedFile, Con
 from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.findings import print_findings
 from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
-from skiff.commands.node_options import MANIFESTS_DIR, NODE_LABEL, NODE_TAINT, TOKEN_FILE, parse_seconds, read_token
+from skiff.commands.node_options import (
+    MANIFESTS_DIR,
+    NODE_LABEL,
+    NODE_TAINT,
+    POOL_FILE,
+    POOL_SIZE,
+    TOKEN_FILE,
+    parse_seconds,
+    read_token,
+)
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, WRITE_CONTEXT
 from skiff.errors import CommandError
 from skiff.node import workflow
@@ -32,6 +41,7 @@ from skiff.node.phases.join import JoinOptions, await_server, join_node
 from skiff.node.phases.startup import StartContext
 from skiff.pki import preset_tokens
 from skiff.pki.shared_keys import check_key
+from skiff.sized_volumes import pool_file
 
 
 @click.command(cls=ConfigurableCommand, short_help="Join a cluster as a worker or control-plane node.")
@@ -64,6 +74,8 @@ from skiff.pki.shared_keys import check_key
 @PODS
 @STANDARD_PATHS
 @STANDARD_CONTAINERD_SOCKET
+@POOL_SIZE
+@POOL_FILE
 @REGISTRY_MIRROR
 @EXTRA_CONFIG
 @click.option(
@@ -137,6 +149,8 @@ def _parse_options(flags: Mapping[str, Any], layout: Layout, file_keys: Collecti
     overrides = up.parse_overrides({**flags, "node_name": None, "pods": None})
     provisional = ClusterSettings(node_name="", role="control-plane" if control_plane else "worker", **overrides)
     profiles.check(provisional)
+    if not layout.settings.exists():
+        pool_file.check(provisional, layout)
     if provisional.extra_config:
         up.check_extra_flags(provisional.extra_config, component_processes.processes(provisional, layout))
     on_command_line = {key for key in ("server", "token", "token-file") if flags[key.replace("-", "_")]} - {*file_keys}

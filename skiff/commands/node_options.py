@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from apimachinery.names import label_value, qualified_name
+from apimachinery.quantity import Quantity
 from contracts.node_labels import is_forbidden_for_kubelet
 from skiff.errors import CommandError
 from skiff.node.config.settings import parse_taint
@@ -13,6 +14,7 @@ from skiff.node.host import file_permissions
 from skiff.pki.bootstrap_tokens import parse_ttl
 
 MAX_TOKEN_BYTES = 4096
+MIN_POOL_BYTES = 1 << 30
 
 
 def _split(values: tuple[str, ...]) -> list[str]:
@@ -51,6 +53,16 @@ def parse_seconds(_context: click.Context, _option: click.Parameter, value: str 
         return None if value is None else parse_ttl(value)
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
+
+
+def _pool_size(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    try:
+        size = Quantity.parse(value or "0").value()
+    except ValueError:
+        raise click.BadParameter(f"{value!r} must look like 50Gi") from None
+    if size and not MIN_POOL_BYTES <= size < 1 << 60:
+        raise click.BadParameter(f"{value!r} must be at least 1Gi, or 0 to remove an empty pool")
+    return value
 
 
 def read_token(token: str, file: Path | None) -> str:
@@ -99,6 +111,19 @@ MANIFESTS_DIR = click.option(
     callback=lambda _context, _option, value: value and os.path.abspath(value),
     help="Directory of manifests and HelmCharts that this control-plane node keeps applied. "
     "Default: /etc/skiff/manifests, or `manifests` in another --state-dir.",
+)
+POOL_SIZE = click.option(
+    "--pool-size",
+    metavar="SIZE",
+    callback=_pool_size,
+    help="Reserve this much disk space, such as 50Gi, for volumes of the StorageClass `sized`, which have enforced "
+    "sizes and snapshots. A larger size expands the pool, and 0 removes an empty one.",
+)
+POOL_FILE = click.option(
+    "--pool-file",
+    metavar="FILE",
+    callback=lambda _context, _option, value: value and os.path.abspath(value),
+    help="The file for --pool-size, on a local disk. Default: pool.img in the state directory.",
 )
 BACKUP = click.option(
     "--backup",

@@ -31,6 +31,8 @@ from skiff.commands.node_options import (
     MANIFESTS_DIR,
     NODE_LABEL,
     NODE_TAINT,
+    POOL_FILE,
+    POOL_SIZE,
     TOKEN_FILE,
     parse_seconds,
     read_token,
@@ -155,6 +157,8 @@ PODS = click.option(
     type=click.Path(file_okay=False, resolve_path=True),
     help="Directory for `standard` volumes of a new cluster. `skiff volumes move` changes it later, on any node.",
 )
+@POOL_SIZE
+@POOL_FILE
 @REGISTRY_MIRROR
 @click.option(
     "--load-balancer-pool",

@@ -14,8 +14,9 @@ from apimachinery.names import dns1123_label, dns1123_subdomain
 from component_base.clock import SystemClock
 from component_base.safe_paths import disk_usage
 from contracts.local_path_volumes import PROVISIONER, node_affinity_for
+from contracts.sized_volumes import CLASS_NAME, DRIVER, format_size
 from contracts.volume_records import VolumeRecord, how_to_choose
-from contracts.volumes import PROVISIONED_BY, VOLUMES
+from contracts.volumes import PROVISIONED_BY, VOLUMES, storage_bytes
 from kubeclient.kubeconfig import KubeConfigError
 from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes import volume_copies
@@ -26,6 +27,7 @@ from kubelet.volumes.local_path_store import (
     LocalPathVolumeStore,
     TrashedVolume,
     is_local_path_volume,
+    volume_source,
 )
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, inventory, volume_data
@@ -42,6 +44,8 @@ from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
 from skiff.node.phases import startup, teardown
 from skiff.node.supervisor import launch
+from skiff.sized_volumes import pool_file
+from skiff.sized_volumes.pool import Pool, capacity_of, reserved_bytes
 
 LIST_TIMEOUT_SECONDS = 10.0
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
@@ -49,7 +53,7 @@ YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmatio
 
 @click.group(short_help="Migrate, fail over, list, undelete and move volumes.", commands=volume_transfers.COMMANDS)
 def volumes() -> None:
-    """Manage the data of `standard` volumes. `list`, `undelete`, `purge` and `move` concern only this node."""
+    """Manage `standard` and `sized` volumes. `list`, `undelete`, `purge` and `move` concern only this node."""
 
 
 def _open(layout: Layout) -> LocalPathVolumeStore:
@@ -84,7 +88,7 @@ def _volume_states(layout: Layout) -> tuple[dict[str, str], str]:
 @volumes.command("list")
 @STATE_DIR
 def list_volumes(state_dir: Path) -> None:
-    """List volumes, including deleted ones and replicas.
+    """List volumes, including deleted ones, replicas and snapshots.
 
     A `bound` volume belongs to its PVC, and an `orphaned` one has no PersistentVolume. `present` means that this node
     cannot tell: the apiserver is down, or this is a worker and no pod uses the volume.
@@ -92,23 +96,41 @@ def list_volumes(state_dir: Path) -> None:
     layout = Layout.of(state_dir)
     local = _open(layout)
     states, default = _volume_states(layout)
+    pool = Pool(local)
     entries = [(name, states.get(name, default), local.directory / name) for name in local.names()]
     entries += [(old.volume, f"{old.reason} {timestamps.format(old.time)}", old.path) for old in local.trashed()]
     for copies in volume_copies.list_all(local):
         entries += [(copies.volume, f"{c.kind} {timestamps.format(c.time)}", copies.path(c)) for c in copies.copies()]
-    rows = [
-        (str(local.claim(name)), state, f"{disk_usage(path)[0] / 1e6:.1f} MB", str(path))
-        for name, state, path in entries
+    entries += [(s.volume, f"snapshot {timestamps.format(s.time)}", s.path) for s in pool.snapshots()]
+    linked = {local.image_of(path) for _, _, path in entries}
+    entries += [
+        (path.name.partition(".")[0], "unlinked", path) for path in local.images.glob("*") if path not in linked
     ]
+    rows = [(str(local.claim(name)), state, _describe_size(local, path), str(path)) for name, state, path in entries]
     print_table([("PVC", "STATE", "SIZE", "PATH"), *rows])
+    if local.has_pool():
+        click.echo(f"\nThe pool can reserve {format_size(pool.available())} more, of {format_size(pool.size())}.")
+
+
+def _describe_size(local: LocalPathVolumeStore, path: Path) -> str:
+    image = local.image_of(path) or (path if path.is_relative_to(local.pool) else None)
+    if image is None:
+        return f"{disk_usage(path)[0] / 1e6:.1f} MB"
+    if not image.exists():
+        return "missing" if local.has_pool() else "in the pool"
+    return f"{format_size(reserved_bytes(image))} of the pool"
 
 
 @volumes.command()
 @STATE_DIR
+@click.option("--snapshot", metavar="PATH", help="Instead, remove this snapshot, as one whose VolumeSnapshot is gone.")
 @YES
-def purge(state_dir: Path, yes: bool) -> None:
+def purge(state_dir: Path, snapshot: str | None, yes: bool) -> None:
     """Permanently remove deleted, replaced, migrated and diverged volumes now."""
     local = _open(Layout.of(state_dir))
+    if snapshot is not None:
+        _purge_snapshot(Pool(local), snapshot, yes)
+        return
     entries = local.trashed()
     for entry in entries:
         if entry.reason == DIVERGED:
@@ -116,6 +138,19 @@ def purge(state_dir: Path, yes: bool) -> None:
     if entries and not yes and not confirm_or_exit(f"Permanently remove {len(entries)} deleted volumes?", "--yes"):
         fail("nothing was removed")
     click.echo(f"Volumes removed: {len(local.purge(entries.__contains__))}")
+    if not local.has_pool() and any(local.image_of(entry.path) for entry in entries):
+        fail("the `sized` ones stay, since the pool is not mounted; run `skiff up` first")
+
+
+def _purge_snapshot(pool: Pool, name: str, yes: bool) -> None:
+    found = [snapshot for snapshot in pool.snapshots() if name in (snapshot.name, str(snapshot.path))]
+    if not found:
+        fail(f"this node has no snapshot {name!r}; pass a PATH from `skiff volumes list`")
+    question = f"Permanently remove the snapshot of PVC {pool.store.claim(found[0].volume)}?"
+    if not yes and not confirm_or_exit(question, "--yes"):
+        fail("nothing was removed")
+    pool.delete_snapshot(found[0].name)
+    click.echo(f"Removed {found[0].name}.")
 
 
 @volumes.command(short_help="Recover a deleted volume and create its PVC.")
@@ -135,6 +170,8 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
     if dns1123_label(namespace) or dns1123_subdomain(claim_name):
         fail("name the new PVC with --as NAMESPACE/PVC", 2)
     claim = msgspec.structs.replace(local.claim(volume), namespace=namespace, name=claim_name)
+    if image := local.image_of(entry.path if entry else local.directory / volume):
+        claim = _claim_of_image(claim, image)
     if entry is not None and (entry.reason != DELETED or volume in local.names()):
         volume = f"pvc-{uuid.uuid4()}"
     objects = _manifests(local.directory / volume, claim, config.node_name)
@@ -154,6 +191,8 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
                 "capacity": {"storage": pending["resources"]["requests"]["storage"]},
                 "storageClassName": pending.get("storageClassName", ""),
             }
+            if image and storage_bytes(pending["resources"]["requests"]) < claim.capacity:
+                objects[VOLUMES]["spec"]["capacity"] = {"storage": claim.size}
         elif live_claim and live_claim["spec"]["volumeName"] != volume:
             raise CommandError(f"PVC {claim} exists with another volume; delete it first, or pass --as")
         live = await client.find(f"{VOLUMES}/{volume}")
@@ -188,6 +227,14 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
         click.echo(f"PVC {claim} has the data in {local.directory / volume}.")
 
 
+def _claim_of_image(recorded: ClaimRecord, image: Path) -> ClaimRecord:
+    """Completes the record of a `sized` volume, which no pod may have used since its creation or expansion."""
+    if not image.exists():
+        fail(f"{image} is missing; if the node is down, run `skiff up` first")
+    storage_class = recorded.storage_class if recorded.is_sized else CLASS_NAME
+    return ClaimRecord(recorded.namespace, recorded.name, format_size(capacity_of(image)), storage_class, True)
+
+
 def _find(local: LocalPathVolumeStore, name: str) -> tuple[str, TrashedVolume | None]:
     """Returns the volume that the user means, and its entry if it is in the trash."""
 
@@ -211,13 +258,13 @@ def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
         VOLUMES: {
             "apiVersion": "v1",
             "kind": "PersistentVolume",
-            "metadata": {"name": path.name, "annotations": {PROVISIONED_BY: PROVISIONER}},
+            "metadata": {"name": path.name, "annotations": {PROVISIONED_BY: DRIVER if claim.is_sized else PROVISIONER}},
             "spec": {
                 **shared,
                 "capacity": size,
                 "claimRef": reference,
                 "persistentVolumeReclaimPolicy": "Delete",
-                "local": {"path": str(path)},
+                **volume_source(path, claim.is_sized),
                 "nodeAffinity": node_affinity_for(node),
             },
         },
@@ -289,6 +336,8 @@ def _relocate(layout: Layout, directory: Path, report: workflow.Reporter) -> Non
     storage_checks.check_volumes(layout)
     volume_data.check_new_directory(old, directory, layout)
     with volume_data.staging_directory(directory, layout) as staging:
+        if settings.require(layout).pool_bytes:
+            pool_file.check_volumes_directory(staging)
         _check_path_lengths(LocalPathVolumeStore(old), staging)
         if node_state.has_run(layout):
             teardown.stop_node(layout, report)

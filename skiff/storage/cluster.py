@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Volume:
-    """A `standard` PersistentVolume."""
+    """A `standard` or `sized` PersistentVolume."""
 
     body: Obj
 
@@ -72,7 +72,7 @@ class Volume:
         if record.stopped:
             [term] = affinity["required"]["nodeSelectorTerms"]
             term["matchExpressions"].append({"key": IN_TRANSFER_LABEL, "operator": "Exists"})
-        spec = {"nodeAffinity": affinity, **({"local": {"path": path}} if path else {})}
+        spec = {"nodeAffinity": affinity, **({"local": {"path": path}} if path and not self.claim.is_sized else {})}
         return record.patch(self.body["metadata"]["resourceVersion"]) | {"spec": spec}
 
 
@@ -161,7 +161,9 @@ class Cluster:
         for volume in await self.volumes():
             if claim == volume.name or (claim == str(volume.claim) and volume.is_bound):
                 return volume
-        raise CommandError(f"{claim} is not a bound PVC with a `standard` volume; `skiff volumes status` lists them")
+        raise CommandError(
+            f"{claim} is not a bound PVC with a `standard` or `sized` volume; `skiff volumes status` lists them"
+        )
 
     async def groups_on(self, node: str) -> list[list[Volume]]:
         return groups([volume for volume in await self.volumes() if volume.node == node], await self.pods())

@@ -95,6 +95,13 @@ class GroupCopy:
         claims = list(map(str, self.claims.values()))
         await self._copy(await self.source.call(Sender.plan_capture, claims), is_final=True)
 
+    async def update_images(self) -> None:
+        """Has the destination copy `sized` volumes into its pool. Only one round may lie between two calls."""
+        for name, claim in self.claims.items():
+            if claim.is_sized:
+                self.report(f"writing PVC {claim} to the pool of node {self.destination.node}")
+                await self.destination.call(Receiver.update_image, name, claim)
+
     async def seal(self, generations: Mapping[str, int]) -> dict[str, str]:
         """Completes the replicas, and returns their names."""
         copies = {name: Copy(REPLICA, generations[name], int(self.time * 1000)) for name in self.claims}

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 import msgspec
 
 from apimachinery import Obj
+from contracts import sized_volumes
+from contracts.sized_volumes import PoolReport
 from contracts.volume_records import REPORTS_ANNOTATION
 from contracts.volumes import VOLUMES
 from kinds.podspec.node_matching import NodeSelector, node_matches
@@ -40,6 +42,8 @@ class Placement:
     pinned: frozenset[str]
     #: If no pod uses the volumes: the pod specs of the workloads that would, by RESOURCE/NAME.
     idle_templates: Mapping[str, Obj]
+    #: False once the destination's pool has reserved the space, which its report then lacks.
+    needs_pool_space: bool = True
 
     @classmethod
     async def read(cls, cluster: Cluster, group: Sequence[Volume]) -> "Placement":
@@ -78,6 +82,8 @@ class Placement:
         """Returns why the volumes and their pods cannot go to a node, or ""."""
         if reason := self.unavailability(name):
             return reason
+        if reason := self._pool_rejection(name):
+            return reason
         if self.pinned - {name}:
             return f"the template of a pod has `nodeName: {min(self.pinned - {name})}`"
         for workload, spec in self.idle_templates.items():
@@ -91,6 +97,18 @@ class Placement:
                 if not node_matches({}, terms, name, self.nodes[name]["metadata"]["labels"]):
                     return f"a pod also uses PVC {claim}, which is not available there and cannot move"
         return rejection_on_node(self.moving, name, list(self.nodes.values()), self.others, self.namespaces)
+
+    def _pool_rejection(self, name: str) -> str:
+        claims = [volume.claim for volume in self.group if volume.node != name]
+        needed = sum(claim.capacity + sized_volumes.LOG_BYTES for claim in claims if claim.is_sized)
+        if not (needed and self.needs_pool_space):
+            return ""
+        if (pool := PoolReport.parse(self.nodes[name]["metadata"].get("annotations"))) is None:
+            return "it has no working pool; run `skiff up --pool-size SIZE` there"
+        if needed > pool.available:
+            sizes = f"{sized_volumes.format_size(pool.available)} left, not {sized_volumes.format_size(needed)}"
+            return f"its pool has only {sizes}; {sized_volumes.HOW_TO_GET_ROOM}"
+        return ""
 
     def candidates(self, requested: str = "") -> list[str]:
         """Returns the possible destinations, the best first. Raises CommandError if there is none."""

@@ -1,5 +1,6 @@
 """The first half of each type of VolumeTransfer: checks it, provides the new copies, and stops the pods."""
 
+import dataclasses
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 
@@ -115,9 +116,11 @@ class Preparation:
         copy = await self._begin_copy(self._spec.destination)
         await self._check_movable(copy.destination.node)
         await copy.copy_live()
+        await copy.update_images()  # so that the pods wait only for the last changes, and never for a full pool
         await self._check_movable(copy.destination.node)  # again, since that may have taken hours
         await self._stop_pods()
         await copy.finish_stopped()
+        await copy.update_images()
         return await self._seal(copy)
 
     async def _check_movable(self, destination: str) -> None:
@@ -125,7 +128,8 @@ class Preparation:
             others = [volume for volume in group if volume.name not in self._requests]
             if 0 < len(others) < len(group):
                 raise CommandError(f"{self._title} must move together with {describe_claims(others)}")
-        (await Placement.read(self._cluster, self._volumes)).candidates(destination)
+        placement = await Placement.read(self._cluster, self._volumes)
+        dataclasses.replace(placement, needs_pool_space=False).candidates(destination)
         await volume_pods.check_stoppable(self._cluster, self._volumes, not self._spec.disableEviction)
 
     async def _begin_copy(self, requested: str) -> GroupCopy:

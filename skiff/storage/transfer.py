@@ -102,6 +102,9 @@ async def _complete(
     for volume in volumes:
         proof = generation_proof(volume.uid, node, volume.record.generation)
         await (await agents.get(node)).call(NodeVolumes.promote, volume.name, volume.record, proof, volume.claim)
+    for volume in volumes:
+        if volume.claim.is_sized:
+            await (await agents.get(node)).call(NodeVolumes.import_files, volume.name, volume.claim)
     if previous != node and is_ready((await cluster.nodes()).get(previous)):
         reason = MIGRATED if operation.object.spec.type == "Migrate" else DIVERGED
         agent = await agents.get(previous)

@@ -1,6 +1,7 @@
 """`make test SUITE=volume-transfers`: PostgreSQL under pgbench is migrated, drained and failed over on three nodes.
 
 The pods run the programs of the conda environment SKIFF_TEST_BACKUP. The tests share the cluster, and run in order.
+SKIFF_TEST_CLASS=sized gives the workers pools, and the application volumes in them.
 """
 
 import json
@@ -27,6 +28,7 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1800)
 CLAIM = "default/data-app-0"
+STORAGE_CLASS = os.environ.get("SKIFF_TEST_CLASS") or "standard"
 POSTGRES = """
 [ -d $PGDATA ] || { initdb --no-sync -U postgres; echo 'host all all all trust' >> $PGDATA/pg_hba.conf; }
 rm -f $PGDATA/postmaster.pid; postgres -k /tmp -h '*' -c max_wal_size=64MB -c min_wal_size=32MB &
@@ -44,7 +46,7 @@ while True: counter[0] += 1; time.sleep(0.05)
 """
 
 
-def application(ledger: Path) -> Obj:
+def application(ledger: Path, size: str) -> Obj:
     paths = {"/opt": TOOLS, str(TOOLS): TOOLS, "/host": "/usr", "/ledger": ledger}
     paths |= {path: path for path in ("/lib", "/lib64") if os.path.isdir(path)}
     mounts: list[Obj] = [{"name": f"v{i}", "mountPath": p, "readOnly": p != "/ledger"} for i, p in enumerate(paths)]
@@ -64,7 +66,8 @@ def application(ledger: Path) -> Obj:
         ],
         "volumes": [{"name": f"v{i}", "hostPath": {"path": str(path)}} for i, path in enumerate(paths.values())],
     }
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim: Obj = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    claim["storageClassName"] = STORAGE_CLASS
     spec = {
         "selector": {"matchLabels": {"app": "app"}},
         "template": {"metadata": {"labels": {"app": "app"}}, "spec": pod},
@@ -76,7 +79,7 @@ def application(ledger: Path) -> Obj:
 class Site:
     """The control-plane node a, which takes no pods, and the workers b and c."""
 
-    def __init__(self, hosts: list[Host]) -> None:
+    def __init__(self, hosts: list[Host], size: str = "400Mi", pool: str = "3Gi") -> None:
         self.a, *self.workers = hosts
         self.ledger = self.a.directory.with_name("ledger")
         self.ledger.mkdir()
@@ -84,7 +87,9 @@ class Site:
         skiff(self.a, "up", "--no-kubeconfig", self.a.cgroup_flag, "--node-taint=control=only:NoSchedule")
         for worker in self.workers:
             join(self.a, worker)
-        kubectl(self.a, "create", "-f-", stdin=json.dumps(application(self.ledger)))
+            if STORAGE_CLASS == "sized":
+                skiff(worker, "up", f"--pool-size={pool}")
+        kubectl(self.a, "create", "-f-", stdin=json.dumps(application(self.ledger, size)))
         kubectl(self.a, "create", "service", "clusterip", "app", "--tcp=5432")
         self.address = self.get("service/app")["spec"]["clusterIP"]
         shell(self.a, "pgbench -qi -s 5 -I dtGvp; echo done")

@@ -1,7 +1,7 @@
 """Compares the downtime that a migration adds to a plain restart with the time of a full transfer. Needs root.
 
 PostgreSQL runs under pgbench on one of two workers, beside 2 GB of unchanged random files. Downtime is the longest gap
-between two commits. SKIFF_TEST_BACKUP names a conda environment with PostgreSQL.
+between two commits. SKIFF_TEST_BACKUP names a conda environment with PostgreSQL. SKIFF_TEST_CLASS=sized uses pools.
 """
 
 import argparse
@@ -10,7 +10,9 @@ import re
 import statistics
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
+from kubelet.volumes.local_path_store import pod_mount_points
 from skiff.node.config.settings import Layout
 from tests.e2e.test_disaster_recovery import TOOLS, kubectl, skiff
 from tests.e2e.test_volume_transfers import CLAIM, Site
@@ -40,7 +42,7 @@ def measure(site: Site) -> tuple[float, float, float]:
     restart, _ = downtime(site, partial(kubectl, site.a, "delete", "pod/app-0"))
     migration, output = downtime(site, partial(skiff, site.a, "volumes", "migrate", CLAIM))
     [(start, end), *_] = re.findall(
-        rf"(?s)(\S+) s  copying \S+ MB of PVC {CLAIM}.*?(\S+) s  (?:copy|stop)", str(output)
+        rf"(?s)(\S+) s  copying \S+ MB of PVC {CLAIM}.*?(\S+) s  (?:copy|stop|writing)", str(output)
     )
     old.skiff("volumes", "purge", "--yes")
     return restart, migration, float(end) - float(start)
@@ -51,10 +53,10 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     rounds = parser.parse_args().rounds
     with lan_hosts("10.89.91", "a", "b", "c") as hosts:
-        site = Site(hosts)
-        volume = Layout.of(site.current_and_other()[0].directory).default_volumes / site.volume().name
+        site = Site(hosts, size="3Gi", pool="7Gi")
+        [volume] = pod_mount_points(site.volume().name, Layout.of(site.current_and_other()[0].directory).kubelet_root)
         for index in range(200):
-            (volume / f"media-{index}").write_bytes(os.urandom(10_000_000))
+            Path(volume, f"media-{index}").write_bytes(os.urandom(10_000_000))
         os.sync()
         pgbench = f"{TOOLS}/bin/pgbench -n -R 20 -T 60 'host={site.address} user=postgres connect_timeout=2'"
         site.a.start("pgbench", "sh", "-c", f"while sleep 0.1; do {pgbench}; done")

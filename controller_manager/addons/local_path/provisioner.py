@@ -1,14 +1,14 @@
-"""The provisioner of the StorageClass `standard`: a volume is a directory on the node of its first pod. Upstream leaves
-provisioners to others.
+"""The provisioner of the StorageClasses `standard` and `sized`: a volume is a directory, or an image in the pool, on
+the node of its first pod. Upstream leaves provisioners to others.
 
 It behaves like an external provisioner, with the same annotations and events, and leaves binding to the binder.
-`contracts/local_path_volumes.py` describes its communication with the nodes.
+`contracts/local_path_volumes.py` and `contracts/sized_volumes.py` describe its communication with the nodes.
 """
 
 from collections.abc import Callable, Mapping
 
 from apimachinery import Obj, timestamps
-from contracts import local_path_volumes, stored_volumes, volumes
+from contracts import local_path_volumes, sized_volumes, stored_volumes, volumes
 from contracts.local_path_volumes import (
     ALL_COPIES,
     COPY_REQUEST,
@@ -16,11 +16,13 @@ from contracts.local_path_volumes import (
     DROP,
     GONE,
     MAKE,
-    PREFIX,
-    PROVISIONER,
     REMOVE,
 )
+from contracts.sized_volumes import DRIVER, CreateVolume, ExpandVolume
 from contracts.volume_records import PARAMETERS, Hold, VolumeRecord, parse_reports
+from contracts.volumes import HOSTNAME_LABEL, OWN_PROVISIONERS
+from controller_manager.addons.node_requests import NODES, request_node_volume_operation
+from controller_manager.addons.sized_volumes import data_sources
 from controller_manager.storage_protection import set_finalizer
 from controller_manager.views import Node
 from controller_manager.volumes.binding import RELEASED_PHASES, claim_reference, volume_reference
@@ -39,8 +41,6 @@ from kubeclient.reconcile_plan import (
 )
 from kubeclient.rest import MERGE_PATCH
 
-NODES = "/api/v1/nodes"
-HOSTNAME_LABEL = "kubernetes.io/hostname"
 #: Upstream's finalizer: a volume with policy Delete stays until its data are deleted, whoever deletes the volume.
 FINALIZER = "external-provisioner.volume.kubernetes.io/finalizer"
 SUPPORTED_ACCESS_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
@@ -48,6 +48,8 @@ SUPPORTED_ACCESS_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
 LIST_WAIT_SECONDS = 300.0
 #: How often a PVC that may have earlier data is checked again.
 RECHECK_SECONDS = 15.0
+#: The same for a PVC whose source is not ready, which is usual for a few seconds.
+SOURCE_RECHECK_SECONDS = 3.0
 
 
 class LocalPathProvisioner(Controller):
@@ -56,12 +58,15 @@ class LocalPathProvisioner(Controller):
     name = "node-folder-provisioner-controller"
 
     def __init__(self, informers: InformerFactory) -> None:
+        self._informers = informers
+        #: By volume: since when its node has reported a failure that no other node could avoid.
+        self._failed_since: dict[str, float] = {}
         self._claims = informers.informer_for(volumes.CLAIMS, volumes.PersistentVolumeClaim)
         self._volumes = informers.informer_for(volumes.VOLUMES, volumes.PersistentVolume)
         self._classes = informers.informer_for(volumes.CLASSES, volumes.StorageClass)
         self._nodes = informers.informer_for(NODES, Node)
         self._claims.add_index("volume to be made", _volumes_to_provision)
-        self._volumes.add_index("local volume node", lambda volume: [node_of_volume(volume)])
+        self._volumes.add_index("local volume node", lambda volume: [volume.node])
         self._nodes.add_index(
             "local volume", lambda node: list(local_path_volumes.parse_annotations(node.metadata.annotations))
         )
@@ -89,27 +94,36 @@ class LocalPathProvisioner(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         states = {node.metadata.name: _volume_states(node)[key] for node in self._nodes.by_index("local volume", key)}
+        if not any(map(local_path_volumes.parse_failure, states.values())):
+            self._failed_since.pop(key, None)
         volume = self._volumes.get(key)
         if volume is not None:
             if not is_local_path_volume(volume):
                 return EMPTY_PLAN
-            node_name = node_of_volume(volume)
+            node_name = volume.node
+            state = states.get(node_name, "")
             return Plan(
-                [
-                    _clean_up_other_nodes(key, states, node_name),
-                    *self._sync_volume(volume, node_name, states.get(node_name, "")),
-                ]
+                [_clean_up_other_nodes(key, states, node_name), *self._sync_volume(volume, node_name, state, now)],
+                RECHECK_SECONDS if volume.is_sized and self._claim_to_expand(volume) else None,
             )
         claim = next(iter(self._claims.by_index("volume to be made", key)), None)
         if claim is None or claim.spec.volumeName or claim.metadata.deletionTimestamp is not None:
             return Plan([_clean_up_other_nodes(key, states, "")])
         node_name = claim.metadata.annotations.get(volumes.SELECTED_NODE, "")
+        storage_class = volumes.find_class(self._classes, claim.class_name)
+        if storage_class is None or storage_class.provisioner not in OWN_PROVISIONERS:
+            return Plan([_clean_up_other_nodes(key, states, node_name)])
+        is_copy = storage_class.provisioner == DRIVER and claim.data_source is not None
+        if not is_copy and claim.metadata.annotations.get(volumes.PROVISIONER) not in OWN_PROVISIONERS:
+            return Plan([_clean_up_other_nodes(key, states, "")])
         if reason := self._reason_to_wait(claim, node_name, now):
             return Plan([[_failure_event(claim, reason)]], RECHECK_SECONDS)
+        if is_copy:
+            return self._provision_copy(claim, storage_class, states, now)
         return Plan(
             [
                 _clean_up_other_nodes(key, states, node_name),
-                *self._provision(claim, node_name, states.get(node_name, "")),
+                *self._provision(claim, storage_class, node_name, states.get(node_name, "")),
             ]
         )
 
@@ -135,11 +149,10 @@ class LocalPathProvisioner(Controller):
                 return f'waiting for node "{node.metadata.name}" to list its volumes after the restore'
         return ""
 
-    def _provision(self, claim: volumes.PersistentVolumeClaim, node_name: str, state: str) -> list[list[Action]]:
+    def _provision(
+        self, claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass, node_name: str, state: str
+    ) -> list[list[Action]]:
         """Returns the next provisioning step for a PVC. `node_name` is "" until the scheduler has selected a node."""
-        storage_class = volumes.find_class(self._classes, claim.class_name)
-        if storage_class is None or storage_class.provisioner != PROVISIONER:
-            return []
         if not node_name and storage_class.waits_for_consumer:
             return []
         if reason := _rejection_reason(claim, storage_class):
@@ -156,17 +169,51 @@ class LocalPathProvisioner(Controller):
             return _reschedule(claim, f'node "{node_name}": {reason}')
         if path := local_path_volumes.parse_path(state):
             return [[_create_volume(claim, storage_class, node_name, path)]]
-        if state == MAKE:
-            return []
-        message = f'External provisioner is provisioning volume for claim "{claim.metadata.key}"'
-        return [
-            [
-                Event(claim_reference(claim), "Normal", "Provisioning", message),
-                request_node_volume_operation(node_name, volume_name(claim), MAKE),
-            ]
-        ]
+        if storage_class.provisioner != DRIVER:
+            return [_request_creation(claim, node_name, state, MAKE)]
+        if claim.spec.dataSource or claim.spec.dataSourceRef:
+            return []  # a volume populator provides it
+        return [_request_creation(claim, node_name, state, sized_volumes.encode(CreateVolume(claim.sized_capacity)))]
 
-    def _sync_volume(self, volume: volumes.PersistentVolume, node_name: str, state: str) -> list[list[Action]]:
+    def _provision_copy(
+        self,
+        claim: volumes.PersistentVolumeClaim,
+        storage_class: volumes.StorageClass,
+        states: Mapping[str, str],
+        now: float,
+    ) -> Plan:
+        """Creates a `sized` volume on the node of its source. It waits for no pod, whose node would be arbitrary."""
+        if reason := _rejection_reason(claim, storage_class):
+            return Plan([[_failure_event(claim, reason)]])
+        try:
+            source = data_sources.resolve(claim, self._informers)
+        except data_sources.NotReadyError as error:
+            age = now - timestamps.parse_or(claim.metadata.creationTimestamp, now)
+            delay = SOURCE_RECHECK_SECONDS if age < RECHECK_SECONDS else RECHECK_SECONDS
+            return Plan([[_failure_event(claim, str(error))]], delay)
+        name, node, state = volume_name(claim), self._nodes.get(source.node), states.get(source.node, "")
+        if node is None or node.is_unreachable:
+            reason = f'node "{source.node}", which has its source, is unreachable'
+            return Plan([[_failure_event(claim, reason)]], RECHECK_SECONDS)
+        if reason := local_path_volumes.parse_failure(state):
+            event = _failure_event(claim, f'node "{source.node}": {reason}')
+            return Plan([self._retry_later(name, source.node, event, now)], RECHECK_SECONDS)
+        if path := local_path_volumes.parse_path(state):
+            return Plan([[_create_volume(claim, storage_class, source.node, path)]])
+        request = _request_creation(claim, source.node, state, sized_volumes.encode(source.request))
+        return Plan([_clean_up_other_nodes(name, states, source.node), request])
+
+    def _retry_later(self, name: str, node_name: str, event: Event, now: float) -> list[Action]:
+        """Reports a node's failure, and after a while removes that response, so that the request is repeated."""
+        if name not in self._failed_since:
+            self._failed_since[name] = now
+            return [event]
+        is_due = now - self._failed_since[name] >= RECHECK_SECONDS
+        return [request_node_volume_operation(node_name, name, None)] if is_due else []
+
+    def _sync_volume(
+        self, volume: volumes.PersistentVolume, node_name: str, state: str, now: float
+    ) -> list[list[Action]]:
         """Returns the next step for an existing PV: expansion, or deletion of its data.
 
         The reclaim policy may change.
@@ -181,7 +228,8 @@ class LocalPathProvisioner(Controller):
             cleanup: list[Action] = [request_node_volume_operation(node_name, name, None)] if is_obsolete else []
             return [
                 [*cleanup, *set_finalizer(volume.metadata, volume.path, FINALIZER, deletes_data)],
-                *self._expand(volume),
+                *(self._expand_sized(volume, state, now) if volume.is_sized and not is_obsolete else ()),
+                *(() if volume.is_sized else self._expand(volume)),
             ]
         record = VolumeRecord.parse(volume.metadata.annotations)
         if not deleted and (record.transfer or record.hold not in (Hold.NONE, Hold.EMPTY)):
@@ -214,17 +262,61 @@ class LocalPathProvisioner(Controller):
 
     def _expand(self, volume: volumes.PersistentVolume) -> list[list[Action]]:
         """Writes the PVC's requested size to the PV and the PVC. A directory has no size to change."""
+        claim = self._claim_to_expand(volume)
+        return _record_size(volume, claim, claim.spec.resources.requests.get("storage", "0")) if claim else []
+
+    def _expand_sized(self, volume: volumes.PersistentVolume, state: str, now: float) -> list[list[Action]]:
+        """Has the node expand the volume first, so that the PV never has a size that its pool has refused."""
+        name, claim = volume.metadata.name, self._claim_to_expand(volume)
+        reason = local_path_volumes.parse_failure(state)
+        clear: list[Action] = [request_node_volume_operation(volume.node, name, None)]
+        if claim is None:
+            return [clear] if reason or sized_volumes.parse_expanded(state) else []
+        capacity = claim.sized_capacity
+        if capacity <= volume.sized_capacity or sized_volumes.parse_expanded(state) >= capacity:
+            return _record_size(volume, claim, sized_volumes.format_size(max(capacity, volume.sized_capacity)))
+        if reason:
+            event = Event(claim_reference(claim), "Warning", "VolumeResizeFailed", f'node "{volume.node}": {reason}')
+            return [self._retry_later(name, volume.node, event, now)]
+        record = VolumeRecord.parse(volume.metadata.annotations)
+        # A migration has reserved the present size on its destination.
+        if record.hold or record.transfer or (state and not sized_volumes.parse_expanded(state)):
+            return []
+        return [
+            [
+                request_node_volume_operation(
+                    volume.node, name, sized_volumes.encode(ExpandVolume(min(capacity, sized_volumes.MAX_BYTES)))
+                )
+            ]
+        ]
+
+    def _claim_to_expand(self, volume: volumes.PersistentVolume) -> volumes.PersistentVolumeClaim | None:
+        """Returns the volume's PVC if that requests more than either of them has."""
         claim = self._claims.get(volume.spec.claimRef.key) if volume.spec.claimRef is not None else None
         if claim is None or claim.status.phase != "Bound" or claim.spec.volumeName != volume.metadata.name:
-            return []
-        size = claim.spec.resources.requests.get("storage", "0")
-        writes: list[list[Action]] = []
-        if volumes.storage_bytes(volume.spec.capacity) < volumes.storage_bytes({"storage": size}):
-            writes.append([Patch(volume.path, {"spec": {"capacity": {"storage": size}}}, MERGE_PATCH)])
-        if volumes.storage_bytes(claim.status.capacity) < volumes.storage_bytes({"storage": size}):
-            event = Event(claim_reference(claim), "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
-            writes.append([merge_status(claim.path, {"capacity": {"storage": size}}), event])
-        return writes
+            return None
+        present = min(map(volumes.storage_bytes, (volume.spec.capacity, claim.status.capacity)))
+        return claim if present < volumes.storage_bytes(claim.spec.resources.requests) else None
+
+
+def _record_size(
+    volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim, size: str | float
+) -> list[list[Action]]:
+    writes: list[list[Action]] = []
+    if volumes.storage_bytes(volume.spec.capacity) < volumes.storage_bytes({"storage": size}):
+        writes.append([Patch(volume.path, {"spec": {"capacity": {"storage": size}}}, MERGE_PATCH)])
+    if volumes.storage_bytes(claim.status.capacity) < volumes.storage_bytes({"storage": size}):
+        event = Event(claim_reference(claim), "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
+        writes.append([merge_status(claim.path, {"capacity": {"storage": size}}), event])
+    return writes
+
+
+def _request_creation(claim: volumes.PersistentVolumeClaim, node_name: str, state: str, request: str) -> list[Action]:
+    if state == request:
+        return []
+    message = f'External provisioner is provisioning volume for claim "{claim.metadata.key}"'
+    event = Event(claim_reference(claim), "Normal", "Provisioning", message)
+    return [event, request_node_volume_operation(node_name, volume_name(claim), request)]
 
 
 def volume_name(claim: volumes.PersistentVolumeClaim) -> str:
@@ -233,25 +325,7 @@ def volume_name(claim: volumes.PersistentVolumeClaim) -> str:
 
 
 def is_local_path_volume(volume: volumes.PersistentVolume) -> bool:
-    return volume.metadata.annotations.get(volumes.PROVISIONED_BY) == PROVISIONER
-
-
-def node_of_volume(volume: volumes.PersistentVolume) -> str:
-    """Returns the node that holds the PV's directory, or "" if another provisioner created the PV."""
-    affinity = volume.spec.nodeAffinity
-    if not is_local_path_volume(volume) or affinity is None or affinity.required is None:
-        return ""
-    terms = affinity.required.nodeSelectorTerms
-    values = [r.values for term in terms for r in term.matchExpressions if r.key == HOSTNAME_LABEL]
-    return values[0][0] if values and values[0] else ""
-
-
-def request_node_volume_operation(node: str, volume: str, operation: str | None) -> Patch:
-    """Returns a patch of the Node annotation that requests a volume operation; None clears it.
-
-    It uses the status subresource, through which the node's spec cannot be changed.
-    """
-    return Patch(f"{NODES}/{node}/status", {"metadata": {"annotations": {PREFIX + volume: operation}}}, MERGE_PATCH)
+    return volume.metadata.annotations.get(volumes.PROVISIONED_BY) in OWN_PROVISIONERS
 
 
 def _stored_claims(node: Node) -> list[str]:
@@ -265,8 +339,12 @@ def _volume_states(node: Node | None) -> Mapping[str, str]:
 
 
 def _volumes_to_provision(*claims: volumes.PersistentVolumeClaim) -> list[str]:
-    """Returns the PV names for the PVCs assigned to this provisioner."""
-    return [volume_name(pvc) for pvc in claims if pvc.metadata.annotations.get(volumes.PROVISIONER) == PROVISIONER]
+    """Returns the PV names for the PVCs that are assigned to this provisioner, or may be copies that it is to make."""
+    return [
+        volume_name(claim)
+        for claim in claims
+        if claim.metadata.annotations.get(volumes.PROVISIONER) in OWN_PROVISIONERS or claim.data_source
+    ]
 
 
 def _clean_up_other_nodes(volume: str, states: Mapping[str, str], node_name: str) -> list[Action]:
@@ -281,21 +359,24 @@ def _clean_up_other_nodes(volume: str, states: Mapping[str, str], node_name: str
 
 def _rejection_reason(claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass) -> str:
     """Why such a volume is impossible on every node; "" if it is possible."""
-    spec = claim.spec
+    spec, is_sized = claim.spec, storage_class.provisioner == DRIVER
+    nature = "the volume is an XFS filesystem" if is_sized else "the volume is a directory"
     if not storage_class.waits_for_consumer:
         return "the StorageClass needs volumeBindingMode: WaitForFirstConsumer, as the node has to be known"
     if unknown := sorted(storage_class.parameters.keys() - PARAMETERS):
         return f"StorageClass parameters are not supported: {', '.join(unknown)}"
     if storage_class.mountOptions:
-        return "StorageClass mountOptions are not supported: the volume is a directory"
+        return f"StorageClass mountOptions are not supported: {nature}"
     if spec.volumeMode != "Filesystem":
-        return f"volumeMode {spec.volumeMode} is not supported: the volume is a directory"
+        return f"volumeMode {spec.volumeMode} is not supported: {nature}"
     if unsupported := sorted(set(spec.accessModes) - SUPPORTED_ACCESS_MODES):
         return f"access mode {unsupported[0]} is not supported: the volume is on one node; use ReadWriteOnce"
     if spec.selector is not None:
         return "claim Selector is not supported"
-    if spec.dataSource is not None or spec.dataSourceRef is not None:
-        return "dataSource is not supported"
+    if not is_sized and (spec.dataSource is not None or spec.dataSourceRef is not None):
+        return "dataSource is not supported; the StorageClass `sized` has snapshots and clones"
+    if is_sized and claim.sized_capacity >= sized_volumes.MAX_BYTES:
+        return "no pool is that large"
     return ""
 
 
@@ -315,7 +396,7 @@ def _create_volume(
 ) -> Create:
     name = volume_name(claim)
     policy = storage_class.reclaimPolicy
-    meta: Obj = {"name": name, "annotations": {volumes.PROVISIONED_BY: PROVISIONER}}
+    meta: Obj = {"name": name, "annotations": {volumes.PROVISIONED_BY: storage_class.provisioner}}
     if policy == "Delete":
         meta["finalizers"] = [FINALIZER]
     spec = {
@@ -325,9 +406,13 @@ def _create_volume(
         "persistentVolumeReclaimPolicy": policy,
         "storageClassName": storage_class.metadata.name,
         "volumeMode": claim.spec.volumeMode,
-        "local": {"path": path},
         "nodeAffinity": local_path_volumes.node_affinity_for(node_name),
     }
+    if storage_class.provisioner == DRIVER:
+        spec |= sized_volumes.volume_source(name)
+        spec["capacity"] = {"storage": sized_volumes.format_size(claim.sized_capacity)}
+    else:
+        spec["local"] = {"path": path}
     on_success = ("ProvisioningSucceeded", f"Successfully provisioned volume {name}")
     body = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": meta, "spec": spec}
     return Create(volumes.VOLUMES, body, ignore_exists=True, events=OutcomeEvents(claim_reference(claim), on_success))

@@ -20,7 +20,8 @@ from contracts.pod_network import SETTINGS
 from contracts.storage_operations import ClusterBackup, Operation, Phase, VolumeTransfer, oldest_first
 from contracts.volume_records import JsonStruct, VolumeRecord
 from contracts.volumes import PersistentVolume
-from controller_manager.addons.local_path.provisioner import NODES, is_local_path_volume, node_of_volume
+from controller_manager.addons.local_path.provisioner import is_local_path_volume
+from controller_manager.addons.node_requests import NODES
 from controller_manager.addons.storage_operations import backups, copies, replication
 from controller_manager.addons.storage_operations.copies import StorageNode
 from controller_manager.addons.storage_operations.replication import ReplicationPolicy
@@ -143,7 +144,7 @@ class StorageOperationsController(Controller):
             records = {name: self._current_record(own[name], policy, earlier) for name in group}
             actions += [action for name in group for action in self._sync_volume(own[name], records[name])]
             pods = [pod for name in group for pod in self._pods_of(own[name])]
-            node = self._nodes.get(node_of_volume(own[group[0]])) if self._may_start_operations else None
+            node = self._nodes.get(own[group[0]].node) if self._may_start_operations else None
             if node and (transfer := replication.next_transfer(records, policy, node, pods, earlier, now)):
                 planned.append((*transfer, earlier))
         actions += [action for volume in own.values() for action in self._unlock_orphan(volume, transfers, now)]
@@ -165,7 +166,7 @@ class StorageOperationsController(Controller):
         since = since if lock == record.transfer else now
         self._orphaned_locks[name] = record.transfer, since
         patch = replace(record, transfer="", stopped=False).patch(volume.metadata.resourceVersion)
-        patch["spec"] = {"nodeAffinity": node_affinity_for(node_of_volume(volume))}
+        patch["spec"] = {"nodeAffinity": node_affinity_for(volume.node)}
         return [Patch(volume.path, patch, MERGE_PATCH)] if now - since >= ORPHANED_LOCK_SECONDS else []
 
     def _groups(self, own: Mapping[str, PersistentVolume]) -> list[list[str]]:
@@ -174,9 +175,9 @@ class StorageOperationsController(Controller):
         for name, volume in own.items():
             pods = self._pods_of(volume)
             for pod in pods:
-                links.setdefault((node_of_volume(volume), pod.metadata.uid), []).append(name)
+                links.setdefault((volume.node, pod.metadata.uid), []).append(name)
             if not pods and (replica := VolumeRecord.parse(volume.metadata.annotations).replica):
-                links.setdefault((node_of_volume(volume), replica.group), []).append(name)
+                links.setdefault((volume.node, replica.group), []).append(name)
         return volume_groups.partition(own, ([n for n in link if self._claim(own[n])] for link in links.values()))
 
     def _claim(self, volume: PersistentVolume) -> volumes.PersistentVolumeClaim | None:

@@ -9,7 +9,7 @@ from contracts import local_path_volumes, stored_volumes, volume_records
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT
 from contracts.volume_records import REPLICA, Copy, DiskReport, Hold, VolumeRecord
 from contracts.volumes import PersistentVolume
-from controller_manager.addons.local_path.provisioner import node_of_volume, request_node_volume_operation
+from controller_manager.addons.node_requests import request_node_volume_operation
 from controller_manager.views import Node
 from kubeclient.reconcile_plan import Action
 
@@ -37,7 +37,7 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
     """Puts a volume on hold if a node has a later generation, and releases it once no node can have one."""
     if record.hold not in (Hold.NONE, Hold.UNVERIFIED):
         return record
-    current = node_of_volume(volume)
+    current = volume.node
     reports = {name: node.reports.get(volume.metadata.name, DiskReport()) for name, node in nodes.items()}
     for holder, generation in volume_records.known_generations(volume.metadata.uid, current, reports):
         if generation > record.generation or (generation == record.generation and holder != current):
@@ -63,7 +63,7 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
 
 def clean_up(volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]) -> Iterator[Action]:
     """Has the nodes move obsolete copies to their trash, but only while the current one is known to exist."""
-    name, current = volume.metadata.name, node_of_volume(volume)
+    name, current = volume.metadata.name, volume.node
     if record.hold or record.transfer or current not in nodes or not nodes[current].node.is_available:
         return
     own = nodes[current].reports.get(name, DiskReport())

@@ -12,7 +12,7 @@ from kubelet.pod import Pod, Volume
 from kubelet.volumes.projected_files import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 
-_NODE = csi.DESCRIPTOR.services_by_name["Node"]
+_SERVICES = {name: service for service in csi.DESCRIPTOR.services_by_name.values() for name in service.methods_by_name}
 #: Node service capabilities. With VOLUME_MOUNT_GROUP, the driver applies a pod's fsGroup itself.
 NODE_CAPABILITY = csi.NodeServiceCapability.RPC
 #: The call timeout in seconds, as upstream: mounting may need to format a disk.
@@ -108,9 +108,9 @@ class CsiNodeClient:
         self._capabilities: frozenset[int] | None = None
 
     async def call(self, method: str, request: Any, timeout: float = 0.0) -> Any:
-        """Calls a method of the CSI Node service. Raises `CsiCallError`."""
+        """Calls a method of one of the driver's CSI services. Raises `CsiCallError`."""
         try:
-            return await self._channel.unary(_NODE, method, request, timeout=timeout or TIMEOUT)
+            return await self._channel.unary(_SERVICES[method], method, request, timeout=timeout or TIMEOUT)
         except RpcError as error:
             raise CsiCallError(error.go_message, error.code) from error
 

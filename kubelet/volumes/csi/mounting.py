@@ -90,6 +90,10 @@ class CsiMounter:
         self._reported: frozenset[str] = frozenset()
         self._reported_changed = asyncio.Event()
 
+    def volume_directory(self, uid: str, name: str) -> Path:
+        """Returns the directory with the record of a pod's volume, and its mount point `mount`."""
+        return self._root / "pods" / uid / "volumes" / PLUGIN_DIR / name.replace("/", "~")
+
     async def mount_volume(self, pod: Pod, source: CsiVolumeSource) -> tuple[str, bool]:
         """Stages and publishes a CSI volume for a pod.
 
@@ -97,7 +101,7 @@ class CsiMounter:
         """
         driver = self._drivers.find(source.driver)
         driver_spec = await self._get_driver_spec(source)
-        volume_dir = self._root / "pods" / pod.uid / "volumes" / PLUGIN_DIR / source.name.replace("/", "~")
+        volume_dir = self.volume_directory(pod.uid, source.name)
         async with self._locks.for_key((source.driver, source.handle)):
             record = self._records.get(volume_dir)
             # The scheduler enforces this, except for pods that set nodeName. Earlier versions allowed several pods.

@@ -27,7 +27,10 @@ FIRST_NODE_KEYS = (
     "backup",
 )
 #: Settings that keep their value when their key is removed, since the default would lose data or connectivity.
-KEPT_FIELDS = (*IMMUTABLE_FIELDS, "volumes_dir", "etcd_servers", "etcd_certificates", "network_backend", "behind_nat")
+KEPT_FIELDS = (
+    *IMMUTABLE_FIELDS, "volumes_dir", "pool_size", "pool_file", "etcd_servers", "etcd_certificates", "network_backend",
+    "behind_nat",
+)  # fmt: skip
 #: The keys whose option is not named like its setting.
 _FIELDS = {"extra-config": "extra_config", "apiserver-port": "ports", "node-ip": "explicit_node_ips"}
 _URL_CREDENTIALS = re.compile(r"(?<=://)[^/\s]+(?=@)")

@@ -94,6 +94,7 @@ def processes(settings: ClusterSettings, layout: Layout) -> list[ComponentProces
     if settings.pods:
         planned += [containerd(layout)] if settings.container_runtime != "docker" else []
         planned += [cri_shim(settings, layout)] if settings.container_runtime != "containerd" else []
+        planned += [csi_driver(settings, layout)] if settings.pool_bytes else []
         planned.append(kubelet(settings, layout))
     # Also on control-plane nodes without pods, to reach the Services of webhooks and aggregated APIs.
     planned.append(kube_proxy(settings, layout))
@@ -348,6 +349,21 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
         flags.append(f"--node-labels={labels}")
     probe = Probe(url="http://127.0.0.1:10248/healthz")
     return _component_process("kubelet", flags, probe, needs=(runtime, *_apiserver_dependency(settings)))
+
+
+def csi_driver(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
+    """The kubelet does not wait for it, so that a damaged pool stops only the pods of its own volumes."""
+    socket = layout.kubelet_root / "plugins_registry" / "sized.sock"
+    flags = [
+        f"--endpoint={socket}",
+        f"--node-name={settings.node_name}",
+        f"--kubelet-root={layout.kubelet_root}",
+        f"--volumes-dir={settings.volumes_dir or layout.default_volumes}",
+        f"--pool-file={settings.pool_path(layout)}",
+        f"--pool-size={settings.pool_size}",
+    ]
+    argv = supervised_python_command("skiff.sized_volumes", *flags)
+    return ComponentProcess("csi_driver", argv, Probe(socket=socket))
 
 
 def storage_agent_command(layout: Layout) -> tuple[str, ...]:

@@ -16,6 +16,7 @@ from typing import Literal
 import msgspec
 
 from apimachinery.names import dns1123_subdomain
+from apimachinery.quantity import Quantity
 from component_base.durability import write_file
 from component_base.file_locks import file_lock
 from component_base.hosts import join_host_port
@@ -194,6 +195,10 @@ class Layout:
         return self.config_file.with_name("manifests")
 
     @property
+    def default_pool(self) -> Path:
+        return self.state / "pool.img"
+
+    @property
     def locks(self) -> Path:
         """The private directory for the lock files of a running node."""
         return self.run / "locks"
@@ -317,6 +322,8 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     import_pending: bool = False  # only etcd and the apiserver run until `skiff import --source-stopped`
     default_backups: bool = True  # whether the default schedule applies without `backups`
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
+    pool_size: str = ""  # a quantity: the size of the pool for `sized` volumes; empty or 0: none
+    pool_file: str = ""  # the file that holds the pool; empty: `Layout.default_pool`
     #: A switch that is requested but not yet published. The current backend is in ConfigMap skiff-settings.
     network_backend: str = ""
     node_external_ip: str = ""  # public address of a node behind 1:1 NAT
@@ -376,6 +383,14 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
         nodes.
         """
         return max(64, *(network.prefixlen + 8 for network in parse_cidrs(self.pod_cidr) if network.version == 6), 0)
+
+    @property
+    def pool_bytes(self) -> int:
+        """The size of the pool, in whole MiB; 0 without one."""
+        return Quantity.parse(self.pool_size).value() >> 20 << 20 if self.pool_size and self.pods else 0
+
+    def pool_path(self, layout: Layout) -> Path:
+        return Path(self.pool_file) if self.pool_file else layout.default_pool
 
     def uses_standard_paths(self, layout: Layout) -> bool:
         if self.standard_paths is None:

@@ -52,6 +52,7 @@ def _with_largest_volumes(finding: Finding, layout: Layout, clock: Clock) -> Fin
     usages = volume_usage.measure(layout, clock, USAGE_MAX_AGE_SECONDS, USAGE_SECONDS)
     # One that could not be measured in time has very many files.
     sizes = {name: math.inf if usage.usedBytes is None else usage.usedBytes for name, usage in usages.items()}
+    sizes = {name: size for name, size in sizes.items() if not store.image_of(store.directory / name)}
     largest = []
     for name in sorted(sizes, key=sizes.__getitem__, reverse=True)[:3]:
         claim = store.claim(name)

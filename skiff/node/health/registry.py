@@ -27,6 +27,7 @@ from skiff.node.health import (
     listed_problems,
     local,
     orphaned_volumes,
+    pool,
     version_skew,
 )
 from skiff.node.health.report import UNKNOWN_LEADER, ComponentLeader, HealthReport, Result, not_checked
@@ -67,6 +68,7 @@ def _check_list(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
 CHECKS = [
     Check("certificates and addresses", local.inspect_cluster, offline=True),
     Check("disks", disks.check_disks, offline=True),
+    Check(pool.SUBJECT, pool.check),
     Check("supervisor", components.check_supervisor),
     Check("haproxy", components.check_haproxy),
     Check("datastore", datastore.check_datastore, scope="cluster"),

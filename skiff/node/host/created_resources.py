@@ -23,6 +23,8 @@ LABELLED = "labelled"
 #: Other entries: the node's name once it belongs to a cluster, the user's mount points that hold its data, and its
 #: volumes directory.
 NODE, REQUIRED_MOUNT, VOLUMES = "node", "required-mount", "volumes-directory"
+#: The file of the node's pool. If it is missing later, no new one takes its place.
+POOL = "pool"
 #: What the owner had in a custom state directory before the node existed, as percent-encoded relative paths.
 PREEXISTING = "preexisting"
 

@@ -44,11 +44,8 @@ def _mounts_under(directories: Iterable[Path]) -> list[str]:
     ]
 
 
-def unmount(layout: Layout) -> None:
-    """Unmounts what the kubelet, CSI drivers and container runtimes have mounted, and then skiff's own mounts.
-
-    Raises CommandError if a component's mount remains.
-    """
+def unmount_components(layout: Layout) -> None:
+    """Unmounts what the kubelet, CSI drivers and container runtimes have mounted. Raises CommandError."""
     for netns in standard_paths.NETNS.glob(f"{shared_netns_prefix(str(layout.shim))}*"):
         _detach(str(netns))
         with suppress(OSError):
@@ -64,6 +61,11 @@ def unmount(layout: Layout) -> None:
         _detach(point)
     if remaining := component_mounts(layout):
         raise CommandError(f"{remaining[0]} is still mounted; unmount it and run the command again")
+
+
+def unmount(layout: Layout) -> None:
+    """Unmounts the components' mounts, and then skiff's own. Raises CommandError if one of the former remains."""
+    unmount_components(layout)
     for point in created_resources.names(layout, created_resources.MOUNT):
         table = mount_table.read()
         if point in mount_table.self_bind_mount_points(table):

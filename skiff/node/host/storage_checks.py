@@ -39,7 +39,17 @@ def volumes_directory(layout: Layout) -> Path:
 
 def data_directories(layout: Layout) -> list[Path]:
     """Returns the directories whose content cannot be created again."""
-    return [layout.state, layout.pki, layout.etcd, layout.containerd_root, volumes_directory(layout)]
+    directories = [layout.state, layout.pki, layout.etcd, layout.containerd_root, volumes_directory(layout)]
+    return [*directories, *(file.parent for file in _pool_files(layout) if file != layout.default_pool)]
+
+
+def _pool_files(layout: Layout) -> list[Path]:
+    """Returns the file of the pool, if the settings have one."""
+    try:
+        node = settings.require(layout)
+    except CommandError:
+        return []
+    return [node.pool_path(layout)] if node.pool_bytes else []
 
 
 def check(layout: Layout) -> None:
@@ -148,6 +158,9 @@ def accept_current_storage(layout: Layout) -> None:
     created_resources.replace(layout, created_resources.REQUIRED_MOUNT, *_data_mounts(layout))
     stored = settings.load(layout.settings)
     if stored is not None and stored.pods:
+        pools = [str(file.resolve()) for file in _pool_files(layout) if file.exists()]
+        if pools != created_resources.names(layout, created_resources.POOL):
+            created_resources.replace(layout, created_resources.POOL, *pools)
         directory = volumes_directory(layout)
         created_resources.replace(layout, created_resources.VOLUMES, str(directory.resolve()))
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -202,11 +215,11 @@ def check_before_component_start(node: ClusterSettings, layout: Layout, componen
 
     Raises CommandError if not.
     """
-    if component in ("etcd", "containerd", "kubelet"):
+    if component in ("etcd", "containerd", "csi_driver", "kubelet"):
         check_mounts(layout)
     if component == "etcd":
         check_state(layout)
-    elif component == "kubelet":
+    elif component in ("csi_driver", "kubelet"):
         check_volumes(layout)
     elif component == "apiserver" and (node.etcd_servers or node_state.has_datastore(layout)):
         # Durable before the first write can be acknowledged.

@@ -43,6 +43,7 @@ from skiff.node.supervisor import launch, status
 from skiff.node.workflow import Phase, Reporter
 from skiff.pki import certificates
 from skiff.pki.worker_certificates import BOOTSTRAP, wait_for_serving_certificate
+from skiff.sized_volumes import pool_file
 
 START_TIMEOUT_SECONDS = 120.0
 SERVING_CERT_TIMEOUT_SECONDS = 30.0
@@ -231,6 +232,7 @@ async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, report: R
         fallback_address.reconcile(node.node_ip)
         report(f"no network interface has the node IP {node.node_ip}: for now, only this host can reach this node")
     directories.prepare(node, layout)
+    pool_file.apply(node, layout, report)
     standard_files.install(node, layout, report)
     settings.save(layout.settings, node)
     if node.role == "control-plane":
@@ -338,6 +340,7 @@ PREFLIGHT: list[Phase[StartContext]] = [
     Phase("check-storage", _check_storage),
     Phase("check-downgrade", lambda context: protections.check(context.layout)),
     Phase("check-profile", lambda context: profiles.check(context.node)),
+    Phase("check-pool", lambda context: pool_file.check(context.node, context.layout)),
     Phase("check-host-files", _check_host_files),
     Phase("check-addons", lambda context: addon_changes.check(context.node, context.layout, context.report)),
     Phase("check-ports", lambda context: check_ports(context.node, context.layout)),

@@ -29,6 +29,7 @@ from skiff.node.membership import control_plane_join
 from skiff.node.phases import containers
 from skiff.node.supervisor import launch, status
 from skiff.node.workflow import Phase, Reporter
+from skiff.sized_volumes import pool_file
 
 EXIT_TIMEOUT_SECONDS = 10.0
 #: Components that others depend on stop after the rest, in this order.
@@ -155,6 +156,12 @@ async def _clean_up_containers(context: TeardownContext) -> None:
     containers.remove_cgroups(context.layout)
 
 
+def _unmount_pool(context: TeardownContext) -> None:
+    """Comes before the kubelet's directory, in which the pool is mounted, and after the pods' volumes."""
+    mounts.unmount_components(context.layout)
+    pool_file.unmount(context.layout, context.report)
+
+
 def _is_superseded(layout: Layout) -> bool:
     """Returns whether another node runs on this host. This one may be its copy, with the same name and credentials."""
     is_running = any(status.is_running(process.pid, process.argv) for process in status.processes(layout.status))
@@ -204,6 +211,8 @@ def _remove_files(context: TeardownContext) -> None:
         for point in storage_checks.missing_mounts(layout):
             context.report(f"{point} is not mounted, so the data on that disk are not deleted")
     volumes = storage_checks.volumes_directory(layout)
+    if not node_file_removal.keeps_volumes(layout):
+        pool_file.delete(layout, context.report)
     for mount_point in node_file_removal.remove(layout):
         context.report(f"{mount_point} stays mounted, with all files that are not skiff's")
     if hosts := storage_checks.other_hosts(volumes):
@@ -227,12 +236,14 @@ RESTART = [Phase("begin-shutdown", _begin_shutdown), Phase("components", _stop_c
 DOWN: list[Phase[TeardownContext]] = [
     Phase("record", _record_mounts),
     Phase("begin-shutdown", _begin_shutdown),
+    Phase("thaw", lambda context: pool_file.thaw(context.layout)),
     Phase("pods", _stop_pods),
     Phase("unit", _stop_unit),
     Phase("components", _stop_components),
     Phase("ingress-proxy", lambda context: stop_http_proxy(context.layout)),
     Phase("containers", _clean_up_containers),
     Phase("addresses", lambda context: network.release(context.layout)),
+    Phase("pool", _unmount_pool),
     Phase("mounts", lambda context: mounts.unmount(context.layout)),
     Phase("standard-paths", lambda context: standard_files.release(context.layout)),
 ]

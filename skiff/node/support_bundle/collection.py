@@ -35,12 +35,12 @@ MAX_TEXT_BYTES = 1 << 20
 PAGE_SIZE, MAX_PAGES, MAX_PAGE_BYTES = 100, 20, 64 << 20
 LOGS = (
     "supervisor", "etcd", "apiserver", "controller_manager", "scheduler", "containerd", "cri_shim", "kubelet",
-    "kube_proxy", "cluster_dns",
+    "kube_proxy", "cluster_dns", "csi_driver",
 )  # fmt: skip
 SETTINGS = (
     "node_name", "node_ip", "second_ip", "role", "server", "service_cidr", "pod_cidr", "cluster_domain", "ports",
     "etcd_servers", "store_peers", "profile", "container_runtime", "pods", "registry_mirrors", "load_balancer_pool",
-    "disabled_addons", "backups", "volumes_dir", "node_external_ip", "behind_nat", "pod_mtu",
+    "disabled_addons", "backups", "volumes_dir", "pool_size", "pool_file", "node_external_ip", "behind_nat", "pod_mtu",
 )  # fmt: skip
 COMMANDS = {
     "host/addresses.txt": ("ip", "address"),

@@ -38,7 +38,7 @@ class Round(msgspec.Struct, frozen=True):
     is_final: bool
 
 
-_MAX_FILES = MAX_MEMORY_BYTES // ENTRY_BYTES
+MAX_FILES = MAX_MEMORY_BYTES // ENTRY_BYTES
 
 
 def encode(current: Scan, changed: Collection[str]) -> bytes:
@@ -53,6 +53,6 @@ def decode(encoded: bytes) -> list[ListedFile]:
     """Raises CaptureError. The paths may be forged, so they must only be compared."""
     try:
         content = zlib.decompressobj().decompress(encoded, MAX_MEMORY_BYTES)
-        return msgspec.msgpack.decode(content, type=Annotated[list[ListedFile], msgspec.Meta(max_length=_MAX_FILES)])
+        return msgspec.msgpack.decode(content, type=Annotated[list[ListedFile], msgspec.Meta(max_length=MAX_FILES)])
     except (zlib.error, msgspec.MsgspecError, RecursionError) as error:
         raise CaptureError("the other node has sent a malformed list of files") from error

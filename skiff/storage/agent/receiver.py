@@ -7,6 +7,7 @@ replace their namesakes.
 import os
 import stat
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 
 from component_base.durability import rename, sync_filesystem, write_private
@@ -22,7 +23,7 @@ from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
 from skiff.storage.agent import file_list, rsync
 from skiff.storage.agent.connection import printable
-from skiff.storage.agent.file_list import Round
+from skiff.storage.agent.file_list import MAX_FILES, Round
 from skiff.storage.agent.volumes import Session
 
 #: In the work directory, where the new copy has the volume's name: what rsync writes, and the input of `merge`.
@@ -34,6 +35,8 @@ class Receiver:
     _session: Session
     #: By volume, the replica that serves as the new copy until something changes.
     _bases: dict[str, Path] = field(default_factory=dict)
+    #: By volume, the inode of each path that `update_image` has copied.
+    _imported: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def begin(self, volume: str, claim: ClaimRecord) -> tuple[CopyName | None, bool]:
         """Returns the newest replica, on which the new copy builds, and whether that has any files."""
@@ -95,6 +98,20 @@ class Receiver:
         if planned.has_changes and not planned.is_final:
             sync_filesystem(work)  # now, while the pods still run
         return lacking | unmatched
+
+    def update_image(self, volume: str, claim: ClaimRecord) -> None:
+        """Makes the image that a `sized` volume is to get equal to its new copy."""
+        session, tree = self._session, self._current(volume)
+        if volume not in session.drafts:
+            session.cleanup.enter_context(session.pool.lock_import(volume))
+            session.drafts[volume] = session.cleanup.enter_context(session.pool.draft(claim.capacity))
+        draft, before = session.drafts[volume], self._imported.get(volume, {})
+        inodes = self._imported[volume] = {path: info.st_ino for path, info in islice(walk(tree), MAX_FILES)}
+        # Size and mtime may be unchanged, but a round creates each changed file before it removes the old one.
+        for path, info in walk(draft.root):
+            if not stat.S_ISDIR(info.st_mode) and (path not in before or before[path] != inodes.get(path)):
+                (draft.root / path).unlink()
+        draft.copy_from(tree)
 
     def extract(self, volume: str, access: RepositoryAccess, saved_name: str, saved: VolumeBackup) -> str:
         """Restores a backup as the new copy. Returns what it lacks, or ""."""

@@ -4,6 +4,7 @@ rsync would trust size and mtime. The choice is made here instead, by `skiff.bac
 """
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -44,6 +45,8 @@ class _Sent(msgspec.Struct):
 @dataclass
 class _Outgoing:
     copies: VolumeCopies
+    #: The directory with the volume's files, which for a `sized` volume is a mount.
+    root: Path
     #: The entries that the other node has.
     copied: dict[str, Entry]
     #: Whether its replica has any files.
@@ -80,7 +83,7 @@ class Sender:
 
     def size(self, volumes: list[str]) -> int:
         """Returns the bytes that the volumes take on disk."""
-        return sum(disk_usage(VolumeCopies(self._session.store, volume).live)[0] for volume in volumes)
+        return sum(disk_usage(self._root(volume))[0] for volume in volumes)
 
     def begin(self, volume: str, replica: str, has_files: bool) -> None:
         """Adds a volume to the group. `replica` is the one that the other node has, if any.
@@ -89,7 +92,8 @@ class Sender:
         """
         rsync.require()
         copies = VolumeCopies(self._session.store, volume)
-        if copies.live.is_symlink() or not copies.live.is_dir():
+        root = self._root(volume)
+        if root.is_symlink() or not root.is_dir():
             raise CommandError(f"{copies.live} is missing, or not a directory")
         if any(copies.state().is_behind(copy.time) for copy in Copy.parse_all([replica])):
             choice = how_to_choose(str(self._session.store.claim(volume)))
@@ -101,22 +105,27 @@ class Sender:
             sent = msgspec.msgpack.decode((copies.directory / SENT).read_bytes(), type=_Sent)
             if (sent.replica, sent.boot_id) == (replica, read_text_or_empty(_BOOT_ID)):
                 copied = {os.fsdecode(path): entry for path, entry in sent.entries.items()}
-        self._volumes[volume] = _Outgoing(copies, copied, has_files)
+        self._volumes[volume] = _Outgoing(copies, root, copied, has_files)
 
     def plan_round(self, is_stopped: bool) -> dict[str, Round]:
         """Plans a round that reads the volumes themselves."""
         self._scan()
-        return {name: volume.plan(volume.copies.live, is_stopped) for name, volume in self._volumes.items()}
+        return {name: volume.plan(volume.root, is_stopped) for name, volume in self._volumes.items()}
 
     def plan_capture(self, claims: list[str]) -> dict[str, Round]:
-        """Plans the last round while the pods run. If anything has changed, pauses them to stage that."""
+        """Plans the last round while the pods run. If anything has changed, takes a snapshot or pauses them."""
         self._scan()
         volumes = self._volumes.values()
         if all(volume.is_unchanged for volume in volumes):
-            return {name: volume.plan(volume.copies.live, True) for name, volume in self._volumes.items()}
+            return {name: volume.plan(volume.root, True) for name, volume in self._volumes.items()}
+        if snapshots := self._take_snapshots():
+            self._scan(snapshots)
+            for volume in volumes:
+                volume.scan.check_capturable()
+            return {name: volume.plan(snapshots[name], True) for name, volume in self._volumes.items()}
         budget = SpaceBudget(self._session.store.directory)
         group = [
-            StagedChanges(volume.copies.live, volume.copied, self._session.lock(name).work / "staged", budget)
+            StagedChanges(volume.root, volume.copied, self._session.lock(name).work / "staged", budget)
             for name, volume in self._volumes.items()
         ]
         if seconds := pause.capture(group, partial(self._find_writers, claims)):
@@ -153,7 +162,7 @@ class Sender:
         """Fails if something has used the volumes since the last round began."""
         mapped = pause.mapped_by_any_process()
         for name, volume in self._volumes.items():
-            if scan(volume.copies.live, mapped).digest != volume.scan.digest or self._session.is_mounted(name):
+            if scan(volume.root, mapped).digest != volume.scan.digest or self._session.is_mounted(name):
                 raise CaptureError(f"something other than its pods writes to {volume.copies.live}")
 
     def remember(self, replicas: dict[str, str]) -> None:
@@ -164,13 +173,33 @@ class Sender:
             with suppress(OSError):
                 write_private(self._session.lock(name).directory / SENT, msgspec.msgpack.encode(sent))
 
-    def _scan(self) -> None:
+    def _root(self, volume: str) -> Path:
+        name = VolumeCopies(self._session.store, volume).volume
+        return self._session.cleanup.enter_context(self._session.pool.files(name))
+
+    def _take_snapshots(self) -> Mapping[str, Path]:
+        """Returns the volumes' files as of one moment; nothing unless all are in the pool, and that has room."""
+        if any(volume.root == volume.copies.live for volume in self._volumes.values()):
+            return {}
+        try:
+            roots, seconds = self._session.cleanup.enter_context(self._session.pool.snapshot_files(list(self._volumes)))
+        except OSError as error:
+            self._session.connection.report(f"going on without a snapshot: {error}")
+            return {}
+        self._session.connection.report(f"took a snapshot; writes waited for {seconds:.3f}s")
+        return roots
+
+    def _scan(self, snapshots: Mapping[str, Path] | None = None) -> None:
         scans: list[Scan] = []
         storage_checks.check_mounts(self._session.layout)
-        for volume in self._volumes.values():
+        for name, volume in self._volumes.items():
+            root = snapshots[name] if snapshots else volume.root
             # A file that was mapped during the scan of another volume may no longer count as just written.
-            volume.scan = scan(volume.copies.live, pause.mapped_by_any_process(), others=scans)
+            volume.scan = scan(root, pause.mapped_by_any_process(), others=scans)
             scans.append(volume.scan)
+            if root != volume.copies.live:  # each mount of an image or its snapshot may have another loop device
+                device = volume.scan.entries[""].device
+                volume.copied = {path: entry._replace(device=device) for path, entry in volume.copied.items()}
 
     def _find_writers(self, claims: list[str]) -> tuple[pause.Writers, float]:
         layout = self._session.layout

@@ -10,17 +10,17 @@ from typing import Annotated
 
 import msgspec
 
-from component_base import mount_table
 from component_base.clock import SystemClock
 from component_base.safe_paths import remove_tree
 from contracts.volume_records import LIVE, DiskReport, VolumeRecord, how_to_choose
-from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord, LocalPathVolumeStore, pod_mount_points
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, volume_data
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import storage_checks
+from skiff.sized_volumes.pool import Draft, Pool
 from skiff.storage.agent.connection import Connection
 
 #: The agent of a killed coordinator keeps its locks until its connection times out.
@@ -53,6 +53,8 @@ class Session:
     layout: Layout
     connection: Connection
     cleanup: ExitStack
+    #: By volume, the image that has the files of a migration's new copy. This session has its import lock.
+    drafts: dict[str, Draft] = field(default_factory=dict)
     _locked: set[str] = field(default_factory=set)
 
     @cached_property
@@ -65,6 +67,10 @@ class Session:
         if not settings.require(self.layout).pods:  # it only passes backups on to other nodes
             volume_data.make_private(directory)
         return LocalPathVolumeStore(directory)
+
+    @property
+    def pool(self) -> Pool:
+        return Pool(self.store)
 
     def lock(self, volume: str) -> VolumeCopies:
         """Gives this session a volume's copies, and an empty work directory, until it ends."""
@@ -92,9 +98,7 @@ class Session:
         return int(usage.free - MIN_FREE_FRACTION * usage.total)
 
     def is_mounted(self, volume: str) -> bool:
-        pods = os.path.realpath(self.layout.kubelet_root / "pods")
-        points = mount_table.mount_points_under(pods, mount_table.read())
-        return any(point.endswith(f"/volumes/kubernetes.io~local-volume/{volume}") for point in points)
+        return bool(pod_mount_points(volume, self.layout.kubelet_root))
 
 
 @dataclass
@@ -128,6 +132,10 @@ class NodeVolumes:
         if mismatch := copies.mismatch(record) or missing:
             raise CommandError(f"PVC {claim} is not current here: {mismatch}; {how_to_choose(str(claim))}")
         self._session.store.record_claim(volume, claim)
+
+    def import_files(self, volume: str, claim: ClaimRecord) -> None:
+        """Does for a promoted `sized` volume what the CSI driver would do for the next pod."""
+        self._session.pool.import_files(volume, claim.capacity, self._session.drafts.get(volume))
 
     def retire(self, volume: str, generation: int, successor: str, reason: str) -> bool:
         """Returns whether a live copy has gone to the trash."""

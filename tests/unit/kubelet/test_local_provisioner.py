@@ -16,6 +16,7 @@ from kubelet.volumes.local_path_store import REPLACED, ClaimRecord, LocalPathVol
 from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
 from kubelet.volumes.persistent_volumes import _with_current_path
 from kubelet.volumes.projected_files import VolumeError
+from kubelet.volumes.sized_requests import SizedRequests
 from tests.support.quick_clock import QuickClock
 from tests.support.waiting import until
 from tests.unit.kubelet.fake_api import FakeApi
@@ -32,8 +33,9 @@ class ProvisionerHarness:
         self.mounter = Mock(wraps=Unmounted())
         self.used: set[str] = set()
         self.volumes = LocalPathVolumeStore(root / "node-folders")
+        sized = SizedRequests(self.volumes, Mock(find=Mock(side_effect=VolumeError)))
         self.directories = LocalProvisioner(
-            self.volumes, "n", self.api, self.clock, self.mounter, self.used.__contains__
+            self.volumes, "n", self.api, self.clock, self.mounter, self.used.__contains__, sized
         )
         self.path = self.directories.volumes_dir / NAME
 

@@ -9,8 +9,9 @@ import pytest
 from apimachinery import timestamps
 from contracts import local_path_volumes, stored_volumes
 from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
-from contracts.volumes import CLAIMS, CLASSES, SELECTED_NODE, VOLUMES
-from controller_manager.addons.local_path.provisioner import FINALIZER, HOSTNAME_LABEL, NODES, LocalPathProvisioner
+from contracts.volumes import CLAIMS, CLASSES, HOSTNAME_LABEL, SELECTED_NODE, VOLUMES
+from controller_manager.addons.local_path.provisioner import FINALIZER, LocalPathProvisioner
+from controller_manager.addons.node_requests import NODES
 from skiff.node.health import orphaned_volumes
 from tests.unit.controller_manager.caches import THEN
 from tests.unit.controller_manager.harness import merge

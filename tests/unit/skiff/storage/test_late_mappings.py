@@ -12,7 +12,7 @@ from skiff.storage.agent.sender import Sender, _Outgoing
 
 
 def test_it_does_not_count_as_copied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    volumes = {name: _Outgoing(Mock(live=tmp_path / name), {}, False) for name in ("first", "second")}
+    volumes = {name: _Outgoing(Mock(live=tmp_path / name), tmp_path / name, {}, False) for name in ("first", "second")}
     for name in volumes:
         (tmp_path / name).mkdir()
         (tmp_path / name / "file").touch()

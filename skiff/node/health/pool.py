@@ -1,0 +1,46 @@
+"""Checks the pool of `sized` volumes, and how full the volumes in it are."""
+
+import shutil
+from collections.abc import Iterator
+
+from component_base.clock import Clock
+from contracts.sized_volumes import format_size
+from kubelet.volumes.local_path_store import pod_mount_points
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host.preflight import Finding
+from skiff.sized_volumes import pool_file
+
+SUBJECT = "pool"
+NEARLY_FULL = 0.9
+
+
+def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
+    if not node.pool_bytes:
+        return
+    pool, file = pool_file.pool_of(layout), node.pool_path(layout)
+    store = pool.store
+    if not store.has_pool():
+        yield Finding(SUBJECT, False, f"{file} is not mounted", "see `skiff logs csi_driver`")
+        return
+    if pool_file.is_sparse(file):
+        detail = f"{file} is no longer preallocated, so writes to its volumes fail if its disk fills up"
+        yield Finding(SUBJECT, False, detail, "free some space on that disk, and run `skiff up`", False)
+    available = pool.available()  # it writes, and so fails if the kernel has shut the filesystem down
+    yield Finding(SUBJECT, True, f"{format_size(available)} of {format_size(pool.size())} can still be reserved")
+    for name in store.names():
+        live, claim = store.directory / name, store.claim(name)
+        if not store.image_of(live):
+            continue
+        # One subject for each namespace, since each is notified only once.
+        subject = f"sized volumes in {claim.namespace or 'no namespace'}"
+        if not store.has_data(live):
+            hint = f"restore it with `skiff restore --pvc {claim} --repository ...`"
+            yield Finding(subject, False, f"the image of PVC {claim} is missing from the pool", hint)
+        for point in pod_mount_points(name, layout.kubelet_root)[:1]:
+            try:
+                usage = shutil.disk_usage(point)
+            except OSError:  # the pod has just ended
+                continue
+            if usage.free < (1 - NEARLY_FULL) * usage.total:
+                detail = f"PVC {claim} is {1 - usage.free / usage.total:.0%} full"
+                yield Finding(subject, False, detail, "raise spec.resources.requests.storage of that PVC", False)

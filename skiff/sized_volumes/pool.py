@@ -1,0 +1,393 @@
+"""The volumes and snapshots in a node's pool. All methods block, and raise OSError.
+
+    images/pvc-UID.RANDOM.img           a volume; a link in the volumes directory or its trash refers to it
+    snapshots/snapshot-UID.pvc-UID.img  a VolumeSnapshot; read-only
+    work/RANDOM/                        the images and mounts of the process that has locked this directory
+
+A writable image reserves its full size, and a read-only one all the blocks that it has, shared or not. So the pool has
+room for every write, however far volumes diverge from their snapshots and clones.
+"""
+
+import errno
+import os
+import secrets
+import shutil
+import stat
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from component_base import mount_table
+from component_base.clock import SystemClock
+from component_base.durability import exchange, make_directories, rename, sync_directory, sync_filesystem
+from component_base.failpoints import failpoint
+from component_base.file_locks import file_lock
+from component_base.safe_paths import remove_tree
+from contracts.local_path_volumes import VOLUME_NAME
+from contracts.sized_volumes import HOW_TO_GET_ROOM, LOG_BYTES, MAX_SNAPSHOTS, MIB, SNAPSHOT_NAME, format_size
+from kubelet.volumes.local_path_store import DIVERGED, REPLACED, LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.node.sandbox import volume_access
+from skiff.node.sandbox.volume_access import Confinement
+from skiff.sized_volumes import xfs
+
+#: Never reserved, since XFS needs it for the extent maps and reference counts of fragmented images.
+METADATA_FRACTION, METADATA_BYTES = 0.04, 48 * MIB
+#: Longer than the kernel's tick, so that a write after a snapshot has a later ctime than any write before it.
+MIN_FREEZE_SECONDS = 0.02
+_BLOCK_BYTES = 512
+
+
+class PoolFullError(OSError):
+    """The pool cannot reserve the space."""
+
+    def __init__(self, subject: str, needed: int, available: int) -> None:
+        sizes = f"needs {format_size(needed)}, but the pool has only {format_size(max(0, available))} left"
+        super().__init__(f"{subject} {sizes}; {HOW_TO_GET_ROOM}")
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    name: str
+    volume: str
+    path: Path
+    capacity: int
+    #: In seconds since the epoch.
+    time: float
+
+
+@dataclass(frozen=True)
+class Draft:
+    """A mounted image that is not a volume yet. It is deleted with its work directory unless it is installed."""
+
+    image: Path
+    root: Path
+
+    def copy_from(self, source: Path) -> None:
+        """Makes its files equal to those in a directory. Files with the same size and mtime are not compared."""
+        source, target = source.resolve(), self.root.resolve()
+        options = "-aHAXXS", "--numeric-ids", "--delete", "--modify-window=-1"
+        command = xfs.require("rsync"), *options, f"{source}/", f"{target}/"
+        result = volume_access.run(command, Confinement(sources=[source], targets=[target]), errors="replace")
+        if "No space left on device" in result.stderr:
+            capacity = format_size(capacity_of(self.image))
+            raise OSError(f"its files do not fit into {capacity}; request more storage in the PVC")
+        if result.returncode:
+            reason = result.stderr.partition("\n")[0][:600]
+            raise OSError(f"its files cannot be copied into the pool: {reason}")
+        sync_filesystem(target)
+
+
+def capacity_of(image: Path) -> int:
+    return image.stat().st_size - LOG_BYTES
+
+
+def reserved_bytes(image: Path) -> int:
+    """Returns the most that an image can ever take of the pool; 0 if it has just been deleted."""
+    try:
+        info = image.stat()
+    except FileNotFoundError:
+        return 0
+    return info.st_size if info.st_mode & stat.S_IWUSR else info.st_blocks * _BLOCK_BYTES
+
+
+class Pool:
+    def __init__(self, store: LocalPathVolumeStore) -> None:
+        self.store = store
+        self.directory = store.pool
+        self._snapshots = store.pool / "snapshots"
+        self._work = store.pool / "work"
+
+    def create_directories(self) -> None:
+        """Prepares a pool that has just been mounted. Its `images` directory then shows that it is."""
+        self.directory.chmod(0o700)
+        for directory in (self._snapshots, self._work, self.store.images):
+            make_directories(directory, 0o700)
+
+    # -- Space
+
+    def size(self) -> int:
+        """Returns the bytes that can be reserved in all."""
+        return int(shutil.disk_usage(self.directory).total * (1 - METADATA_FRACTION)) - METADATA_BYTES
+
+    def available(self) -> int:
+        """Returns the bytes that can still be reserved, if need be by emptying the trash."""
+        with self._lock():
+            return max(0, self._unreserved() + sum(self._expendable().values()))
+
+    def _unreserved(self) -> int:
+        images = (*self.store.images.glob("*.img"), *self._snapshots.glob("*.img"), *self._work.glob("*/*.img"))
+        return self.size() - sum(map(reserved_bytes, images))
+
+    def _expendable(self) -> dict[TrashedVolume, int]:
+        """Returns the reserved bytes of each trashed image that would expire anyway, oldest first."""
+        entries = (entry for entry in self.store.trashed() if entry.reason != DIVERGED)
+        return {entry: reserved_bytes(image) for entry in entries if (image := self.store.image_of(entry.path))}
+
+    def _make_room(self, subject: str, size: int) -> None:
+        """Purges as little of the trash as necessary, and nothing in vain. Needs the lock."""
+        available = self._unreserved() + sum(self._expendable().values())
+        if size > available:
+            raise PoolFullError(subject, size, available)
+        for entry in self._expendable():
+            if size > self._unreserved():
+                self.store.purge(entry.__eq__)
+        if size > self._unreserved():  # an entry was undeleted meanwhile
+            raise PoolFullError(subject, size, self._unreserved())
+
+    def _lock(self) -> AbstractContextManager[bool]:
+        """Serializes reservations and freezes."""
+        self._check_mounted()
+        return file_lock(self.directory / "lock")
+
+    def _check_mounted(self) -> None:
+        if not self.store.has_pool():
+            raise OSError("this node has no mounted pool; see `skiff status` there, or create one with --pool-size")
+
+    # -- Work directories
+
+    @contextmanager
+    def work_directory(self) -> Iterator[Path]:
+        """Yields an empty directory. Its mounts and images are removed in the end, or by `clean_up` after a crash."""
+        directory = self._work / secrets.token_hex(8)
+        with ExitStack() as stack:
+            with self._lock():
+                directory.mkdir(mode=0o700)
+                stack.enter_context(file_lock(directory))
+            stack.callback(_remove_work, directory)
+            yield directory
+
+    def clean_up(self) -> None:
+        """Undoes the work of killed processes. Above all, it thaws the volumes that they have frozen."""
+        if not any(self._work.glob("*")):
+            return
+        with self._lock():  # so no living process has frozen a volume
+            for directory in self._work.glob("*"):
+                for mount_point in _mounts_in(directory):
+                    with suppress(OSError):  # its owner may just be unmounting it
+                        xfs.thaw(mount_point)
+                with suppress(FileNotFoundError), file_lock(directory, wait=False) as is_abandoned:
+                    if is_abandoned:
+                        _remove_work(directory)
+            with suppress(PoolFullError):
+                self._make_room("", 0)  # a snapshot may have been killed before it had emptied the trash
+
+    def unmount_work(self) -> None:
+        """Detaches the mounts of all processes, before the pool itself is unmounted."""
+        for mount_point in _mounts_in(self._work):
+            xfs.unmount(mount_point)
+
+    # -- Volumes
+
+    def image(self, volume: str) -> Path | None:
+        """Returns a volume's image, or None if it is a directory of plain files."""
+        live = VolumeCopies(self.store, volume).live
+        image = self.store.image_of(live)
+        if not (image.exists() if image else live.is_dir()):
+            self._check_mounted()
+            raise OSError(errno.ENOENT, f"the data of volume {volume} are missing on this node")
+        return image
+
+    def mount(self, volume: str, target: Path) -> None:
+        """Mounts a volume's image, and completes an interrupted expansion."""
+        if (image := self.image(volume)) is None:
+            raise OSError(f"volume {volume} has just been replaced by another copy")
+        xfs.mount(image, target)
+        xfs.grow(image, target)
+
+    @contextmanager
+    def draft(self, capacity: int, source: Path | None = None) -> Iterator[Draft]:
+        """Reserves and yields a new image: empty, or a clone of an image that nothing writes to."""
+        with self.work_directory() as work:
+            draft, size = Draft(work / "draft.img", work / "draft"), capacity + LOG_BYTES
+            if source is not None and capacity_of(source) > capacity:
+                raise OSError(f"its source has {format_size(capacity_of(source))}; request at least that")
+            with self._lock():
+                self._make_room(f"a volume of {format_size(capacity)}", size)
+                if source is None:
+                    # Without reflinks, whose files would take more space in a backup or replica than they do here.
+                    xfs.create(draft.image, size, "-mreflink=0")
+                else:
+                    xfs.clone(source, draft.image, 0o600)
+                    os.truncate(draft.image, size)
+            failpoint("pool_after_reserve")
+            xfs.mount(draft.image, draft.root)
+            xfs.grow(draft.image, draft.root)
+            if source is None:
+                draft.root.chmod(0o777)  # containers may run as any user
+            yield draft
+
+    def install(self, draft: Draft, volume: str, replaced: os.stat_result | None = None) -> None:
+        """Makes a draft the volume's image in one step. If `replaced` is given, that directory goes to the trash."""
+        sync_filesystem(draft.root)
+        xfs.unmount(draft.root)
+        live = VolumeCopies(self.store, volume).live
+        image = self.store.images / f"{volume}.{secrets.token_hex(4)}.img"
+        make_directories(self.store.trash, 0o700)
+        with self._lock():
+            if not (os.path.samestat(live.lstat(), replaced) if replaced else not os.path.lexists(live)):
+                raise OSError(f"volume {volume} was replaced meanwhile")
+            # The link begins in the trash. So after a crash, the image expires like any other deleted one.
+            link = self.store.trash_path(volume, REPLACED, SystemClock().now())
+            link.symlink_to(image.relative_to(self.store.directory))
+            sync_directory(link.parent)
+            rename(draft.image, image)
+            failpoint("pool_before_install")
+            (exchange if replaced else rename)(link, live)
+
+    def lock_import(self, volume: str) -> AbstractContextManager[bool]:
+        """Keeps other processes from importing a volume's files."""
+        return VolumeCopies(self.store, volume).lock("import")
+
+    def import_files(self, volume: str, capacity: int, prepared: Draft | None = None) -> None:
+        """Turns the plain files that a restore or a transfer has provided into an image, unless that is done.
+
+        `prepared` already has those files. Its owner must hold `lock_import`.
+        """
+        if self.image(volume):
+            return
+        copies = VolumeCopies(self.store, volume)
+        with ExitStack() as stack:
+            if prepared is None:
+                stack.enter_context(self.lock_import(volume))
+            if self.image(volume):
+                return
+            files = copies.live.lstat()
+            if prepared is None:
+                prepared = stack.enter_context(self.draft(capacity))
+                prepared.copy_from(copies.live)
+            with copies.lock("state"):
+                self.install(prepared, volume, files)
+
+    def expand(self, volume: str, capacity: int) -> int:
+        """Makes a volume an image of at least this capacity, also while it is in use. Returns its capacity."""
+        self.import_files(volume, capacity)
+        image = self.image(volume)
+        assert image is not None
+        with self._lock():
+            if (growth := capacity - capacity_of(image)) > 0:
+                xfs.require("xfs_growfs")
+                self._make_room(f"the expansion to {format_size(capacity)}", growth)
+                xfs.allocate(image, capacity + LOG_BYTES, offset=image.stat().st_size)
+        failpoint("pool_before_grow")
+        with self.work_directory() as work:
+            self.mount(volume, work / volume)
+        return capacity_of(image)
+
+    @contextmanager
+    def files(self, volume: str) -> Iterator[Path]:
+        """Yields a directory with the volume's name that has its current files. The volume may also be `standard`."""
+        live = self.store.directory / volume
+        if self.store.image_of(live) is None:
+            yield live
+            return
+        with self.work_directory() as work:
+            self.mount(volume, work / volume)
+            yield work / volume
+
+    # -- Snapshots
+
+    def snapshots(self) -> list[Snapshot]:
+        found = []
+        for path in sorted(self._snapshots.glob("*.img")):
+            with suppress(FileNotFoundError):
+                name, _, volume = path.stem.partition(".")
+                found.append(Snapshot(name, volume, path, capacity_of(path), path.stat().st_mtime))
+        return found
+
+    def find_snapshot(self, name: str) -> Snapshot | None:
+        with self._lock():
+            return next((snapshot for snapshot in self.snapshots() if snapshot.name == name), None)
+
+    def create_snapshot(self, name: str, volume: str) -> Snapshot:
+        """Returns the snapshot of this name, which it takes now unless it exists."""
+        if not (SNAPSHOT_NAME.fullmatch(name) and VOLUME_NAME.fullmatch(volume)):
+            raise OSError(errno.EINVAL, f"{name!r} is not a valid name for a snapshot of {volume!r}")
+        if existing := self.find_snapshot(name):
+            return existing
+        if len(self.snapshots()) >= MAX_SNAPSHOTS:
+            raise OSError(f"the pool has {MAX_SNAPSHOTS} snapshots, which is the limit; delete some")
+        with self.frozen_images([volume], may_purge=True) as ([image], _):
+            failpoint("pool_before_snapshot")
+            with self._lock():
+                rename(image, self._snapshots / f"{name}.{volume}.img")
+        return self.create_snapshot(name, volume)
+
+    def delete_snapshot(self, name: str) -> None:
+        if snapshot := self.find_snapshot(name):
+            snapshot.path.unlink(missing_ok=True)
+            sync_directory(self._snapshots)
+
+    @contextmanager
+    def snapshot_files(self, volumes: Sequence[str]) -> Iterator[tuple[dict[str, Path], float]]:
+        """Like `files`, for several volumes as of one moment. Also yields for how many seconds writes had to wait."""
+        with self.frozen_images(volumes, may_purge=False) as (images, seconds):
+            roots = {volume: image.parent / "snapshot" / volume for volume, image in zip(volumes, images, strict=True)}
+            for image, root in zip(images, roots.values(), strict=True):
+                root.parent.mkdir(exist_ok=True)
+                xfs.mount(image, root, read_only=True)
+            yield roots, seconds
+
+    @contextmanager
+    def frozen_images(self, volumes: Sequence[str], *, may_purge: bool) -> Iterator[tuple[list[Path], float]]:
+        """Yields temporary clones of the volumes' images as of one moment, and for how many seconds writes waited."""
+        images = [image for volume in volumes if (image := self.image(volume))]
+        if len(images) < len(volumes):
+            raise OSError("not all of these volumes are in the pool")
+        clock = SystemClock()
+        with self.work_directory() as work:
+            clones = [work / f"{volume}.img" for volume in volumes]
+            for volume, image in zip(volumes, images, strict=True):
+                xfs.mount(image, work / volume)
+                sync_filesystem(work / volume)  # now, while writes go on
+            with self._lock():
+                available = self._unreserved() + (sum(self._expendable().values()) if may_purge else 0)
+                started = clock.monotonic()
+                with _frozen(work / volume for volume in volumes):
+                    failpoint("pool_while_frozen")
+                    _clone_if_room(images, clones, available)
+                seconds = clock.monotonic() - started
+                self._make_room("the snapshot", 0)
+            for volume in volumes:
+                xfs.unmount(work / volume)
+            yield clones, seconds
+
+
+def _clone_if_room(images: Sequence[Path], clones: Sequence[Path], available: int) -> None:
+    """A clone takes no space until its source is written, so it is measured first, and deleted if it is too large."""
+    try:
+        for image, clone in zip(images, clones, strict=True):
+            xfs.clone(image, clone, 0o400)
+        if (needed := sum(map(reserved_bytes, clones))) > available:
+            raise PoolFullError("to keep room for all later writes, a snapshot", needed, available)
+    except BaseException:
+        for clone in clones:
+            clone.unlink(missing_ok=True)
+        raise
+
+
+@contextmanager
+def _frozen(mount_points: Iterable[Path]) -> Iterator[None]:
+    def thaw(mount_point: Path) -> None:
+        if not xfs.thaw(mount_point):
+            raise OSError("another program has thawed the volume during the snapshot")
+
+    with ExitStack() as stack:
+        for mount_point in mount_points:
+            xfs.freeze(mount_point)
+            stack.callback(thaw, mount_point)
+        yield
+        time.sleep(MIN_FREEZE_SECONDS)
+
+
+def _mounts_in(directory: Path) -> list[Path]:
+    return list(map(Path, mount_table.mount_points_under(os.path.realpath(directory), mount_table.read())))
+
+
+def _remove_work(directory: Path) -> None:
+    for mount_point in _mounts_in(directory):
+        xfs.unmount(mount_point)
+    remove_tree(directory)
+    directory.unlink(missing_ok=True)  # `file_lock` creates a file if the directory has just been removed

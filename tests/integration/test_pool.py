@@ -1,0 +1,313 @@
+"""The pool of `sized` volumes on real XFS and loop devices, also with processes that are killed halfway."""
+
+import os
+import random
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from msgspec import structs
+
+from contracts.sized_volumes import MIB, MIN_CAPACITY
+from kubelet.volumes.local_path_store import DIVERGED, REPLACED
+from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.errors import CommandError
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.host import storage_checks
+from skiff.sized_volumes import loop_devices, pool_file, provisioning, xfs
+from skiff.sized_volumes.pool import Pool, PoolFullError, reserved_bytes
+from tests.support.file_trees import describe
+
+pytestmark = pytest.mark.root
+NODE = ClusterSettings(node_name="a", pool_size="1Gi")
+A, B, C = "pvc-a", "pvc-b", "pvc-c"
+
+
+def start(node: ClusterSettings, layout: Layout) -> Pool:
+    """Does what `skiff up` and the driver do."""
+    pool_file.check(node, layout)
+    pool_file.apply(node, layout, print)
+    settings.save(layout.settings, node)
+    storage_checks.accept_current_storage(layout)
+    if node.pool_bytes:
+        pool_file.mount(node.pool_path(layout), pool_file.pool_of(layout))
+    return pool_file.pool_of(layout)
+
+
+@pytest.fixture
+def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Layout]:
+    monkeypatch.setenv("SKIFF_HOST_RECORD_DIR", str(tmp_path / "records"))
+    layout = Layout.of(tmp_path / "state")
+    layout.state.mkdir()
+    yield layout
+    pool_file.thaw(layout)
+    pool_file.delete(layout, pytest.fail)
+    assert str(tmp_path) not in subprocess.check_output(["losetup"], text=True)
+
+
+@pytest.fixture
+def pool(layout: Layout) -> Pool:
+    return start(NODE, layout)
+
+
+def create(pool: Pool, name: str, capacity: int = MIN_CAPACITY, snapshot: str = "", source: str = "") -> None:
+    provisioning.create_volume(pool, pool.store.directory.parent, name, capacity, snapshot, source)
+
+
+def write(pool: Pool, volume: str, content: bytes) -> None:
+    with pool.files(volume) as root:
+        (root / "file").write_bytes(content)
+
+
+def read(pool: Pool, volume: str) -> bytes:
+    with pool.files(volume) as root:
+        return (root / "file").read_bytes()
+
+
+def fill(path: Path) -> int:
+    """Appends to a file until its filesystem is full. Returns its size."""
+    with path.open("ab", 0) as file, pytest.raises(OSError, match="No space left"):  # noqa: PT012
+        while True:
+            file.write(b"x" * MIB)
+    return path.stat().st_size
+
+
+def plain_files(directory: Path) -> dict[Path, object]:
+    (directory / "sub").mkdir(parents=True)
+    (directory / "file").write_bytes(b"data")
+    os.chown(directory / "file", 70, 71)
+    os.setxattr(directory / "file", "user.note", b"kept")
+    os.link(directory / "file", directory / "sub/link")
+    (directory / "sub/passwords").symlink_to("/etc/shadow")
+    with (directory / "sparse").open("wb") as file:
+        file.truncate(8 * MIB)
+    return describe(directory)
+
+
+def crash(pool: Pool, failpoint: str, statement: str) -> None:
+    script = (
+        "from pathlib import Path; from kubelet.volumes.local_path_store import LocalPathVolumeStore;"
+        "from skiff.sized_volumes.pool import Pool; from skiff.sized_volumes.provisioning import create_volume;"
+        f"pool = Pool(LocalPathVolumeStore(Path({str(pool.store.directory)!r}))); {statement}"
+    )
+    environment = os.environ | {"SKIFF_FAILPOINTS": f"{failpoint}=crash"}
+    assert subprocess.run([sys.executable, "-c", script], env=environment).returncode == 137
+
+
+def test_a_volume_ends_at_its_capacity_and_grows_while_it_is_mounted(pool: Pool) -> None:
+    create(pool, A)
+    create(pool, B)
+    with pool.files(A) as root:
+        assert shutil.disk_usage(root).total == MIN_CAPACITY
+        assert 0.9 * MIN_CAPACITY < fill(root / "file") < MIN_CAPACITY
+        write(pool, B, b"unaffected")
+        with pytest.raises(PoolFullError, match="--pool-size"):
+            pool.expand(A, 900 * MIB)
+        assert pool.expand(A, 300 * MIB) == pool.expand(A, MIN_CAPACITY) == 300 * MIB
+        assert MIN_CAPACITY < fill(root / "file") < 300 * MIB
+    assert read(pool, B) == b"unaffected"
+
+
+def test_no_write_fails_however_far_a_volume_diverges_in_a_fully_reserved_pool(pool: Pool) -> None:
+    create(pool, A)
+    with pool.files(A) as root, (root / "file").open("w+b", 0) as file:
+        blocks = list(range(0, fill(root / "file") - MIB, 64 << 10))
+        pool.create_snapshot("snapshot-1", A)
+        # Stands for other volumes that have filled all the rest.
+        with (pool.store.images / "pvc-rest.0.img").open("wb") as rest:
+            os.posix_fallocate(rest.fileno(), 0, pool.available())
+        with pytest.raises(PoolFullError, match="later writes"):
+            pool.create_snapshot("snapshot-2", A)
+        random.Random(1).shuffle(blocks)
+        for offset in blocks:
+            os.pwrite(file.fileno(), b"y" * (64 << 10), offset)
+        os.fsync(file.fileno())
+    assert [snapshot.name for snapshot in pool.snapshots()] == ["snapshot-1"]
+    (pool.store.images / "pvc-rest.0.img").unlink()
+    pool.store.delete(A, 1)
+    create(pool, B, snapshot="snapshot-1")
+    assert set(read(pool, B)) == set(b"x")
+
+
+def test_snapshots_and_clones_have_unsynced_data_and_are_independent(pool: Pool) -> None:
+    create(pool, A)
+    with pool.files(A) as root:
+        (root / "file").write_bytes(b"first")
+        snapshot = pool.create_snapshot("snapshot-1", A)
+        (root / "file").write_bytes(b"second")
+        assert pool.create_snapshot("snapshot-1", A) == snapshot
+        with pool.snapshot_files([A]) as (roots, _):
+            (root / "file").write_bytes(b"third")
+            assert (roots[A] / "file").read_bytes() == b"second"
+        create(pool, B, 300 * MIB, source=A)
+    assert reserved_bytes(snapshot.path) < 100 * MIB
+    write(pool, A, b"fourth")
+    with pool.files(B) as root:
+        assert ((root / "file").read_bytes(), shutil.disk_usage(root).total) == (b"third", 300 * MIB)
+    pool.store.delete(A, 1)
+    create(pool, C, snapshot="snapshot-1")
+    pool.delete_snapshot("snapshot-1")
+    assert read(pool, C) == b"first"
+
+
+def test_all_mounts_of_a_volume_share_one_device_also_after_a_lazy_unmount(pool: Pool) -> None:
+    create(pool, A)
+    with pool.files(A) as root:
+        file = (root / "file").open("wb", 0)
+    with file, pool.files(A) as root:
+        file.write(b"not flushed")
+        assert (root / "file").read_bytes() == b"not flushed"
+        assert root.stat().st_dev == os.fstat(file.fileno()).st_dev
+
+
+def test_the_trash_gives_way_but_not_in_vain_and_never_a_diverged_copy(pool: Pool) -> None:
+    create(pool, A)
+    create(pool, B)
+    write(pool, A, b"deleted")
+    pool.store.delete(A, 1)
+    VolumeCopies(pool.store, B).retire(1, "other", DIVERGED, 2)
+    with pytest.raises(PoolFullError):
+        create(pool, C, 600 * MIB)
+    assert pool.store.locate(A)
+    assert read(pool, A) == b"deleted"
+    pool.store.delete(A, 3)
+    create(pool, C)
+    assert [entry.volume for entry in pool.store.trashed()] == [B]
+    assert len(list(pool.store.images.iterdir())) == 2
+
+
+def test_nothing_is_purged_or_created_while_the_pool_is_not_mounted(pool: Pool, layout: Layout) -> None:
+    create(pool, A)
+    write(pool, A, b"kept")
+    pool.store.delete(A, 1)
+    pool_file.unmount(layout, pytest.fail)
+    assert not pool.store.purge(lambda _: True)
+    assert pool.store.locate(A)
+    assert VolumeCopies(pool.store, A).report().isLive
+    with pytest.raises(OSError, match="no mounted pool"):
+        create(pool, B)
+    assert read(start(NODE, layout), A) == b"kept"
+
+
+def test_plain_files_are_imported_with_all_metadata_and_then_go_to_the_trash(pool: Pool) -> None:
+    expected = plain_files(pool.store.directory / A)
+    create(pool, B, source=A)
+    pool.import_files(A, MIN_CAPACITY)
+    for volume in (A, B):
+        assert pool.image(volume)
+        with pool.files(volume) as root:
+            assert describe(root) == expected
+            assert (root / "sparse").stat().st_blocks == 0
+    [entry] = pool.store.trashed()
+    assert (entry.reason, describe(entry.path)) == (REPLACED, expected)
+
+
+def test_files_that_do_not_fit_stay_as_they_are(pool: Pool) -> None:
+    (live := pool.store.directory / A).mkdir()
+    (live / "file").write_bytes(b"x" * MIN_CAPACITY)
+    available = pool.available()
+    with pytest.raises(OSError, match="do not fit into 256Mi"):
+        pool.import_files(A, MIN_CAPACITY)
+    assert (pool.image(A), pool.available()) == (None, available)
+    pool.expand(A, 300 * MIB)
+    assert len(read(pool, A)) == MIN_CAPACITY
+
+
+def test_a_missing_volume_is_never_replaced_by_an_empty_one(pool: Pool) -> None:
+    create(pool, A)
+    next(pool.store.images.iterdir()).unlink()
+    assert not VolumeCopies(pool.store, A).report().isLive
+    for volume in (A, B):
+        with pytest.raises(OSError, match="missing"):
+            pool.expand(volume, MIN_CAPACITY)
+    with pytest.raises(OSError, match="missing"):
+        create(pool, A)
+
+
+@pytest.mark.parametrize("failpoint", ["pool_after_reserve", "pool_before_install"])
+def test_a_killed_import_loses_nothing_and_leaks_nothing(pool: Pool, failpoint: str) -> None:
+    expected, available = plain_files(pool.store.directory / A), pool.available()
+    crash(pool, failpoint, f"pool.import_files({A!r}, {MIN_CAPACITY})")
+    pool.clean_up()
+    assert (describe(pool.store.directory / A), pool.available()) == (expected, available)
+    pool.import_files(A, MIN_CAPACITY)
+    with pool.files(A) as root:
+        assert describe(root) == expected
+
+
+@pytest.mark.parametrize("failpoint", ["pool_while_frozen", "pool_before_snapshot"])
+def test_a_killed_snapshot_leaves_nothing_frozen_or_reserved(pool: Pool, failpoint: str) -> None:
+    create(pool, A)
+    available = pool.available()
+    with pool.files(A) as root:
+        crash(pool, failpoint, f"pool.create_snapshot('snapshot-1', {A!r})")
+        pool.clean_up()
+        assert not xfs.thaw(root)
+    assert (pool.snapshots(), pool.available()) == ([], available)
+
+
+def test_a_killed_expansion_is_completed_by_the_next_mount(pool: Pool) -> None:
+    create(pool, A)
+    crash(pool, "pool_before_grow", f"pool.expand({A!r}, {400 * MIB})")
+    with pool.files(A) as root:
+        assert shutil.disk_usage(root).total == 400 * MIB
+
+
+def test_fstrim_does_not_undo_the_preallocation_and_the_device_is_removed(pool: Pool, layout: Layout) -> None:
+    subprocess.run(["fstrim", pool.directory], capture_output=True)
+    assert not pool_file.is_sparse(layout.default_pool)
+    number = loop_devices.find(layout.default_pool)
+    pool_file.unmount(layout, pytest.fail)
+    assert not Path(f"/sys/block/loop{number}").exists()
+
+
+def test_a_pool_grows_but_neither_shrinks_nor_goes_while_it_has_data(pool: Pool, layout: Layout) -> None:
+    create(pool, A)
+    write(pool, A, b"kept")
+    start(structs.replace(NODE, pool_size="1500Mi"), layout)
+    create(pool, B, 900 * MIB)
+    for size, message in (("1Gi", "cannot shrink"), ("0", "still has volumes"), ("100Pi", "can spare only")):
+        with pytest.raises(CommandError, match=message):
+            start(structs.replace(NODE, pool_size=size), layout)
+    assert read(pool, A) == b"kept"
+    for volume in (A, B):
+        pool.store.delete(volume, 1)
+    pool.store.purge(lambda _: True)
+    start(structs.replace(NODE, pool_size="0"), layout)
+    assert not layout.default_pool.exists()
+
+
+def test_a_lost_pool_is_not_replaced_unless_its_owner_accepts_that(pool: Pool, layout: Layout) -> None:
+    pool_file.unmount(layout, pytest.fail)
+    moved = layout.default_pool.rename(layout.state.parent / "moved.img")
+    with pytest.raises(CommandError, match="is missing"):
+        start(NODE, layout)
+    start(structs.replace(NODE, pool_file=str(moved)), layout)
+    pool_file.unmount(layout, pytest.fail)
+    moved.unlink()
+    storage_checks.accept_current_storage(layout)
+    assert start(NODE, layout).store.has_pool()
+
+
+def test_no_other_file_is_formatted_mounted_or_deleted(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+    layout.default_pool.write_text("the owner's")
+    (shared := layout.state.parent / "shared").mkdir()
+    shared.chmod(0o777)
+    for file, message in (
+        (layout.default_pool, "is not a pool"),
+        (shared / "pool.img", "writable by other users"),
+        (layout.default_volumes / "pvc-a/pool.img", "among the volumes"),
+        (Path("/dev/shm/pool.img"), "local disk"),
+    ):
+        with pytest.raises(CommandError, match=message):
+            start(structs.replace(NODE, pool_file=str(file)), layout)
+    pool_file.delete(layout, pytest.fail)
+    assert layout.default_pool.read_text() == "the owner's"
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", "/nonexistent")
+        with pytest.raises(CommandError, match="apt install xfsprogs"):
+            start(structs.replace(NODE, pool_file=str(layout.state / "new.img")), layout)

@@ -21,11 +21,7 @@ from skiff.errors import CommandError
 CLAIMS, VOLUMES, CRDS = "persistentvolumeclaims", "persistentvolumes", "customresourcedefinitions.apiextensions.k8s.io"
 #: Cluster-scoped resources of which a namespace may need some objects.
 CLUSTER_SCOPED = "namespaces", CRDS, VOLUMES
-#: A VolumeSnapshot that is created again would take a new snapshot, and pass it off as the old one.
-_TRANSIENT = {
-    "events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io",
-    "volumesnapshots.snapshot.storage.k8s.io",
-}  # fmt: skip
+_TRANSIENT = {"events", "leases.coordination.k8s.io", "podcertificaterequests.certificates.k8s.io"}
 #: Their controllers create them again, except for what `workload_state` selects.
 _DERIVED = {
     "pods", "replicasets.apps", "controllerrevisions.apps", "jobs.batch", "endpointslices.discovery.k8s.io",
@@ -152,6 +148,8 @@ def _is_skipped(saved: SavedObject, services_with_selector: set[str]) -> bool:
             return saved.name == "kube-root-ca.crt"
         case "persistentvolumeclaims":
             return controllers == ["Pod"]
+        case "volumesnapshots.snapshot.storage.k8s.io":  # it would take a new snapshot, and pass it off as the old one
+            return "persistentVolumeClaimName" in saved.body["spec"].get("source", {})
     return workload_state.is_finished(saved.resource, saved.body)
 
 

@@ -13,7 +13,7 @@ from contextlib import suppress
 from component_base.compiled import install_finder
 from component_base.processes import child_pids
 
-MODULES = {"sched": "scheduling", "dns": "cluster_dns"}
+MODULES = {"sched": "scheduling", "dns": "cluster_dns", "sized": "sized_volumes"}
 
 if __name__ == "__main__":
     which = sys.argv.pop(1) if len(sys.argv) > 1 else "--help"

@@ -54,11 +54,7 @@ class SnapshotController(Controller):
     async def run_discovery(self) -> None:
         """Watches the snapshots once the driver is installed, and with it their CRDs. Runs forever."""
         await self._drivers.wait_for(lambda: self._drivers.get(DRIVER) is not None)
-        self._snapshots = self._informers.informer_for(views.SNAPSHOTS, VolumeSnapshot)
-        self._contents = self._informers.informer_for(views.CONTENTS, VolumeSnapshotContent)
-        self._classes = self._informers.informer_for(views.SNAPSHOT_CLASSES, VolumeSnapshotClass)
-        self._snapshots.add_index("claim", lambda snapshot: [snapshot.claim_key])
-        self._contents.add_index("node", lambda content: [content.location[1]] if content.is_sized else [])
+        self.create_informers()
 
         async def activate() -> None:
             await wait_synced([self._snapshots, self._contents, self._classes])
@@ -66,6 +62,13 @@ class SnapshotController(Controller):
             await asyncio.Event().wait()
 
         await wait_for_first(activate(), self._snapshots.run(), self._contents.run(), self._classes.run())
+
+    def create_informers(self) -> None:
+        self._snapshots = self._informers.informer_for(views.SNAPSHOTS, VolumeSnapshot)
+        self._contents = self._informers.informer_for(views.CONTENTS, VolumeSnapshotContent)
+        self._classes = self._informers.informer_for(views.SNAPSHOT_CLASSES, VolumeSnapshotClass)
+        self._snapshots.add_index("claim", lambda snapshot: [snapshot.claim_key])
+        self._contents.add_index("node", lambda content: [content.location[1]] if content.is_sized else [])
 
     def _add_handlers(self) -> None:
         def snapshot_keys(snapshot: VolumeSnapshot) -> list[str]:

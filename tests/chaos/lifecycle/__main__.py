@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.chaos.lifecycle.hosts import GATEWAY, NETWORK, LifecycleHost
 from tests.chaos.lifecycle.scenario import Scenario
 from tests.chaos.lifecycle.steps import Step, generate, parse
-from tests.chaos.lifecycle.storage_scenario import StorageScenario
+from tests.chaos.lifecycle.storage_scenario import SizedScenario, StorageScenario
 from tests.chaos.lifecycle.workload import ViolationError
 from tests.support.hosts.network import Lan
 from tests.support.hosts.processes import remove_cgroups
@@ -27,6 +27,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("script", nargs="*", help="steps to run instead of random ones, such as down:2/kill=0.5")
     parser.add_argument("--nodes", type=int, choices=(1, 3), help="control-plane nodes (default: 1, 3, and 1 again)")
     parser.add_argument("--workers", type=int, choices=(0, 1, 2), help="2 adds the steps that move volumes")
+    parser.add_argument("--storage-class", choices=("standard", "sized"), help="of the volumes that move")
     parser.add_argument("--steps", type=int, default=100, help="random steps for each topology")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000))
     own = str(Path(sys.executable).with_name("skiff"))
@@ -64,7 +65,7 @@ def run(options: argparse.Namespace, directory: Path, lan: Lan) -> int:
         print(f"{time.monotonic() - started:6.0f} s  {text}", flush=True)
 
     say(f"{options.nodes} control-plane node(s), {options.workers} worker(s), seed {options.seed}, logs in {directory}")
-    kind = StorageScenario if options.workers > 1 else Scenario
+    kind = (SizedScenario if options.storage_class == "sized" else StorageScenario) if options.workers > 1 else Scenario
     scenario = kind(hosts[: options.nodes], hosts[options.nodes :], options.skiff, say)
     number = 0
     try:

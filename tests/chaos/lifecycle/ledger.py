@@ -43,7 +43,7 @@ done 2> /dev/null
 """
 
 
-def stateful_set(nodes: Sequence[str]) -> Obj:
+def stateful_set(nodes: Sequence[str], storage_class: str) -> Obj:
     """Returns the application, which may run on these nodes."""
     mounts = [{"name": name, "mountPath": f"/{name}"} for name in (*VOLUMES, "ledger")]
     terms = [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": nodes}]}]
@@ -55,7 +55,8 @@ def stateful_set(nodes: Sequence[str]) -> Obj:
         ],
         "volumes": [{"name": "ledger", "hostPath": {"path": "/var/log/ledger", "type": "DirectoryOrCreate"}}],
     }
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Mi"}}}
+    size = {"requests": {"storage": "10Mi"}}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": size, "storageClassName": storage_class}
     metadata = {"name": "app"}
     spec = {
         "selector": {"matchLabels": metadata},

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 from apimachinery import timestamps
+from contracts.sized_volumes import PoolReport
 from contracts.storage_operations import BACKUPS, TRANSFERS, Phase
 from contracts.volume_records import REPLICATE, REPLICATION_INTERVAL, Copy, Hold
 from skiff.backup import worker_passwords
@@ -36,7 +37,7 @@ FAULT_SECONDS = protocol.TIMEOUT_SECONDS + 15
 PROCESSES = {
     "command": r"bin/skiff (volumes|backup|restore) ",
     "agent": r"skiff\.storage\.agent ",
-    "kubelet": r"-m kubelet\b",
+    "kubelet": r"-m (kubelet|skiff\.sized_volumes)\b",
 }
 KUBELET_PORT = 10250
 #: The packs with directory listings are smaller.
@@ -44,6 +45,8 @@ MIN_DATA_PACK_BYTES = 100_000
 
 
 class StorageScenario(Scenario):
+    storage_class = "standard"
+
     def __init__(
         self, hosts: Sequence[LifecycleHost], workers: Sequence[LifecycleHost], skiff: str, say: Callable[[str], None]
     ) -> None:
@@ -65,7 +68,9 @@ class StorageScenario(Scenario):
             create_repository(self._repository / f"worker-{name}", worker_passwords.derive(PASSWORD, name))
         server = self._server.host
         self._api.request(server, "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
-        self._api.request(server, f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets", ledger.stateful_set(names))
+        self._api.request(
+            server, f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets", ledger.stateful_set(names, self.storage_class)
+        )
         self._is_deployed = True
         self._verify()
 
@@ -269,7 +274,13 @@ class StorageScenario(Scenario):
         for name, volume in self._volumes().items():
             if not (kept := sorted(_volumes_of(source).glob(f".trash/*.diverged.{volume.name}"))):
                 raise ViolationError(f"{source.host.name} has not kept its diverged copy of volume {name}")
-            self._ledger.check_copy(f"{source.host.name} has kept a diverged copy", kept[-1], name, lost)
+            with self._files_of(source, kept[-1]) as files:
+                self._ledger.check_copy(f"{source.host.name} has kept a diverged copy", files, name, lost)
+
+    @contextlib.contextmanager
+    def _files_of(self, node: Node, entry: Path) -> Iterator[Path]:
+        """Yields the directory with the files of an entry of the trash."""
+        yield entry
 
     def _back_up_cluster(self, node: Node) -> float:
         """Returns a time before which the backup has all writes."""
@@ -406,6 +417,41 @@ class StorageScenario(Scenario):
             if holders != [volume.node]:
                 return f"PVC {volume.claim} of {volume.node} has live copies on {holders}"
         return ""
+
+
+class SizedScenario(StorageScenario):
+    """The same with `sized` volumes. Faults that kill the kubelet hit the CSI driver, too."""
+
+    storage_class = "sized"
+
+    def _flags(self, node: Node) -> tuple[str, ...]:
+        return *super()._flags(node), *(["--pool-size=3Gi"] if node.is_worker else [])
+
+    def _verify(self) -> None:
+        super()._verify()
+        if all(node.running for node in self._nodes):  # diverged copies never expire, and would fill the pools
+            for worker in self._workers:
+                if any(_volumes_of(worker).glob(".trash/*.diverged.*")):
+                    self._succeed(worker, "volumes", "purge", "--yes")
+            self._wait("the pools", self._lacking_pool)
+
+    def _lacking_pool(self) -> str:
+        for worker in self._workers:
+            node = self._api.request(self._server.host, f"/api/v1/nodes/{worker.host.name}")
+            if (pool := PoolReport.parse(node["metadata"]["annotations"])) is None or pool.available < 1 << 30:
+                return f"{worker.host.name} reports {pool}"
+        return ""
+
+    @contextlib.contextmanager
+    def _files_of(self, node: Node, entry: Path) -> Iterator[Path]:
+        if not entry.is_symlink():  # it was never imported
+            yield entry
+            return
+        image = f"{DIRECTORIES['volumes']}/{entry.readlink()}"
+        # A clone, since the pod's mount may not be quite gone.
+        node.host.sh(f"cp --reflink {image} {image}.copy; mount -o loop,nouuid,X-mount.mkdir {image}.copy /run/entry")
+        yield node.host.path("/run/entry")
+        node.host.sh(f"umount /run/entry; rm {image}.copy")
 
 
 def _volumes_of(node: Node) -> Path:

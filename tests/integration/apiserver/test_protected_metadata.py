@@ -72,7 +72,12 @@ def test_namespace_labels_are_protected_until_the_deletion(api: httpx.Client, na
 
 @pytest.mark.parametrize(
     ("user", "allowed"),
-    [("monitor", []), ("node-folder-provisioner", ["volume"]), ("load-balancer-controller", ["port"])],
+    [
+        ("monitor", []),
+        ("node-folder-provisioner", ["volume"]),
+        ("volume-snapshot-controller", ["snapshot"]),
+        ("load-balancer-controller", ["port"]),
+    ],
 )
 def test_only_its_controller_sends_a_request_to_a_kubelet(
     server: ApiServer, api: httpx.Client, user: str, allowed: list[str]
@@ -88,10 +93,11 @@ def test_only_its_controller_sends_a_request_to_a_kubelet(
     for collection, body in objects.items():
         api.post(collection, json={"metadata": {"name": user}, **body}).raise_for_status()
     caught_up(api)
-    path, prefixes = f"/api/v1/nodes/{user}/status", ["volume", "port", "networking"]
+    path, prefixes = f"/api/v1/nodes/{user}/status", ["volume", "snapshot", "port", "networking"]
+    keys = {prefix: f"{prefix}.skiff.dev/a" for prefix in prefixes} | {"snapshot": "volume.skiff.dev/snapshot-1"}
     for name, groups, expected in ((user, (), allowed), (f"system:node:{user}", ("system:nodes",), prefixes)):
         with server.http(name, groups) as client:
-            responses = {key: patch(client, path, annotations={f"{key}.skiff.dev/a": name}) for key in prefixes}
+            responses = {key: patch(client, path, annotations={keys[key]: name}) for key in prefixes}
         assert [key for key, response in responses.items() if response.is_success] == expected
     for collection in objects:
         api.delete(f"{collection}/{user}")

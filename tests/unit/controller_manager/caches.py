@@ -22,6 +22,7 @@ from controller_manager.addons.gateway.kinds import API_PATH
 from controller_manager.addons.ingress.external_names import POLICIES, NetworkPolicy
 from controller_manager.addons.ingress.views import CLASSES as INGRESS_CLASSES
 from controller_manager.addons.ingress.views import INGRESSES, Ingress, IngressClass
+from controller_manager.addons.sized_volumes import views as snapshot_views
 from controller_manager.certificates import root_ca, signing
 from controller_manager.cronjob.schedule import CronJob
 from controller_manager.daemonset.placement import DaemonSet
@@ -41,6 +42,9 @@ THEN = "2027-01-15T07:59:00Z"  # a minute before NOW
 
 VIEWS: dict[str, type[Any]] = {
     "/api/v1/pods": views.Pod,
+    snapshot_views.SNAPSHOTS: snapshot_views.VolumeSnapshot,
+    snapshot_views.CONTENTS: snapshot_views.VolumeSnapshotContent,
+    snapshot_views.SNAPSHOT_CLASSES: snapshot_views.VolumeSnapshotClass,
     devices.CLAIMS: devices.ResourceClaim,
     devices.TEMPLATES: devices.ClaimTemplate,
     "/api/v1/services": views.Service,

@@ -59,3 +59,10 @@ def test_a_service_loses_only_what_was_rejected() -> None:
     }
     for error, change in changes.items():
         assert plan.without_rejected_ips_and_ports({"spec": spec}, error) == {"spec": {**spec, **change}}
+
+
+def test_no_new_snapshot_is_taken_under_the_name_of_an_old_one() -> None:
+    resource = "volumesnapshots.snapshot.storage.k8s.io"
+    taken = saved(resource, "taken", {"source": {"persistentVolumeClaimName": "data"}})
+    imported = saved(resource, "imported", {"source": {"volumeSnapshotContentName": "content"}})
+    assert plan.select([taken, imported], "ns") == [imported]

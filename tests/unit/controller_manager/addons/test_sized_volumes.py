@@ -1,0 +1,250 @@
+"""The provisioner and the snapshot controller for the class `sized`, with the binder and kubelets that respond."""
+
+from typing import Any
+
+import pytest
+
+from apimachinery import Obj
+from contracts import sized_volumes
+from contracts.local_path_volumes import GONE, PREFIX, format_created, format_failure
+from contracts.sized_volumes import (
+    DRIVER,
+    MIB,
+    POOL_ANNOTATION,
+    CreateSnapshot,
+    CreateVolume,
+    DeleteSnapshot,
+    ExpandVolume,
+    PoolReport,
+    SnapshotReport,
+)
+from contracts.volume_records import RECORD_ANNOTATION, Hold, VolumeRecord
+from contracts.volumes import CLAIMS, VOLUMES
+from controller_manager.addons.node_requests import NODES
+from controller_manager.addons.sized_volumes import snapshots
+from controller_manager.addons.sized_volumes.snapshots import CLAIM_FINALIZER, SnapshotController
+from controller_manager.addons.sized_volumes.views import CONTENTS, DEFAULT_CLASS, GROUP, SNAPSHOT_CLASSES, SNAPSHOTS
+from kubeclient.reconcile_plan import Delete
+from tests.unit.controller_manager.addons.test_local_path_provisioner import VOLUME, ProvisionerHarness
+from tests.unit.controller_manager.caches import THEN
+
+GIB = 1024 * MIB
+NAME, CONTENT = "snapshot-1", "snapcontent-1"
+
+
+class World(ProvisionerHarness):
+    """The bound PVC x/data of 1Gi on node a. The class `standard` has the driver of `sized` here."""
+
+    def __init__(self) -> None:
+        super().__init__(provisioner=DRIVER)
+        self.snapshots = SnapshotController(self.caches.informers)
+        self.snapshots.create_informers()
+        for name, driver, policy in (("own", DRIVER, "Delete"), ("kept", DRIVER, "Retain"), ("foreign", "x", "Delete")):
+            metadata = {"name": name, "annotations": {} if name == "kept" else {DEFAULT_CLASS: "true"}}
+            self.put(SNAPSHOT_CLASSES, {"metadata": metadata, "driver": driver, "deletionPolicy": policy})
+        self.provision()
+        self.report()
+
+    def request(self, name: str = VOLUME, node: str = "a") -> object:
+        value = (self.objects[NODES, node]["metadata"].get("annotations") or {}).get(PREFIX + name, "")
+        return sized_volumes.parse_request(value) or value
+
+    def respond(self, name: str, text: str | None) -> None:
+        self.note(NODES, "a", PREFIX + name, text)
+        self.run()
+
+    def report(self, *names: str, node: str = "a") -> None:
+        report = PoolReport(GIB, dict.fromkeys(names, SnapshotReport(GIB, 1000)))
+        self.note(NODES, node, POOL_ANNOTATION, sized_volumes.encode(report))
+
+    def record(self, record: VolumeRecord) -> None:
+        self.note(VOLUMES, VOLUME, RECORD_ANNOTATION, record.annotations()[RECORD_ANNOTATION])
+
+    def run(self, later: float = 0.0) -> None:
+        """Reconciles every object until nothing changes."""
+        self.now += later
+        for _ in range(20):
+            before = dict(self.objects)
+            self.asked += [f"pvc-{claim['metadata']['uid']}" for claim in self.all(CLAIMS).values()]
+            self.reconcile_all()
+            self.controller = self.snapshots
+            for kind, collection in (("snapshot", SNAPSHOTS), ("content", CONTENTS), ("claim", CLAIMS)):
+                for name, body in self.all(collection).items():
+                    self.step(f"{kind} {body['metadata'].get('namespace', '')}/{name}".replace(" /", " "))
+                    metadata = self.objects.get((collection, name), body)["metadata"]
+                    if metadata.get("deletionTimestamp") and not metadata.get("finalizers"):
+                        self.drop(collection, name)
+            if self.objects == before:
+                return
+        raise AssertionError("it does not come to rest")
+
+    def snapshot(self, name: str = "s", uid: str = "1", namespace: str = "x", **spec: Any) -> None:
+        metadata = {"name": name, "namespace": namespace, "uid": uid, "creationTimestamp": THEN}
+        self.put(SNAPSHOTS, {"metadata": metadata, "spec": {"source": {"persistentVolumeClaimName": "data"}, **spec}})
+        self.run()
+
+    def ready_snapshot(self, **spec: Any) -> None:
+        self.snapshot(**spec)
+        self.report(NAME)
+        self.respond(NAME, None)
+        assert self.status(SNAPSHOTS, "s")["readyToUse"]
+
+    def copy(self, kind: str, name: str, size: str = "1Gi", namespace: str = "x") -> object:
+        """Creates the PVC `copy`, and returns what node a is asked to do."""
+        source = {"kind": kind, "name": name, "apiGroup": GROUP if kind == "VolumeSnapshot" else None}
+        spec: Obj = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+        spec |= {"storageClassName": "standard", "dataSource": source}
+        self.put(CLAIMS, {"metadata": {"name": "copy", "namespace": namespace}, "spec": spec, "status": {}})
+        self.run()
+        return self.request("pvc-uid-copy")
+
+    def delete_snapshot(self) -> None:
+        self.delete(Delete(f"/apis/{GROUP}/v1/namespaces/x/volumesnapshots/s"))
+        self.run()
+
+    def has_event(self, text: str) -> bool:
+        return any(text in message for _, message in self.events)
+
+
+def test_a_small_request_is_rounded_up_and_gets_a_csi_volume() -> None:
+    world = ProvisionerHarness(provisioner=DRIVER)
+    world.claim(size="100Mi", storageClassName="standard")
+    world.select("a")
+    world.reconcile_all()
+    assert sized_volumes.parse_request(world.order()) == CreateVolume(256 * MIB)
+    world.answer(format_created("/volumes/x"))
+    world.reconcile_all()
+    spec = world.objects[VOLUMES, world.bound()]["spec"]
+    assert (spec["capacity"], spec["csi"]["volumeHandle"], "local" in spec) == ({"storage": "256Mi"}, VOLUME, False)
+
+
+def test_only_what_the_node_has_expanded_is_recorded() -> None:
+    world = World()
+    world.change(CLAIMS, "data", resources={"requests": {"storage": "3Gi"}})
+    world.record(VolumeRecord(transfer="migration"))
+    world.run()
+    assert world.request() == ""
+    world.record(VolumeRecord())
+    world.run()
+    assert world.request() == ExpandVolume(3 * GIB)
+    world.respond(VOLUME, format_failure("the pool is full"))
+    assert world.has_event("the pool is full")
+    assert not isinstance(world.request(), ExpandVolume), "it is not repeated at once"
+    world.run(later=20)
+    world.respond(VOLUME, sized_volumes.format_expanded(2 * GIB))  # to an earlier request
+    assert (world.request(), world.status(CLAIMS, "data")["capacity"]) == (ExpandVolume(3 * GIB), {"storage": "1Gi"})
+    world.respond(VOLUME, sized_volumes.format_expanded(9 * GIB))
+    assert (world.bound(), world.request()) == (VOLUME, "")
+    assert world.status(CLAIMS, "data")["capacity"] == {"storage": "3Gi"}
+
+
+def test_a_snapshot_is_ready_only_when_its_own_node_reports_it() -> None:
+    world = World()
+    world.report(NAME, node="b")
+    world.snapshot()
+    assert world.request(NAME) == CreateSnapshot(VOLUME, 0, GIB)
+    assert not world.status(SNAPSHOTS, "s")["readyToUse"]
+    assert CLAIM_FINALIZER in world.objects[CLAIMS, "data"]["metadata"]["finalizers"]
+    world.report(NAME)
+    world.respond(NAME, None)
+    assert world.status(SNAPSHOTS, "s") == {
+        "boundVolumeSnapshotContentName": CONTENT,
+        "readyToUse": True,
+        "creationTime": "1970-01-01T00:16:40Z",
+        "restoreSize": "1Gi",
+    }
+    assert not world.objects[CLAIMS, "data"]["metadata"]["finalizers"]
+
+
+def test_a_refused_snapshot_says_why_and_is_tried_again_later() -> None:
+    world = World()
+    world.snapshot()
+    world.respond(NAME, format_failure("no room"))
+    assert (world.status(SNAPSHOTS, "s")["error"]["message"], world.request(NAME)) == ("node a: no room", "")
+    world.run(later=400)
+    assert isinstance(world.request(NAME), CreateSnapshot)
+
+
+def test_a_lost_snapshot_is_reported_and_never_taken_again() -> None:
+    world = World()
+    world.ready_snapshot()
+    world.note(NODES, "a", POOL_ANNOTATION, None)  # the driver restarts
+    world.run()
+    assert world.status(SNAPSHOTS, "s")["readyToUse"]
+    world.report()
+    world.run(later=1000)
+    assert (world.status(SNAPSHOTS, "s")["readyToUse"], world.request(NAME)) == (False, "")
+    assert world.copy("VolumeSnapshot", "s") == ""
+
+
+@pytest.mark.parametrize("record", [VolumeRecord(hold=Hold.CONFLICT), VolumeRecord(stopped=True)])
+def test_a_volume_that_may_be_outdated_is_not_copied(record: VolumeRecord) -> None:
+    world = World()
+    world.record(record)
+    world.snapshot()
+    assert (world.request(NAME), world.copy("PersistentVolumeClaim", "data")) == ("", "")
+    world.record(VolumeRecord(7))
+    world.run(later=400)
+    assert world.request(NAME) == CreateSnapshot(VOLUME, 7, GIB)
+    assert world.request("pvc-uid-copy") == CreateVolume(GIB, volume=VOLUME, generation=7)
+
+
+def test_a_copy_is_made_on_the_node_of_its_source_and_keeps_that_snapshot_meanwhile() -> None:
+    world = World()
+    world.ready_snapshot()
+    assert world.copy("VolumeSnapshot", "s", "512Mi") == ""
+    assert world.has_event("has 1Gi; request at least that")
+    assert world.copy("VolumeSnapshot", "s", "2Gi") == CreateVolume(2 * GIB, snapshot=NAME)
+    world.note(NODES, "b", PREFIX + "pvc-uid-copy", format_created("/forged"))
+    world.delete_snapshot()
+    assert (world.request(NAME), world.bound("copy")) == ("", "")
+    world.respond("pvc-uid-copy", format_created("/volumes/copy"))
+    assert "'a'" in str(world.objects[VOLUMES, world.bound("copy")]["spec"]["nodeAffinity"])
+    assert world.request(NAME) == DeleteSnapshot()
+    assert world.all(CONTENTS)
+    world.respond(NAME, GONE)
+    assert (world.all(SNAPSHOTS), world.all(CONTENTS), world.request(NAME)) == ({}, {}, "")
+
+
+def test_a_retained_snapshot_outlives_its_objects_and_can_be_bound_again() -> None:
+    world = World()
+    world.ready_snapshot(volumeSnapshotClassName="kept")
+    world.delete_snapshot()
+    world.delete(Delete(f"{CONTENTS}/{CONTENT}"))
+    world.run()
+    assert (world.all(CONTENTS), world.request(NAME)) == ({}, "")
+    spec = {"driver": DRIVER, "source": {"snapshotHandle": f"{NAME}@a"}}
+    spec["volumeSnapshotRef"] = {"namespace": "y", "name": "again"}
+    world.put(CONTENTS, {"metadata": {"name": "static"}, "spec": spec})
+    world.snapshot("again", "2", "y", source={"volumeSnapshotContentName": "static"})
+    assert world.copy("VolumeSnapshot", "again", namespace="y") == CreateVolume(GIB, snapshot=NAME)
+
+
+def test_a_tenant_cannot_reach_the_data_of_another_by_naming_its_content_or_volume() -> None:
+    world = World()
+    world.ready_snapshot()
+    world.snapshot("stolen", "2", "y", source={"volumeSnapshotContentName": CONTENT})
+    assert world.copy("VolumeSnapshot", "stolen", namespace="y") == ""
+    assert world.copy("VolumeSnapshot", "s", namespace="y") == ""
+    pointer = {"volumeName": VOLUME, "accessModes": ["ReadWriteOnce"]}
+    world.put(CLAIMS, {"metadata": {"name": "pointer", "namespace": "y"}, "spec": pointer, "status": {}})
+    assert world.copy("PersistentVolumeClaim", "pointer", namespace="y") == ""
+    world.snapshot("indirect", "3", "y", source={"persistentVolumeClaimName": "pointer"})
+    world.delete(Delete(f"/apis/{GROUP}/v1/namespaces/y/volumesnapshots/stolen"))
+    world.run()
+    assert (list(world.all(CONTENTS)), world.request(NAME)) == ([CONTENT], "")
+
+
+def test_snapshots_of_other_drivers_are_left_alone() -> None:
+    world = World()
+    world.snapshot(volumeSnapshotClassName="foreign")
+    assert not world.all(CONTENTS)
+    assert not world.status(SNAPSHOTS, "s")
+
+
+def test_a_node_gets_a_bounded_number_of_requests() -> None:
+    world = World()
+    for number in range(30):
+        world.snapshot(f"s{number}", str(number))
+    annotations = world.objects[NODES, "a"]["metadata"]["annotations"]
+    assert len(sized_volumes.snapshot_annotations(annotations)) == snapshots.MAX_REQUESTS_PER_NODE

@@ -130,7 +130,7 @@ def capacity_for(requested: int) -> int:
 
 def format_size(size: int) -> str:
     """Returns bytes as a quantity, rounded down to whole MiB."""
-    return f"{size >> 30}Gi" if size and size // MIB % 1024 == 0 else f"{size // MIB}Mi"
+    return f"{size >> 30}Gi" if size >> 30 and size // MIB % 1024 == 0 else f"{size // MIB}Mi"
 
 
 def volume_source(name: str) -> Obj:

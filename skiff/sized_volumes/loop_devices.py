@@ -29,8 +29,10 @@ _DEDICATED = range(700, 1000)
 _GET_STATUS, _SET_CAPACITY, _CONFIGURE = 0x4C05, 0x4C07, 0x4C0A
 _ADD, _REMOVE, _GET_FREE = 0x4C80, 0x4C81, 0x4C82
 _READ_ONLY, _AUTOCLEAR, _DIRECT_IO = 1, 4, 16
-#: Of struct loop_config: the descriptor, the sector size and the flags. Of struct loop_info64: the file's identity.
-_CONFIG, _STATUS = struct.Struct("II52xI240x"), struct.Struct("QQ216x")
+#: The descriptor, the sector size and the flags in struct loop_config.
+_CONFIG = struct.Struct("II52xI240x")
+#: The file's device and inode in struct loop_info64.
+_STATUS = struct.Struct("QQ216x")
 
 
 @contextmanager
@@ -62,16 +64,18 @@ def find(file: Path) -> int | None:
         os.close(device)
 
 
-def remove_when_detached(number: int) -> bool:
-    """Deletes a device. Returns False if it is still in use after ATTACH_SECONDS."""
+def remove_when_detached(file: Path, number: int) -> bool:
+    """Deletes a file's device, unless another pool has taken it over. Returns False if the file stays attached."""
     for _ in _attempts():
         try:
             _control(_REMOVE, number)
             return True
         except OSError as error:
             if error.errno != errno.EBUSY:
-                return error.errno == errno.ENODEV
-    return False
+                break
+        if _is_attached(number) and find(file) is None:
+            break
+    return find(file) is None
 
 
 def _attach_or_find(file: Path, backing: int, read_only: bool, dedicated: bool) -> int:
@@ -83,7 +87,7 @@ def _attach_or_find(file: Path, backing: int, read_only: bool, dedicated: bool) 
             device = _open_attached(file)
         if device is not None:
             return device
-    raise OSError(errno.EBUSY, f"{file} is locked by another program, or no loop device is free")
+    raise OSError(errno.EBUSY, f"{file} is locked by another program, or no loop device can be opened")
 
 
 def _configure(number: int, backing: int, flags: int) -> int | None:
@@ -95,7 +99,7 @@ def _configure(number: int, backing: int, flags: int) -> int | None:
     except OSError as error:
         if device is not None:
             os.close(device)
-        if error.errno in (errno.EBUSY, errno.ENXIO):
+        if error.errno in (errno.EBUSY, errno.ENXIO, errno.ENOENT):  # it is taken, or has just been removed
             return None
         raise
     return device
@@ -115,10 +119,14 @@ def _open_attached(file: Path) -> int | None:
 
 
 def _dedicated_number() -> int:
-    number = next((n for n in _DEDICATED if not Path(f"/sys/block/loop{n}/loop").exists()), _DEDICATED[-1])
+    number = next((n for n in _DEDICATED if not _is_attached(n)), _DEDICATED[-1])
     with suppress(FileExistsError):
         _control(_ADD, number)
     return number
+
+
+def _is_attached(number: int) -> bool:
+    return Path(f"/sys/block/loop{number}/loop").exists()
 
 
 def _number(device: int) -> int:

@@ -181,14 +181,15 @@ def thaw(layout: Layout) -> None:
 
 def unmount(layout: Layout, report: Callable[[str], None]) -> None:
     """Unmounts the pool and removes its loop device. The pods' volumes must be unmounted already."""
-    pool, number = pool_of(layout), None
+    pool, file = pool_of(layout), None
     with suppress(CommandError):  # a node with damaged settings must stop, too
-        number = loop_devices.find(file) if (file := _current_file(layout)) else None
+        file = _current_file(layout)
+    number = loop_devices.find(file) if file else None
     # The mount table has real paths, and looking there does not wait for an unresponsive disk.
     if mount_table.mount_points_under(os.path.realpath(pool.directory), mount_table.read(), include_self=True):
         pool.unmount_work()
         xfs.unmount(pool.directory)
-    if number is not None and not loop_devices.remove_when_detached(number):
+    if file and number is not None and not loop_devices.remove_when_detached(file, number):
         report(f"warning: a program still uses a volume in the pool, so /dev/loop{number} stays until that ends")
 
 

@@ -96,6 +96,16 @@ class Site(SizedSite):
         assert expected <= set((self.ledger / claim).read_text().split())
         self.remove(claim)
 
+    def driver(self) -> str:
+        """Waits for the CSI driver, and returns its ID in the host's PID namespace."""
+
+        def find() -> list[str]:
+            processes = json.loads(self.host.path("/run/skiff/status.json").read_text())["processes"]
+            pids = [str(p["pid"]) for p in processes if (p["name"], p["state"]) == ("csi_driver", "ready")]
+            return [pid for pid in pids if self.host.path(f"/proc/{pid}").exists()]
+
+        return str(eventually(find, "the CSI driver", seconds=180)[0])
+
     def available(self) -> int:
         pool = eventually(lambda: PoolReport.parse(self.get("node/a")["metadata"]["annotations"]), "the pool's report")
         return int(pool.available)
@@ -265,9 +275,9 @@ def test_a_power_loss_loses_no_commit(site: Site, has_snapshot: bool) -> None:
 
 def test_an_upgrade_and_a_larger_pool_disturb_nothing(site: Site) -> None:
     with site.undisturbed():
-        driver = site.host.pids()["csi_driver"]
+        driver = site.driver()
         skiff(site.host, "upgrade")
-        assert site.host.pids()["csi_driver"] != driver
+        assert site.driver() != driver
         before = site.available()
         skiff(site.host, "up", "--no-kubeconfig", "--pool-size=5Gi")
         eventually(lambda: site.available() > before + (900 << 20), "the pool has grown")
@@ -289,10 +299,7 @@ print("midway" if os.listdir(work) else "afterwards")
 def test_the_driver_is_killed_in_each_operation(site: Site, delay: float) -> None:
     @contextmanager
     def killed(operation: str) -> Iterator[None]:
-        eventually(
-            lambda: "csi_driver" in site.host.skiff("status", check=False).stdout and site.available(), "it runs"
-        )
-        pid = str(site.host.pids()["csi_driver"])
+        pid = site.driver()
         with site.host.popen("python3", "-c", KILLER, pid, str(delay), stdout=subprocess.PIPE) as killer:
             time.sleep(1)
             yield
@@ -304,7 +311,7 @@ def test_the_driver_is_killed_in_each_operation(site: Site, delay: float) -> Non
         with killed("snapshot"):
             site.snapshot("interrupted", "db")
         with killed("restore"):
-            site.claim("restored", "500Mi", "VolumeSnapshot/interrupted")
+            site.claim("restored", "600Mi", "VolumeSnapshot/interrupted")
             site.wait("pvc/restored", ".status.phase", "Bound")
         with killed("expansion"):
             size = f"{510 + int(delay * 1000)}Mi"
@@ -317,7 +324,7 @@ def test_the_driver_is_killed_in_each_operation(site: Site, delay: float) -> Non
             site.claim("empty")
             site.pod("empty")
             assert site.sh("empty", "ls -A /data") == ""
-        site.host.run("kill", "-9", str(site.host.pids()["csi_driver"]))  # before an unmount and a deletion
+        site.host.run("kill", "-9", site.driver())  # before an unmount and a deletion
         site.kubectl("delete", "volumesnapshot", "interrupted")
         site.remove("empty")
         for name in ("restored", "cloned"):

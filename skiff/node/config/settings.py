@@ -597,5 +597,4 @@ def require(layout: Layout) -> ClusterSettings:
 
 
 def save(path: Path, settings: ClusterSettings) -> None:
-
     write_file(path, msgspec.json.format(msgspec.json.encode(settings), indent=2) + b"\n", 0o644)

@@ -18,6 +18,7 @@ from contracts.sized_volumes import PoolReport
 from contracts.storage_operations import BACKUPS, TRANSFERS, Phase
 from contracts.volume_records import REPLICATE, REPLICATION_INTERVAL, Copy, Hold
 from skiff.backup import worker_passwords
+from skiff.backup.isolation import RETAINED_LABEL
 from skiff.storage import protocol
 from skiff.storage.cluster import Volume, is_ready
 from tests.chaos.lifecycle import breakpoints, ledger
@@ -312,7 +313,15 @@ class StorageScenario(Scenario):
         self._api.request(server, f"/api/v1/namespaces/{NAMESPACE}", method="DELETE")
         path = f"/api/v1/namespaces?fieldSelector=metadata.name%3D{NAMESPACE}"
         self._wait("the deletion", lambda: "it exists" if self._api.request(server, path)["items"] else "")
-        self._wait("the deletion of the volumes", lambda: ", ".join(self._volumes()))
+        self._wait("the deletion of the volumes", self._undeleted)
+
+    def _undeleted(self) -> str:
+        """After a restore on a new host, the workers' volumes have the policy Retain, and are only released."""
+        return ", ".join(
+            name
+            for name, volume in self._volumes().items()
+            if volume.is_bound or RETAINED_LABEL not in volume.body["metadata"].get("labels", {})
+        )
 
     def _repository_files(self) -> set[tuple[Path, bytes]]:
         files = (path for path in self._repository.rglob("*") if path.is_file() and path.parent.name != "locks")

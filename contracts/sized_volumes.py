@@ -45,6 +45,8 @@ class CreateVolume(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     volume: str = ""
     #: The generation that the node must have of `volume`.
     generation: int = 0
+    #: NAMESPACE/PVC, for a copy, which has data before any pod has used it.
+    claim: str = ""
 
 
 class ExpandVolume(msgspec.Struct, frozen=True, tag=True):

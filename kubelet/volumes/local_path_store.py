@@ -25,6 +25,7 @@ import msgspec
 from apimachinery import Obj
 from component_base import mount_table
 from component_base.durability import rename, sync_directory, write_private
+from component_base.file_locks import try_lock_descriptor
 from component_base.safe_paths import remove_tree
 from contracts import sized_volumes
 from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME
@@ -33,12 +34,14 @@ from contracts.volumes import PROVISIONED_BY, storage_bytes
 #: The directory's name below the kubelet's root, unless --volumes-dir is given.
 DEFAULT_DIRECTORY = "node-folders"
 DELETED, REPLACED, MIGRATED = "deleted", "replaced", "migrated"
+#: The plain files of a `sized` volume, which its image has, too.
+IMPORTED = "imported"
 #: It may have writes that the current copy lacks, so only its owner purges it.
 DIVERGED = "diverged"
 COPIES, POOL = ".skiff-copies", ".skiff-pool"
 #: The trash is emptied early while less than this fraction of the filesystem is free; the default eviction threshold.
 MIN_FREE_FRACTION = 0.10
-_TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED}|{MIGRATED}|{DIVERGED})\.({VOLUME_NAME.pattern})")
+_TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED}|{MIGRATED}|{IMPORTED}|{DIVERGED})\.({VOLUME_NAME.pattern})")
 _IMAGE_LINK = re.compile(rf"{re.escape(POOL)}/images/{VOLUME_NAME.pattern}\.[0-9a-f]+\.img")
 
 
@@ -76,6 +79,8 @@ class ClaimRecord(msgspec.Struct, frozen=True):
     size: str = "1Gi"
     storage_class: str = "standard"
     is_sized: bool = False
+    #: Whether it is a new copy that no pod has mounted yet.
+    is_unused: bool = False
 
     @classmethod
     def from_pv(cls, volume: Obj) -> "ClaimRecord":
@@ -113,8 +118,8 @@ class LocalPathVolumeStore:
         self.images = self.pool / "images"
 
     def has_pool(self) -> bool:
-        """Returns whether a pool is mounted."""
-        return self.images.is_dir()
+        """Returns whether a pool is mounted, and the kernel has not shut it down after an error."""
+        return os.path.isdir(self.images)
 
     def image_of(self, entry: Path) -> Path | None:
         """Returns the image that a volume or an entry of the trash stands for, if any. It may be missing."""
@@ -124,7 +129,7 @@ class LocalPathVolumeStore:
     def has_data(self, entry: Path) -> bool:
         """Returns whether an entry is a directory or has its image. That is assumed while the pool is not mounted."""
         image = self.image_of(entry)
-        return entry.is_dir() if image is None else image.exists() or not self.has_pool()
+        return entry.is_dir() if image is None else os.path.exists(image) or not self.has_pool()
 
     def names(self) -> list[str]:
         """Returns the sorted names of the locally provisioned volumes on this node, excluding deleted ones."""
@@ -159,8 +164,10 @@ class LocalPathVolumeStore:
         if not VOLUME_NAME.fullmatch(volume):
             return None
         path = self.directory / volume
-        if not (path.exists() or self.image_of(path)):
-            deleted = [entry for entry in self.trashed() if (entry.volume, entry.reason) == (volume, DELETED)]
+        if self.image_of(path):
+            return path if self.has_data(path) else None
+        if not path.exists():
+            deleted = [entry for entry in self.recoverable() if (entry.volume, entry.reason) == (volume, DELETED)]
             if not deleted:
                 return None
             self.undelete(deleted[-1], volume)
@@ -171,6 +178,20 @@ class LocalPathVolumeStore:
         matches = filter(None, (_TRASH_ENTRY.fullmatch(path.name) for path in self.trash.glob("*")))
         return sorted(TrashedVolume(int(match[1]), match[2], match[3], self.trash / match[0]) for match in matches)
 
+    def recoverable(self) -> list[TrashedVolume]:
+        """Like `trashed`, without the links whose images were lost with their pool."""
+        return [entry for entry in self.trashed() if not self.image_of(entry.path) or self.has_data(entry.path)]
+
+    def is_erasable(self, entry: Path) -> bool:
+        """Returns False for an image that would keep its space: the pool is not mounted, or the image still is."""
+        if (image := self.image_of(entry)) is None:
+            return True
+        try:
+            with image.open("rb") as file:
+                return try_lock_descriptor(file.fileno())  # see `skiff/sized_volumes/loop_devices.py`
+        except OSError:
+            return self.has_pool()
+
     def trash_path(self, volume: str, reason: str, now: float) -> Path:
         """Returns an unused path in the trash directory to which a local volume's data can be moved.
 
@@ -180,12 +201,12 @@ class LocalPathVolumeStore:
             now += 1
         return path
 
-    def delete(self, volume: str, now: float) -> None:
+    def delete(self, volume: str, now: float, reason: str = DELETED) -> None:
         """Deletes a local volume by moving its data to the trash directory, from which it can be recovered until it is
         purged.
         """
         self.trash.mkdir(mode=0o700, exist_ok=True)
-        rename(self.directory / volume, self.trash_path(volume, DELETED, now))
+        rename(self.directory / volume, self.trash_path(volume, reason, now))
 
     def undelete(self, entry: TrashedVolume, volume: str) -> None:
         rename(entry.path, self.directory / volume)
@@ -197,13 +218,13 @@ class LocalPathVolumeStore:
     def purge(self, should_purge: Callable[[TrashedVolume], bool]) -> list[TrashedVolume]:
         """Permanently removes the matching trash entries, oldest first, and returns them.
 
-        Images stay while the pool is not mounted.
+        Leaves out those that are not erasable now.
         """
         for leftover in self.trash.glob("purging.*"):
             self.erase(leftover)
         purged = []
         for entry in filter(should_purge, self.trashed()):
-            if self.has_pool() or not self.image_of(entry.path):
+            if self.is_erasable(entry.path):
                 self._remove(entry.path)
                 purged.append(entry)
         remaining = {*self.names(), *(entry.volume for entry in self.trashed())} if purged else set()
@@ -222,10 +243,10 @@ class LocalPathVolumeStore:
         self.erase(path if os.path.lexists(path) else renamed)
 
     def erase(self, entry: Path) -> None:
-        """Permanently removes a directory, or a link with its image. Does nothing to the latter without the pool."""
+        """Permanently removes a directory, or a link with its image. Does nothing unless it `is_erasable`."""
+        if not self.is_erasable(entry):
+            return
         if image := self.image_of(entry):
-            if not self.has_pool():
-                return
             image.unlink(missing_ok=True)
             sync_directory(self.images)
         if entry.is_symlink():

@@ -239,9 +239,12 @@ class LocalProvisioner:
 
     def _discard(self, path: Path) -> None:
         """Removes a volume that has never got a PersistentVolume, unless it shows signs of use."""
+        claim = self._volumes.claim(path.name)
         if self._volumes.image_of(path) is None:
+            if claim.is_unused:  # the copy has failed
+                (self._volumes.claims / path.name).unlink()
             path.rmdir()
-        elif not self._volumes.claim(path.name).name:
+        elif claim.is_unused or not claim.name:
             self._delete(path)
 
     def _delete(self, path: Path) -> None:

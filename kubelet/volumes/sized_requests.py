@@ -8,7 +8,7 @@ from contracts.sized_volumes import CreateSnapshot, CreateVolume, ExpandVolume, 
 from contracts.volume_records import VolumeRecord
 from kubelet.volumes.csi.driver import CsiCallError
 from kubelet.volumes.csi.volume_records import CsiDriverLookup
-from kubelet.volumes.local_path_store import LocalPathVolumeStore
+from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff_pb.csi import csi_pb2 as csi
@@ -51,6 +51,8 @@ class SizedRequests:
             elif request.volume:
                 await run_isolated(self, self._check_generation, request.volume, request.generation)
                 creation.volume_content_source.volume.volume_id = request.volume
+            if request.claim:
+                await run_isolated(self, self._record_claim, name, request)
             await call("CreateVolume", creation, COPY_SECONDS)
             return local_path_volumes.format_created(str(self._store.directory / name))
         if isinstance(request, ExpandVolume):
@@ -62,6 +64,13 @@ class SizedRequests:
             return None
         await call("DeleteSnapshot", csi.DeleteSnapshotRequest(snapshot_id=name))
         return local_path_volumes.GONE
+
+    def _record_claim(self, volume: str, request: CreateVolume) -> None:
+        namespace, _, name = request.claim.partition("/")
+        size = sized_volumes.format_size(request.capacity)
+        if not self._store.claim(volume).name:
+            claim = ClaimRecord(namespace, name, size, sized_volumes.CLASS_NAME, is_sized=True, is_unused=True)
+            self._store.record_claim(volume, claim)
 
     def _check_generation(self, volume: str, generation: int) -> None:
         """Raises VolumeError unless this node has the volume's current data. Blocks."""

@@ -106,7 +106,7 @@ class VolumeCopies:
     def _find(self, origin: str) -> Path | None:
         if origin == LIVE:
             return self.live if self.is_live() else None
-        trashed = (entry.path for entry in self._store.trashed() if entry.volume == self.volume)
+        trashed = (entry.path for entry in self._store.recoverable() if entry.volume == self.volume)
         return next((path for path in (*map(self.path, self.copies()), *trashed) if path.name == origin), None)
 
     def retire(self, generation: int, successor: str, reason: str, now: float) -> None:

@@ -324,9 +324,9 @@ class BackupRun:
     def _has_directory(self, name: str, claim: str) -> bool:
         path = self._volumes.directory / name
         if image := self._volumes.image_of(path):
-            if not image.exists():
-                self.problems.append(f"PVC {claim} has no image {image}; see `skiff status`")
-            return image.exists()
+            if not (is_there := os.path.exists(image)):
+                self.problems.append(f"PVC {claim} has no readable image {image}; see `skiff status`")
+            return is_there
         if path.is_symlink():
             self.problems.append(f"{path} is a symbolic link; use a bind mount to have it backed up")
         elif not path.is_dir():

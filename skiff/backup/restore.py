@@ -34,7 +34,7 @@ from skiff.backup.file_move_journal import Move
 from skiff.errors import CommandError
 from skiff.node.config import node_state, settings
 from skiff.node.config.settings import ENCRYPTION, ClusterSettings, Layout
-from skiff.node.host import storage_checks
+from skiff.node.host import created_resources, storage_checks
 from skiff.node.host.node_ip import for_restore
 from skiff.node.host.probe import accepts_connections
 from skiff.node.membership import etcd_members
@@ -146,6 +146,9 @@ def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: 
     # Another control-plane node may have written the backup, while volumes are bound to this node's name.
     config = current if current is not None and is_same_cluster else backup.config
     config = _restored_settings(for_restore(config, node_ip), current, backup)
+    owned_by_others = created_resources.names_owned_by_other_nodes(layout, created_resources.POOL)
+    if current is None and str(config.pool_path(layout).resolve()) in owned_by_others:  # this is a copy beside them
+        config = msgspec.structs.replace(config, pool_file="")
     keeps_keys = is_same_cluster and not restore_keys and _has_intact_keys(layout)
     revoked = revocation.read_local(layout) if is_same_cluster else RevocationList()
     config = _stage_encryption(backup, config, layout, is_same_cluster and not restore_keys)

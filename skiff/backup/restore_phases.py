@@ -23,6 +23,7 @@ from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import (
     DELETED,
+    REPLACED,
     ClaimRecord,
     LocalPathVolumeStore,
     is_local_path_volume,
@@ -284,7 +285,7 @@ def _choose_volumes(context: RestoreContext) -> None:
     names = [name for name in names if name not in context.undeleted]
     for flaw in filter(None, (_describe_flaw(context, name) for name in names)):
         context.report(f"warning: {flaw}")
-    existing = [name for name in names if os.path.lexists(context.volumes_directory / name)]
+    existing = [name for name in names if _is_present(context, context.volumes_directory / name)]
     store = LocalPathVolumeStore(context.volumes_directory)
     claims = [str(store.claim(name)) if context.other_worker else source.volumes[name] for name in existing]
     if existing and context.confirm.overwrite_volumes(claims):
@@ -305,6 +306,15 @@ def _choose_volumes(context: RestoreContext) -> None:
             )
 
 
+def _is_present(context: RestoreContext, entry: Path) -> bool:
+    """Returns whether an entry of the volumes directory exists, and is not a link into a pool that was lost."""
+    store = LocalPathVolumeStore(context.volumes_directory)
+    if not store.image_of(entry):
+        return os.path.lexists(entry)
+    config = context.plan.config if context.plan else settings.require(context.layout)
+    return config.pool_path(context.layout).exists() and store.has_data(entry)
+
+
 def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
     others = {volume.target.name for volume in context.cluster_volumes}
     volumes = (saved for saved in context.objects if saved.resource == VOLUMES and saved.name not in others)
@@ -314,8 +324,9 @@ def _local_path_pvs(context: RestoreContext) -> list[SavedObject]:
 def _newer_in_trash(context: RestoreContext, names: Sequence[str]) -> list[str]:
     """Returns the volumes that were deleted after the backup, unless the user wants the backup's data."""
     store = LocalPathVolumeStore(context.volumes_directory)
-    deleted = {e.volume for e in store.trashed() if e.reason == DELETED and e.time >= int(context.source.time)}
-    newer = [name for name in names if name in deleted and not os.path.lexists(store.directory / name)]
+    deleted = [e for e in store.trashed() if e.reason == DELETED and _is_present(context, e.path)]
+    later = {entry.volume for entry in deleted if entry.time >= int(context.source.time)}
+    newer = [name for name in names if name in later and not os.path.lexists(store.directory / name)]
     claims = [str(store.claim(name)) for name in newer]
     if newer and (context.options.overwrite or context.options.snapshot) and context.confirm.overwrite_volumes(claims):
         context.report(f"the newer data of {', '.join(claims)} stay in the trash; see `skiff volumes list`")
@@ -376,6 +387,9 @@ def _download_volume(context: RestoreContext, restic: Restic, name: str, staging
     if context.plan is not None:  # volumes are read after the datastore, so the replicas in its records are older
         source = msgspec.structs.replace(source, time=max(source.time, context.backup.summary.time))
     try:
+        store = LocalPathVolumeStore(context.volumes_directory)
+        if store.image_of(link := store.directory / name) and not _is_present(context, link):
+            store.delete(name, SystemClock().now(), REPLACED)
         moves, lacking = volume_data.download(restic, source, name, staging)
     except (CommandError, OSError) as error:
         restic.snapshots()  # ends the restore, before any change, if the whole repository is unavailable

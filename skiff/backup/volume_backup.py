@@ -1,5 +1,6 @@
 """Stores the volumes of one namespace in a restic repository, each as of one moment if that is possible."""
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
@@ -163,7 +164,7 @@ class VolumeUploader:
                 except (CaptureError, ResticError, OSError) as error:
                     self.restic.snapshots()  # raises if the repository is at fault
                     copies.pop(name, None)
-                    if (self.directory / name).exists():
+                    if os.path.lexists(self.directory / name):
                         self.problems.append(f"{self._title([name])} is not backed up: {error}")
             names = list(copies)
         return list(copies.values()), reason
@@ -262,7 +263,7 @@ class VolumeUploader:
                 f"{self._title(names)} is not crash-consistent, so a database in it may be corrupt: "
                 f"{reason or 'it changed, and its pods were not paused'}. {pause_policy.ADVICE}"
             )
-        stored = {name: VolumeBackup() for name in names if (self.directory / name).exists()}
+        stored = {name: VolumeBackup() for name in names if os.path.lexists(self.directory / name)}
         for copy in copies:
             title, defect = self._title([copy.path.name]), ""
             if copy.before.has_long_paths or copy.after.has_long_paths:

@@ -221,7 +221,7 @@ def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Mo
 def _contents(directory: Path) -> list[Path]:
     volumes = LocalPathVolumeStore(directory)
     paths = [*(directory / name for name in volumes.names()), volumes.claims, volumes.trash, volumes.copies]
-    return [path for path in paths if path.exists() or volumes.image_of(path)]
+    return [path for path in paths if volumes.image_of(path) or path.exists()]
 
 
 def _is_forwarding_link(path: Path) -> bool:

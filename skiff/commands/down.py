@@ -1,5 +1,6 @@
 """`skiff down` (alias `fail`) and `skiff delete`: stop this node, or delete it with its data."""
 
+import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -105,7 +106,7 @@ def deletion_summary(layout: Layout) -> list[str]:
     """
     node = teardown.readable_settings(layout)
     lines = [_describe_node(node, layout)]
-    volumes = [path for path in storage_checks.volumes_directory(layout).glob("pvc-*") if path.is_dir()]
+    volumes = [path for path in storage_checks.volumes_directory(layout).glob("pvc-*") if os.path.isdir(path)]
     keeps_volumes = node_file_removal.keeps_volumes(layout)
     if volumes and not keeps_volumes:
         count = "1 volume" if len(volumes) == 1 else f"{len(volumes)} volumes"

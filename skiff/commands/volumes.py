@@ -103,9 +103,7 @@ def list_volumes(state_dir: Path) -> None:
         entries += [(copies.volume, f"{c.kind} {timestamps.format(c.time)}", copies.path(c)) for c in copies.copies()]
     entries += [(s.volume, f"snapshot {timestamps.format(s.time)}", s.path) for s in pool.snapshots()]
     linked = {local.image_of(path) for _, _, path in entries}
-    entries += [
-        (path.name.partition(".")[0], "unlinked", path) for path in local.images.glob("*") if path not in linked
-    ]
+    entries += [(path.name.partition(".")[0], "unlinked", path) for path in pool.images() if path not in linked]
     rows = [(str(local.claim(name)), state, _describe_size(local, path), str(path)) for name, state, path in entries]
     print_table([("PVC", "STATE", "SIZE", "PATH"), *rows])
     if local.has_pool():
@@ -116,7 +114,7 @@ def _describe_size(local: LocalPathVolumeStore, path: Path) -> str:
     image = local.image_of(path) or (path if path.is_relative_to(local.pool) else None)
     if image is None:
         return f"{disk_usage(path)[0] / 1e6:.1f} MB"
-    if not image.exists():
+    if not os.path.exists(image):
         return "missing" if local.has_pool() else "in the pool"
     return f"{format_size(reserved_bytes(image))} of the pool"
 
@@ -126,7 +124,7 @@ def _describe_size(local: LocalPathVolumeStore, path: Path) -> str:
 @click.option("--snapshot", metavar="PATH", help="Instead, remove this snapshot, as one whose VolumeSnapshot is gone.")
 @YES
 def purge(state_dir: Path, snapshot: str | None, yes: bool) -> None:
-    """Permanently remove deleted, replaced, migrated and diverged volumes now."""
+    """Permanently remove deleted, replaced, migrated, imported and diverged volumes now."""
     local = _open(Layout.of(state_dir))
     if snapshot is not None:
         _purge_snapshot(Pool(local), snapshot, yes)
@@ -138,8 +136,9 @@ def purge(state_dir: Path, snapshot: str | None, yes: bool) -> None:
     if entries and not yes and not confirm_or_exit(f"Permanently remove {len(entries)} deleted volumes?", "--yes"):
         fail("nothing was removed")
     click.echo(f"Volumes removed: {len(local.purge(entries.__contains__))}")
-    if not local.has_pool() and any(local.image_of(entry.path) for entry in entries):
-        fail("the `sized` ones stay, since the pool is not mounted; run `skiff up` first")
+    if any(local.image_of(entry.path) for entry in entries):
+        reason = "a backup or transfer still reads them" if local.has_pool() else "the pool is not mounted"
+        fail(f"some `sized` volumes stay, since {reason}; run this again later")
 
 
 def _purge_snapshot(pool: Pool, name: str, yes: bool) -> None:
@@ -229,7 +228,7 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
 
 def _claim_of_image(recorded: ClaimRecord, image: Path) -> ClaimRecord:
     """Completes the record of a `sized` volume, which no pod may have used since its creation or expansion."""
-    if not image.exists():
+    if not os.path.exists(image):
         fail(f"{image} is missing; if the node is down, run `skiff up` first")
     storage_class = recorded.storage_class if recorded.is_sized else CLASS_NAME
     return ClaimRecord(recorded.namespace, recorded.name, format_size(capacity_of(image)), storage_class, True)

@@ -10,7 +10,7 @@ from apimachinery import Obj
 from contracts.local_path_volumes import PROVISIONER, VOLUME_NAME, node_affinity_for
 from contracts.volume_records import RECORD_ANNOTATION, VolumeRecord
 from contracts.volumes import PROVISIONED_BY
-from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
+from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume, is_sized_volume
 from skiff.migration.objects import ImportPlan, SourceObject, lookup
 from skiff.migration.skip_rules import LOCAL_PATH
 
@@ -18,6 +18,8 @@ HOSTNAME = "kubernetes.io/hostname"
 RANCHER_PROVISIONER = "rancher.io/local-path"
 #: On a PersistentVolume that became a `standard` volume: where its data are on the source's node.
 SOURCE_PATH = "import.skiff.dev/source-path"
+#: Stands for the directory at which the owner has mounted a `sized` volume of the source.
+SIZED_SOURCE = "/mnt/volume"
 _K3S_STORAGE = PurePosixPath("/var/lib/rancher/k3s/storage")
 _VOLUMES_DIR_HINT = "for another disk, pass --volumes-dir"
 #: hostPath volumes below these directories give access to the node, and hold no application data.
@@ -57,6 +59,12 @@ def adapt(plan: ImportPlan, renamed: dict[str, str], volumes_directory: Path) ->
                 requirement["values"] = [renamed.get(name, name) for name in requirement["values"]]
                 plan.changed["The node affinity gets the node's new name"].append(str(volume))
         _forget_copies(plan, volume)
+        if is_sized_volume(volume.body):
+            warning = (
+                f"These are in a pool; mount each at {SIZED_SOURCE} to copy it, as docs/sized-volumes.md describes, "
+                "and run `skiff up --pool-size` on its new node"
+            )
+            plan.warnings[warning].append(str(volume))
         is_rancher = replaces_provisioner and volume.annotations.get(PROVISIONED_BY) == RANCHER_PROVISIONER
         if is_rancher and VOLUME_NAME.fullmatch(volume.name) and len(_nodes(spec)) == 1 and _path(spec):
             if (parent := PurePosixPath(_path(spec)).parent) not in (_K3S_STORAGE, volumes_directory):
@@ -131,13 +139,18 @@ def _host_data_paths(pod_spec: Obj) -> Iterator[str]:
             yield path
 
 
+def _has_data(volume: Obj) -> bool:
+    """Returns whether a PersistentVolume's data are on one of the source's nodes."""
+    return bool(_path(volume["spec"])) or is_sized_volume(volume)
+
+
 def _is_claimed(volume: Obj) -> bool:
     return "claimRef" in volume["spec"] and lookup(volume, "status", "phase") not in ("Released", "Failed")
 
 
 def _directory_of(volume: Obj, user: str, volumes_directory: Path) -> DataDirectory:
     spec = volume["spec"]
-    source = lookup(volume, "metadata", "annotations", SOURCE_PATH) or _path(spec)
+    source = lookup(volume, "metadata", "annotations", SOURCE_PATH) or _path(spec) or SIZED_SOURCE
     path = str(volumes_directory / volume["metadata"]["name"]) if is_local_path_volume(volume) else _path(spec)
     return DataDirectory(user, _nodes(spec), source, path)
 
@@ -146,7 +159,7 @@ def warn_of_unused_data(plan: ImportPlan, volumes_directory: Path) -> None:
     """Names what `data_directories` leaves out: volumes without a PVC, and hostPaths of workloads without pods."""
     warning = "These paths have no pod or PVC now, so they are not checked, but may hold data; copy them too"
     for volume in plan.of_kind("PersistentVolume"):
-        if _path(volume.spec) and not _is_claimed(volume.body):
+        if _has_data(volume.body) and not _is_claimed(volume.body):
             plan.warnings[warning].append(str(_directory_of(volume.body, str(volume), volumes_directory)))
     used = {path for pod in plan.of_kind("Pod") for path in _host_data_paths(pod.spec)}
     for obj in plan.objects.values():
@@ -159,7 +172,7 @@ def data_directories(volumes: Iterable[Obj], pods: Iterable[Obj], volumes_direct
     """Returns the paths of claimed local and hostPath PersistentVolumes, and of the pods' own hostPath volumes."""
     found: dict[tuple[str, ...], DataDirectory] = {}
     for volume in volumes:
-        if _path(volume["spec"]) and _is_claimed(volume):
+        if _has_data(volume) and _is_claimed(volume):
             directory = _directory_of(volume, f"PVC {ClaimRecord.from_pv(volume)}", volumes_directory)
             found[directory.path, *directory.nodes] = directory
     for pod in pods:

@@ -26,8 +26,16 @@ from component_base.failpoints import failpoint
 from component_base.file_locks import file_lock
 from component_base.safe_paths import remove_tree
 from contracts.local_path_volumes import VOLUME_NAME
-from contracts.sized_volumes import HOW_TO_GET_ROOM, LOG_BYTES, MAX_SNAPSHOTS, MIB, SNAPSHOT_NAME, format_size
-from kubelet.volumes.local_path_store import DIVERGED, REPLACED, LocalPathVolumeStore, TrashedVolume
+from contracts.sized_volumes import (
+    HOW_TO_GET_ROOM,
+    LOG_BYTES,
+    MAX_SNAPSHOTS,
+    MIB,
+    SNAPSHOT_NAME,
+    capacity_for,
+    format_size,
+)
+from kubelet.volumes.local_path_store import DELETED, DIVERGED, IMPORTED, REPLACED, LocalPathVolumeStore, TrashedVolume
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
@@ -37,15 +45,24 @@ from skiff.sized_volumes import xfs
 METADATA_FRACTION, METADATA_BYTES = 0.04, 48 * MIB
 #: Longer than the kernel's tick, so that a write after a snapshot has a later ctime than any write before it.
 MIN_FREEZE_SECONDS = 0.02
+#: The files of a volume that was quite full may need a little more room in another filesystem.
+IMPORT_SLACK_FRACTIONS = 0.02, 0.08, 0.25
 _BLOCK_BYTES = 512
 
 
 class PoolFullError(OSError):
     """The pool cannot reserve the space."""
 
-    def __init__(self, subject: str, needed: int, available: int) -> None:
+    def __init__(self, subject: str, needed: int, available: int, advice: str = HOW_TO_GET_ROOM) -> None:
         sizes = f"needs {format_size(needed)}, but the pool has only {format_size(max(0, available))} left"
-        super().__init__(f"{subject} {sizes}; {HOW_TO_GET_ROOM}")
+        super().__init__(f"{subject} {sizes}; {advice}")
+
+
+class VolumeFullError(OSError):
+    """Files do not fit into an image."""
+
+    def __init__(self, capacity: int) -> None:
+        super().__init__(f"its files do not fit into {format_size(capacity)}; request more storage in the PVC")
 
 
 @dataclass(frozen=True)
@@ -72,8 +89,7 @@ class Draft:
         command = xfs.require("rsync"), *options, f"{source}/", f"{target}/"
         result = volume_access.run(command, Confinement(sources=[source], targets=[target]), errors="replace")
         if "No space left on device" in result.stderr:
-            capacity = format_size(capacity_of(self.image))
-            raise OSError(f"its files do not fit into {capacity}; request more storage in the PVC")
+            raise VolumeFullError(capacity_of(self.image))
         if result.returncode:
             reason = result.stderr.partition("\n")[0][:600]
             raise OSError(f"its files cannot be copied into the pool: {reason}")
@@ -114,24 +130,34 @@ class Pool:
 
     def available(self) -> int:
         """Returns the bytes that can still be reserved, if need be by emptying the trash."""
-        with self._lock():
-            return max(0, self._unreserved() + sum(self._expendable().values()))
+        self._check_mounted()  # without the lock, which a snapshot may hold for long
+        return max(0, self._unreserved() + sum(self._expendable().values()))
+
+    def images(self) -> list[Path]:
+        return list(self.store.images.glob("*.img")) if self.store.has_pool() else []
 
     def _unreserved(self) -> int:
-        images = (*self.store.images.glob("*.img"), *self._snapshots.glob("*.img"), *self._work.glob("*/*.img"))
+        images = (*self.images(), *self._snapshots.glob("*.img"), *self._work.glob("*/*.img"))
         return self.size() - sum(map(reserved_bytes, images))
 
     def _expendable(self) -> dict[TrashedVolume, int]:
         """Returns the reserved bytes of each trashed image that would expire anyway, oldest first."""
-        entries = (entry for entry in self.store.trashed() if entry.reason != DIVERGED)
+        entries = (e for e in self.store.trashed() if e.reason != DIVERGED and self.store.is_erasable(e.path))
         return {entry: reserved_bytes(image) for entry in entries if (image := self.store.image_of(entry.path))}
 
-    def _make_room(self, subject: str, size: int) -> None:
-        """Purges as little of the trash as necessary, and nothing in vain. Needs the lock."""
-        available = self._unreserved() + sum(self._expendable().values())
+    def _make_room(self, subject: str, size: int, volume: str = "") -> None:
+        """Purges as little of the trash as necessary, and nothing in vain. Needs the lock.
+
+        What a restore of `volume` has replaced stays, since its owner may still find that it was the better copy.
+        """
+        expendable = self._expendable()
+        own = [entry for entry in expendable if entry.volume == volume and entry.reason in (DELETED, REPLACED)]
+        kept = sum(map(expendable.pop, own))
+        available = self._unreserved() + sum(expendable.values())
         if size > available:
-            raise PoolFullError(subject, size, available)
-        for entry in self._expendable():
+            purge = "or give up the volume's earlier data in the trash with `skiff volumes purge`"
+            raise PoolFullError(subject, size, available, f"{HOW_TO_GET_ROOM}, {purge}" if kept else HOW_TO_GET_ROOM)
+        for entry in expendable:
             if size > self._unreserved():
                 self.store.purge(entry.__eq__)
         if size > self._unreserved():  # an entry was undeleted meanwhile
@@ -177,6 +203,8 @@ class Pool:
     def unmount_work(self) -> None:
         """Detaches the mounts of all processes, before the pool itself is unmounted."""
         for mount_point in _mounts_in(self._work):
+            with suppress(OSError):  # nobody could find it afterwards
+                xfs.thaw(mount_point)
             xfs.unmount(mount_point)
 
     # -- Volumes
@@ -185,7 +213,7 @@ class Pool:
         """Returns a volume's image, or None if it is a directory of plain files."""
         live = VolumeCopies(self.store, volume).live
         image = self.store.image_of(live)
-        if not (image.exists() if image else live.is_dir()):
+        if not (os.path.exists(image) if image else live.is_dir()):
             self._check_mounted()
             raise OSError(errno.ENOENT, f"the data of volume {volume} are missing on this node")
         return image
@@ -198,26 +226,48 @@ class Pool:
         xfs.grow(image, target)
 
     @contextmanager
-    def draft(self, capacity: int, source: Path | None = None) -> Iterator[Draft]:
-        """Reserves and yields a new image: empty, or a clone of an image that nothing writes to."""
+    def draft(self, volume: str, capacity: int, source: Path | None = None) -> Iterator[Draft]:
+        """Reserves and yields a new image for a volume: empty, or a clone of a snapshot or of a volume's image."""
         with self.work_directory() as work:
             draft, size = Draft(work / "draft.img", work / "draft"), capacity + LOG_BYTES
             if source is not None and capacity_of(source) > capacity:
                 raise OSError(f"its source has {format_size(capacity_of(source))}; request at least that")
+            in_use = [work / "source"] if source is not None and source.parent == self.store.images else []
+            if source is not None and in_use:
+                xfs.mount(source, in_use[0])
+                sync_filesystem(in_use[0])
             with self._lock():
-                self._make_room(f"a volume of {format_size(capacity)}", size)
+                self._make_room(f"a volume of {format_size(capacity)}", size, volume)
                 if source is None:
                     # Without reflinks, whose files would take more space in a backup or replica than they do here.
                     xfs.create(draft.image, size, "-mreflink=0")
                 else:
-                    xfs.clone(source, draft.image, 0o600)
-                    os.truncate(draft.image, size)
+                    with _frozen(in_use):
+                        xfs.clone(source, draft.image, 0o600)
+                    os.truncate(draft.image, max(size, draft.image.stat().st_size))
             failpoint("pool_after_reserve")
             xfs.mount(draft.image, draft.root)
             xfs.grow(draft.image, draft.root)
             if source is None:
                 draft.root.chmod(0o777)  # containers may run as any user
             yield draft
+
+    def fill(self, draft: Draft, volume: str, files: Path, capacity: int) -> None:
+        """Copies a volume's own files into its draft, which may grow a little beyond the `capacity`."""
+        for fraction in IMPORT_SLACK_FRACTIONS:
+            with suppress(VolumeFullError):
+                return draft.copy_from(files)
+            self._allocate(draft.image, capacity_for(int(capacity * (1 + fraction))), volume)
+            xfs.mount(draft.image, draft.root)
+            xfs.grow(draft.image, draft.root)
+        return draft.copy_from(files)
+
+    def _allocate(self, image: Path, capacity: int, volume: str) -> None:
+        with self._lock():
+            if (growth := capacity - capacity_of(image)) > 0:
+                xfs.require("xfs_growfs")
+                self._make_room(f"the expansion to {format_size(capacity)}", growth, volume)
+                xfs.allocate(image, capacity + LOG_BYTES, offset=image.stat().st_size)
 
     def install(self, draft: Draft, volume: str, replaced: os.stat_result | None = None) -> None:
         """Makes a draft the volume's image in one step. If `replaced` is given, that directory goes to the trash."""
@@ -230,7 +280,7 @@ class Pool:
             if not (os.path.samestat(live.lstat(), replaced) if replaced else not os.path.lexists(live)):
                 raise OSError(f"volume {volume} was replaced meanwhile")
             # The link begins in the trash. So after a crash, the image expires like any other deleted one.
-            link = self.store.trash_path(volume, REPLACED, SystemClock().now())
+            link = self.store.trash_path(volume, IMPORTED, SystemClock().now())
             link.symlink_to(image.relative_to(self.store.directory))
             sync_directory(link.parent)
             rename(draft.image, image)
@@ -256,8 +306,8 @@ class Pool:
                 return
             files = copies.live.lstat()
             if prepared is None:
-                prepared = stack.enter_context(self.draft(capacity))
-                prepared.copy_from(copies.live)
+                prepared = stack.enter_context(self.draft(volume, capacity))
+                self.fill(prepared, volume, copies.live, capacity)
             with copies.lock("state"):
                 self.install(prepared, volume, files)
 
@@ -266,11 +316,7 @@ class Pool:
         self.import_files(volume, capacity)
         image = self.image(volume)
         assert image is not None
-        with self._lock():
-            if (growth := capacity - capacity_of(image)) > 0:
-                xfs.require("xfs_growfs")
-                self._make_room(f"the expansion to {format_size(capacity)}", growth)
-                xfs.allocate(image, capacity + LOG_BYTES, offset=image.stat().st_size)
+        self._allocate(image, capacity, volume)
         failpoint("pool_before_grow")
         with self.work_directory() as work:
             self.mount(volume, work / volume)
@@ -291,7 +337,7 @@ class Pool:
 
     def snapshots(self) -> list[Snapshot]:
         found = []
-        for path in sorted(self._snapshots.glob("*.img")):
+        for path in sorted(self._snapshots.glob("*.img")) if self.store.has_pool() else ():
             with suppress(FileNotFoundError):
                 name, _, volume = path.stem.partition(".")
                 found.append(Snapshot(name, volume, path, capacity_of(path), path.stat().st_mtime))

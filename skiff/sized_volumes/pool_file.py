@@ -3,6 +3,7 @@
 All functions block. Those that check the user's input raise CommandError, and the others OSError.
 """
 
+import errno
 import os
 import shutil
 from collections.abc import Callable
@@ -10,9 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from component_base import mount_table
-from component_base.durability import exchange, make_directories, rename, sync_directory
+from component_base.durability import exchange, make_directories, rename, sync_directory, sync_filesystem
 from contracts.sized_volumes import format_size
-from kubelet.volumes.local_path_store import LocalPathVolumeStore
+from kubelet.volumes.local_path_store import LocalPathVolumeStore, pod_mount_points
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -21,6 +22,7 @@ from skiff.sized_volumes import loop_devices, xfs
 from skiff.sized_volumes.pool import Pool
 
 LABEL = "skiff-pool"
+HOW_TO_REMOUNT = "see `dmesg`, and then run `skiff down` and `skiff up`"
 #: Below this fraction of free space, the kubelet rejects pods and deletes images.
 MIN_FREE_FRACTION = 0.15
 #: Other hosts can write to these, or they do not survive a reboot.
@@ -40,17 +42,19 @@ def check(node: ClusterSettings, layout: Layout) -> None:
         if current:
             _check_empty(pool_of(layout))
         return
-    if created_resources.names(layout, created_resources.POOL) and not file.exists():
-        if current:
-            raise CommandError(f"--pool-file: the pool is in {current}; run `skiff down`, and move it to {file} first")
+    if created_resources.names(layout, created_resources.POOL) and not (current or file.exists()):
         raise CommandError(
             f"the pool {file} is missing. If its disk is not mounted, mount it. "
             f"If it is lost, run {storage_checks.ACCEPT_HINT}, and then restore its volumes from a backup"
         )
-    if current and not current.samefile(file) and pool_of(layout).store.has_pool():
-        raise CommandError(f"--pool-file: the pool in {current} is in use; run `skiff down` first")
-    if str(file.resolve()) in created_resources.names_owned_by_other_nodes(layout, created_resources.POOL):
-        raise CommandError(f"--pool-file: {file} belongs to another node of this host; choose another file")
+    if current and current.resolve() != file.resolve():  # the other file may be an outdated copy
+        raise CommandError(f"--pool-file: the pool is still in {current}; run `skiff down`, and move it to {file}")
+    if file.exists() and not is_mounted(pool_of(layout)) and loop_devices.find(file) is not None:
+        owners = created_resources.names_owned_by_other_nodes(layout, created_resources.POOL)
+        if str(file.resolve()) in owners:
+            raise CommandError(f"the pool {file} is in use by another node of this host; run `skiff down` for that")
+    if has_failed(pool_of(layout).directory):
+        raise CommandError(f"the kernel has shut down the pool {file}; {HOW_TO_REMOUNT}")
     if file.resolve().is_relative_to(Path(node.volumes_dir or layout.kubelet).resolve()):
         raise CommandError(f"--pool-file: {file} is among the volumes; choose another directory")
     try:
@@ -58,6 +62,20 @@ def check(node: ClusterSettings, layout: Layout) -> None:
         _check_size(file, size)
     except OSError as error:
         raise CommandError(f"cannot provide the pool {file}: {error.strerror or error}") from error
+
+
+def is_mounted(pool: Pool) -> bool:
+    """Reads only the mount table, so it does not wait for an unresponsive disk."""
+    return bool(mount_table.mount_points_under(os.path.realpath(pool.directory), mount_table.read(), include_self=True))
+
+
+def has_failed(mount_point: str | Path) -> bool:
+    """Returns whether XFS has shut a filesystem down, after which statvfs(3) still works."""
+    try:
+        os.stat(mount_point)
+    except OSError as error:
+        return error.errno == errno.EIO
+    return False
 
 
 def _current_file(layout: Layout) -> Path | None:
@@ -69,7 +87,7 @@ def _current_file(layout: Layout) -> Path | None:
 def _check_empty(pool: Pool) -> None:
     if not pool.store.has_pool():
         raise CommandError("--pool-size: a pool can only be removed while the node runs; run `skiff up` first")
-    if any(pool.store.images.glob("*.img")) or pool.snapshots():
+    if pool.images() or pool.snapshots():
         raise CommandError(
             "--pool-size: the pool still has volumes or snapshots, which `skiff volumes list` shows; "
             "migrate or delete them, and run `skiff volumes purge`"
@@ -179,14 +197,26 @@ def thaw(layout: Layout) -> None:
         pool_of(layout).clean_up()
 
 
+def unmount_volumes(layout: Layout) -> None:
+    """Flushes and unmounts the stopped pods' `sized` volumes, also in other mount namespaces."""
+    if not is_mounted(pool := pool_of(layout)):
+        return
+    sized = [volume for volume in pool.store.names() if pool.store.image_of(pool.store.directory / volume)]
+    for volume in sized:
+        for point in pod_mount_points(volume, layout.kubelet_root):
+            with suppress(OSError):
+                sync_filesystem(Path(point))
+            with suppress(OSError):  # it is detached with the other mounts
+                xfs.unmount(Path(point))
+
+
 def unmount(layout: Layout, report: Callable[[str], None]) -> None:
     """Unmounts the pool and removes its loop device. The pods' volumes must be unmounted already."""
     pool, file = pool_of(layout), None
     with suppress(CommandError):  # a node with damaged settings must stop, too
         file = _current_file(layout)
     number = loop_devices.find(file) if file else None
-    # The mount table has real paths, and looking there does not wait for an unresponsive disk.
-    if mount_table.mount_points_under(os.path.realpath(pool.directory), mount_table.read(), include_self=True):
+    if is_mounted(pool):
         pool.unmount_work()
         xfs.unmount(pool.directory)
     if file and number is not None and not loop_devices.remove_when_detached(file, number):

@@ -136,11 +136,10 @@ class Node:
         self, request: csi.NodeGetVolumeStatsRequest, context: Any
     ) -> csi.NodeGetVolumeStatsResponse:
         stats = await _run(request.volume_path, os.statvfs, request.volume_path)
-        blocks = [count * stats.f_frsize for count in (stats.f_blocks, stats.f_bavail)]
         usage = [
             csi.VolumeUsage(unit=unit, total=total, available=available, used=total - available)
             for unit, total, available in (
-                ("BYTES", *blocks),
+                ("BYTES", stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize),
                 ("INODES", stats.f_files, stats.f_favail),
             )
         ]

@@ -418,7 +418,8 @@ def test_a_new_host_gets_the_pool_and_its_volumes_and_delete_leaves_no_loop_devi
     new = site.host = site.add_host("c")
     assert old.system
     assert new.system
-    new.run("cp", "-a", *(old.system.logs / name for name in ("repository", "password", "ledger")), "/var/log")
+    kept = [old.system.logs / name for name in ("repository", "password", "ledger")]
+    subprocess.run(["cp", "-a", *kept, new.system.logs], check=True)
     site.ledger = new.system.logs / "ledger"
     (site.ledger / "acks").write_text("\n".join([*expected, ""]))
     skiff(new, "restore", *REPOSITORY, "--yes")

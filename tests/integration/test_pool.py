@@ -11,12 +11,14 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from component_base.clock import SystemClock
 from contracts.sized_volumes import MIB, MIN_CAPACITY
-from kubelet.volumes.local_path_store import DIVERGED, REPLACED
+from kubelet.volumes.local_path_store import DIVERGED, IMPORTED, REPLACED
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.node.health import pool as health
 from skiff.node.host import storage_checks
 from skiff.sized_volumes import loop_devices, pool_file, provisioning, xfs
 from skiff.sized_volumes.pool import Pool, PoolFullError, reserved_bytes
@@ -204,18 +206,99 @@ def test_plain_files_are_imported_with_all_metadata_and_then_go_to_the_trash(poo
             assert describe(root) == expected
             assert (root / "sparse").stat().st_blocks == 0
     [entry] = pool.store.trashed()
-    assert (entry.reason, describe(entry.path)) == (REPLACED, expected)
+    assert (entry.reason, describe(entry.path)) == (IMPORTED, expected)
 
 
 def test_files_that_do_not_fit_stay_as_they_are(pool: Pool) -> None:
     (live := pool.store.directory / A).mkdir()
-    (live / "file").write_bytes(b"x" * MIN_CAPACITY)
+    (live / "file").write_bytes(b"x" * (330 * MIB))
     available = pool.available()
-    with pytest.raises(OSError, match="do not fit into 256Mi"):
+    with pytest.raises(OSError, match="do not fit into 320Mi"):
         pool.import_files(A, MIN_CAPACITY)
     assert (pool.image(A), pool.available()) == (None, available)
-    pool.expand(A, 300 * MIB)
+    pool.expand(A, 400 * MIB)
+    assert len(read(pool, A)) == 330 * MIB
+
+
+def test_the_files_of_a_completely_full_volume_can_be_imported(pool: Pool) -> None:
+    (live := pool.store.directory / A).mkdir()
+    (live / "file").write_bytes(b"x" * MIN_CAPACITY)
+    pool.import_files(A, MIN_CAPACITY)
     assert len(read(pool, A)) == MIN_CAPACITY
+
+
+def test_a_restore_never_purges_the_image_that_it_has_replaced(pool: Pool) -> None:
+    create(pool, A, 500 * MIB)
+    write(pool, A, b"newest")
+    pool.store.delete(A, 1, REPLACED)
+    plain_files(pool.store.directory / A)
+    with pytest.raises(PoolFullError, match="skiff volumes purge"):
+        pool.import_files(A, 500 * MIB)
+    pool.store.delete(A, 2)
+    pool.store.undelete(pool.store.trashed()[0], A)
+    assert read(pool, A) == b"newest"
+
+
+def test_a_deleted_volume_keeps_its_space_while_a_backup_reads_it(pool: Pool) -> None:
+    create(pool, A, 500 * MIB)
+    with pool.files(A):
+        pool.store.delete(A, 1)
+        assert not pool.store.purge(lambda _: True)
+        with pytest.raises(PoolFullError):
+            create(pool, B, 500 * MIB)
+    eventually(lambda: pool.available() > 800 * MIB, "its loop device is detached", 10)
+    create(pool, B, 500 * MIB)
+
+
+def test_a_clone_needs_only_its_own_capacity(pool: Pool) -> None:
+    create(pool, A, 350 * MIB)
+    write(pool, A, b"x" * (200 * MIB))
+    create(pool, B, 350 * MIB, source=A)
+    assert len(read(pool, B)) == 200 * MIB
+
+
+def test_filesystems_that_the_kernel_has_shut_down_are_reported(pool: Pool, layout: Layout) -> None:
+    def failures(mount_point: Path) -> str:
+        subprocess.run(["xfs_io", "-xc", "shutdown -f", mount_point], check=True)
+        return " ".join(finding.detail for finding in health.check(NODE, layout, SystemClock()) if not finding.ok)
+
+    create(pool, A)
+    write(pool, A, b"kept")
+    create(pool, B)
+    pool.store.delete(B, 1)
+    (target := layout.kubelet_root / f"pods/uid/volumes/kubernetes.io~csi/{A}/mount").parent.mkdir(parents=True)
+    pool.mount(A, target)
+    assert "has shut down the filesystem of PVC" in failures(target)
+    pool_file.unmount_volumes(layout)
+    assert f"has shut down {layout.default_pool}" in failures(pool.directory)
+    assert not pool.store.purge(lambda _: True)
+    with pytest.raises(CommandError, match="skiff down"):
+        start(NODE, layout)
+    pool_file.unmount(layout, pytest.fail)
+    assert read(start(NODE, layout), A) == b"kept"
+
+
+def test_a_volume_does_not_stay_frozen_when_the_node_stops(pool: Pool, layout: Layout) -> None:
+    create(pool, A)
+    crash(pool, "pool_while_frozen", f"pool.create_snapshot('snapshot-1', {A!r})")
+    pool_file.unmount(layout, pytest.fail)
+    with start(NODE, layout).files(A) as root:
+        assert not xfs.thaw(root)
+
+
+def test_a_pool_file_follows_its_state_directory_but_serves_one_node_at_a_time(layout: Layout, tmp_path: Path) -> None:
+    node, other = structs.replace(NODE, pool_file=str(tmp_path / "disk/pool.img")), Layout.of(tmp_path / "other")
+    start(node, layout)
+    with pytest.raises(CommandError, match="in use by another node"):
+        pool_file.check(node, other)
+    pool_file.unmount(layout, pytest.fail)
+    layout.state.rename(other.state)
+    pool_file.check(node, other)
+    other.state.rename(layout.state)
+    outdated = tmp_path / "disk/copy.img"
+    os.link(node.pool_file, outdated)
+    with pytest.raises(CommandError, match="the pool is still in"):
+        pool_file.check(structs.replace(node, pool_file=str(outdated)), layout)
 
 
 def test_a_missing_volume_is_never_replaced_by_an_empty_one(pool: Pool) -> None:

@@ -18,11 +18,12 @@ from contracts.local_path_volumes import (
     MAKE,
     REMOVE,
 )
-from contracts.sized_volumes import DRIVER, CreateVolume, ExpandVolume
+from contracts.sized_volumes import DRIVER, HOW_TO_GET_ROOM, CreateVolume, ExpandVolume, PoolReport, Request
 from contracts.volume_records import PARAMETERS, Hold, VolumeRecord, parse_reports
 from contracts.volumes import HOSTNAME_LABEL, OWN_PROVISIONERS
 from controller_manager.addons.node_requests import NODES, request_node_volume_operation
 from controller_manager.addons.sized_volumes import data_sources
+from controller_manager.addons.sized_volumes.request_limits import RequestLimits
 from controller_manager.storage_protection import set_finalizer
 from controller_manager.views import Node
 from controller_manager.volumes.binding import RELEASED_PHASES, claim_reference, volume_reference
@@ -48,8 +49,8 @@ SUPPORTED_ACCESS_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
 LIST_WAIT_SECONDS = 300.0
 #: How often a PVC that may have earlier data is checked again.
 RECHECK_SECONDS = 15.0
-#: The same for a PVC whose source is not ready, which is usual for a few seconds.
-SOURCE_RECHECK_SECONDS = 3.0
+#: The same for an expansion that waits for a transfer, or for its turn.
+EXPANSION_RECHECK_SECONDS = 5.0
 
 
 class LocalPathProvisioner(Controller):
@@ -59,8 +60,7 @@ class LocalPathProvisioner(Controller):
 
     def __init__(self, informers: InformerFactory) -> None:
         self._informers = informers
-        #: By volume: since when its node has reported a failure that no other node could avoid.
-        self._failed_since: dict[str, float] = {}
+        self._limits = RequestLimits()
         self._claims = informers.informer_for(volumes.CLAIMS, volumes.PersistentVolumeClaim)
         self._volumes = informers.informer_for(volumes.VOLUMES, volumes.PersistentVolume)
         self._classes = informers.informer_for(volumes.CLASSES, volumes.StorageClass)
@@ -94,20 +94,22 @@ class LocalPathProvisioner(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         states = {node.metadata.name: _volume_states(node)[key] for node in self._nodes.by_index("local volume", key)}
-        if not any(map(local_path_volumes.parse_failure, states.values())):
-            self._failed_since.pop(key, None)
+        self._limits.observe(key, states.values())
         volume = self._volumes.get(key)
         if volume is not None:
             if not is_local_path_volume(volume):
                 return EMPTY_PLAN
             node_name = volume.node
-            state = states.get(node_name, "")
+            state, is_expanding = states.get(node_name, ""), volume.is_sized and self._claim_to_expand(volume)
+            if not is_expanding:
+                self._limits.forget_failures(key)
             return Plan(
                 [_clean_up_other_nodes(key, states, node_name), *self._sync_volume(volume, node_name, state, now)],
-                RECHECK_SECONDS if volume.is_sized and self._claim_to_expand(volume) else None,
+                EXPANSION_RECHECK_SECONDS if is_expanding else None,
             )
         claim = next(iter(self._claims.by_index("volume to be made", key)), None)
         if claim is None or claim.spec.volumeName or claim.metadata.deletionTimestamp is not None:
+            self._limits.forget_failures(key)
             return Plan([_clean_up_other_nodes(key, states, "")])
         node_name = claim.metadata.annotations.get(volumes.SELECTED_NODE, "")
         storage_class = volumes.find_class(self._classes, claim.class_name)
@@ -116,26 +118,27 @@ class LocalPathProvisioner(Controller):
         is_copy = storage_class.provisioner == DRIVER and claim.data_source is not None
         if not is_copy and claim.metadata.annotations.get(volumes.PROVISIONER) not in OWN_PROVISIONERS:
             return Plan([_clean_up_other_nodes(key, states, "")])
-        if reason := self._reason_to_wait(claim, node_name, now):
+        if reason := self._reason_to_wait(claim, None if is_copy else node_name, now):
             return Plan([[_failure_event(claim, reason)]], RECHECK_SECONDS)
         if is_copy:
             return self._provision_copy(claim, storage_class, states, now)
         return Plan(
             [
                 _clean_up_other_nodes(key, states, node_name),
-                *self._provision(claim, storage_class, node_name, states.get(node_name, "")),
-            ]
+                *self._provision(claim, storage_class, node_name, states.get(node_name, ""), now),
+            ],
+            _recheck_seconds(claim, now) if storage_class.provisioner == DRIVER and node_name else None,
         )
 
-    def _reason_to_wait(self, claim: volumes.PersistentVolumeClaim, node_name: str, now: float) -> str:
-        """Returns why a new, empty volume might hide this PVC's data, or ""."""
+    def _reason_to_wait(self, claim: volumes.PersistentVolumeClaim, node_name: str | None, now: float) -> str:
+        """Returns why a new, empty volume might hide this PVC's data, or "". `node_name` is None for a copy."""
         meta = claim.metadata
         if meta.annotations.get(stored_volumes.START_EMPTY) == "true":
             return ""
         digest = stored_volumes.claim_digest(meta.key)
         for holder in (node.metadata for node in self._nodes.by_index("stored claim", digest)):
             for name, last_user in stored_volumes.decode(holder.annotations).items():
-                if last_user != digest or (name, holder.name) == (volume_name(claim), node_name):
+                if last_user != digest or (name == volume_name(claim) and node_name in (holder.name, None)):
                     continue
                 volume = self._volumes.get(name)
                 if volume is None:
@@ -150,7 +153,12 @@ class LocalPathProvisioner(Controller):
         return ""
 
     def _provision(
-        self, claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass, node_name: str, state: str
+        self,
+        claim: volumes.PersistentVolumeClaim,
+        storage_class: volumes.StorageClass,
+        node_name: str,
+        state: str,
+        now: float,
     ) -> list[list[Action]]:
         """Returns the next provisioning step for a PVC. `node_name` is "" until the scheduler has selected a node."""
         if not node_name and storage_class.waits_for_consumer:
@@ -170,10 +178,12 @@ class LocalPathProvisioner(Controller):
         if path := local_path_volumes.parse_path(state):
             return [[_create_volume(claim, storage_class, node_name, path)]]
         if storage_class.provisioner != DRIVER:
-            return [_request_creation(claim, node_name, state, MAKE)]
-        if claim.spec.dataSource or claim.spec.dataSourceRef:
-            return []  # a volume populator provides it
-        return [_request_creation(claim, node_name, state, sized_volumes.encode(CreateVolume(claim.sized_capacity)))]
+            return [] if state == MAKE else [_request_creation(claim, node_name, MAKE)]
+        request = CreateVolume(claim.sized_capacity)
+        # A volume populator provides the data of any other source.
+        if claim.spec.dataSource or claim.spec.dataSourceRef or sized_volumes.parse_request(state) == request:
+            return []
+        return [self._request_sized(claim, volume_name(claim), node_name, request, now)]
 
     def _provision_copy(
         self,
@@ -188,9 +198,7 @@ class LocalPathProvisioner(Controller):
         try:
             source = data_sources.resolve(claim, self._informers)
         except data_sources.NotReadyError as error:
-            age = now - timestamps.parse_or(claim.metadata.creationTimestamp, now)
-            delay = SOURCE_RECHECK_SECONDS if age < RECHECK_SECONDS else RECHECK_SECONDS
-            return Plan([[_failure_event(claim, str(error))]], delay)
+            return Plan([[_failure_event(claim, str(error))]], _recheck_seconds(claim, now))
         name, node, state = volume_name(claim), self._nodes.get(source.node), states.get(source.node, "")
         if node is None or node.is_unreachable:
             reason = f'node "{source.node}", which has its source, is unreachable'
@@ -200,16 +208,32 @@ class LocalPathProvisioner(Controller):
             return Plan([self._retry_later(name, source.node, event, now)], RECHECK_SECONDS)
         if path := local_path_volumes.parse_path(state):
             return Plan([[_create_volume(claim, storage_class, source.node, path)]])
-        request = _request_creation(claim, source.node, state, sized_volumes.encode(source.request))
-        return Plan([_clean_up_other_nodes(name, states, source.node), request])
+        cleanup = _clean_up_other_nodes(name, states, source.node)
+        if sized_volumes.parse_request(state) == source.request:
+            return Plan([cleanup])
+        pool = PoolReport.parse(node.metadata.annotations)
+        is_there = name in stored_volumes.decode(node.metadata.annotations)  # but the response was lost
+        if pool is not None and claim.sized_capacity > pool.largest_volume and not is_there:
+            reason = f'the pool of node "{source.node}", which has its source, is too full; {HOW_TO_GET_ROOM}'
+            return Plan([[_failure_event(claim, reason)]], RECHECK_SECONDS)
+        return Plan(
+            [cleanup, self._request_sized(claim, name, source.node, source.request, now)], _recheck_seconds(claim, now)
+        )
+
+    def _request_sized(
+        self, claim: volumes.PersistentVolumeClaim, name: str, node_name: str, request: Request, now: float
+    ) -> list[Action]:
+        """Returns nothing while the request has to wait, for which the caller must requeue."""
+        if not self._limits.admit(name, node_name, claim.metadata.namespace, now):
+            return []
+        if isinstance(request, CreateVolume):
+            return _request_creation(claim, node_name, sized_volumes.encode(request))
+        return [request_node_volume_operation(node_name, name, sized_volumes.encode(request))]
 
     def _retry_later(self, name: str, node_name: str, event: Event, now: float) -> list[Action]:
-        """Reports a node's failure, and after a while removes that response, so that the request is repeated."""
-        if name not in self._failed_since:
-            self._failed_since[name] = now
-            return [event]
-        is_due = now - self._failed_since[name] >= RECHECK_SECONDS
-        return [request_node_volume_operation(node_name, name, None)] if is_due else []
+        """Reports a failure that no other node could avoid, and removes that response."""
+        self._limits.record_failure(name, now)
+        return [event, request_node_volume_operation(node_name, name, None)]
 
     def _sync_volume(
         self, volume: volumes.PersistentVolume, node_name: str, state: str, now: float
@@ -282,13 +306,8 @@ class LocalPathProvisioner(Controller):
         # A migration has reserved the present size on its destination.
         if record.hold or record.transfer or (state and not sized_volumes.parse_expanded(state)):
             return []
-        return [
-            [
-                request_node_volume_operation(
-                    volume.node, name, sized_volumes.encode(ExpandVolume(min(capacity, sized_volumes.MAX_BYTES)))
-                )
-            ]
-        ]
+        request = ExpandVolume(min(capacity, sized_volumes.MAX_BYTES))
+        return [self._request_sized(claim, name, volume.node, request, now)]
 
     def _claim_to_expand(self, volume: volumes.PersistentVolume) -> volumes.PersistentVolumeClaim | None:
         """Returns the volume's PVC if that requests more than either of them has."""
@@ -311,9 +330,12 @@ def _record_size(
     return writes
 
 
-def _request_creation(claim: volumes.PersistentVolumeClaim, node_name: str, state: str, request: str) -> list[Action]:
-    if state == request:
-        return []
+def _recheck_seconds(claim: volumes.PersistentVolumeClaim, now: float) -> float:
+    """Returns when to look at a waiting `sized` PVC again: soon while it is new, since a short wait is usual."""
+    return min(RECHECK_SECONDS, 1 + max(0, now - timestamps.parse_or(claim.metadata.creationTimestamp, now)) / 4)
+
+
+def _request_creation(claim: volumes.PersistentVolumeClaim, node_name: str, request: str) -> list[Action]:
     message = f'External provisioner is provisioning volume for claim "{claim.metadata.key}"'
     event = Event(claim_reference(claim), "Normal", "Provisioning", message)
     return [event, request_node_volume_operation(node_name, volume_name(claim), request)]

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from contracts import sized_volumes, volumes
 from contracts.sized_volumes import CreateVolume
 from contracts.volume_records import VolumeRecord
@@ -41,7 +43,7 @@ def resolve(claim: volumes.PersistentVolumeClaim, informers: InformerFactory) ->
         needed = volume.sized_capacity if volume.is_sized else 0  # the size of a `standard` volume means nothing
     if capacity < needed:
         raise NotReadyError(f"{kind} {key} has {sized_volumes.format_size(needed)}; request at least that")
-    return source
+    return Source(source.node, replace(source.request, claim=claim.metadata.key))
 
 
 def _ready_content(key: str, informers: InformerFactory) -> VolumeSnapshotContent:

@@ -28,6 +28,8 @@ SNAPSHOT_FINALIZER = "storage.skiff.dev/snapshot-protection"
 CONTENT_FINALIZER = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
 CLAIM_FINALIZER = "snapshot.storage.kubernetes.io/pvc-as-source-protection"
 RETRY_SECONDS = 15.0
+#: After this long, a Ready node without a pool is taken to have none. Else `skiff volumes list` shows the snapshot.
+NO_POOL_SECONDS = 600.0
 #: Requests share the space for a Node's annotations, and each one freezes a volume.
 MAX_REQUESTS_PER_NODE = 10
 
@@ -92,7 +94,11 @@ class SnapshotController(Controller):
 
         def node_state(node: Node) -> object:
             annotations = node.metadata.annotations
-            return annotations.get(POOL_ANNOTATION), sized_volumes.snapshot_annotations(annotations)
+            return (
+                annotations.get(POOL_ANNOTATION),
+                sized_volumes.snapshot_annotations(annotations),
+                node.is_unreachable,
+            )
 
         self._snapshots.add_key_handler(self._enqueue, snapshot_keys)
         self._contents.add_key_handler(self._enqueue, content_keys)
@@ -237,7 +243,8 @@ class SnapshotController(Controller):
         if reason := local_path_volumes.parse_failure(state):
             return _report_failure(content, reason, now)
         if state:
-            return EMPTY_PLAN
+            is_stuck = node is not None and node.is_unreachable
+            return Plan([_fail(content, f"node {node_name} is unreachable", now)]) if is_stuck else EMPTY_PLAN
         if delay := _retry_delay(content, now):
             return Plan(requeue_after=delay)
         try:
@@ -264,7 +271,10 @@ class SnapshotController(Controller):
         name, node_name = content.location
         if CONTENT_FINALIZER not in content.metadata.finalizers:
             return EMPTY_PLAN
-        if node is None or state == local_path_volumes.GONE or content.spec.deletionPolicy != "Delete":
+        age = now - timestamps.parse_or(content.metadata.deletionTimestamp, now)
+        has_no_pool = node is not None and node.is_available and POOL_ANNOTATION not in node.metadata.annotations
+        is_gone = state == local_path_volumes.GONE or (has_no_pool and age > NO_POOL_SECONDS)
+        if node is None or is_gone or content.spec.deletionPolicy != "Delete":
             clear: list[Action] = [request_node_volume_operation(node_name, name, None)] if state else []
             return Plan([_finalize(content, CONTENT_FINALIZER, False), clear])
         if reason := local_path_volumes.parse_failure(state):

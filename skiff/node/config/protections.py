@@ -37,6 +37,7 @@ PROTECTIONS = (
     Protection("WireGuard", "network-backend", "wireguard"),
     Protection("the hardened profile", "cluster.json", r'"profile":\s*"hardened"'),
     Protection("separation of a restored copy from its original", "pki/incarnation.txt", "."),
+    Protection("backups of the pool's `sized` volumes", "cluster.json", r'"pool_size":\s*"[0.]*[1-9]'),
 )
 
 

@@ -20,12 +20,15 @@ def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Findi
     pool, file = pool_file.pool_of(layout), node.pool_path(layout)
     store = pool.store
     if not store.has_pool():
-        yield Finding(SUBJECT, False, f"{file} is not mounted", "see `skiff logs csi_driver`")
+        if pool_file.has_failed(pool.directory):
+            yield Finding(SUBJECT, False, f"the kernel has shut down {file} after an error", pool_file.HOW_TO_REMOUNT)
+        else:
+            yield Finding(SUBJECT, False, f"{file} is not mounted", "see `skiff logs csi_driver`")
         return
     if pool_file.is_sparse(file):
         detail = f"{file} is no longer preallocated, so writes to its volumes fail if its disk fills up"
         yield Finding(SUBJECT, False, detail, "free some space on that disk, and run `skiff up`", False)
-    available = pool.available()  # it writes, and so fails if the kernel has shut the filesystem down
+    available = pool.available()
     yield Finding(SUBJECT, True, f"{format_size(available)} of {format_size(pool.size())} can still be reserved")
     for name in store.names():
         live, claim = store.directory / name, store.claim(name)
@@ -37,6 +40,9 @@ def check(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Findi
             hint = f"restore it with `skiff restore --pvc {claim} --repository ...`"
             yield Finding(subject, False, f"the image of PVC {claim} is missing from the pool", hint)
         for point in pod_mount_points(name, layout.kubelet_root)[:1]:
+            if pool_file.has_failed(point):
+                detail = f"the kernel has shut down the filesystem of PVC {claim} after an error"
+                yield Finding(subject, False, detail, "see `dmesg`, and then stop all its pods once")
             try:
                 usage = shutil.disk_usage(point)
             except OSError:  # the pod has just ended

@@ -158,6 +158,7 @@ async def _clean_up_containers(context: TeardownContext) -> None:
 
 def _unmount_pool(context: TeardownContext) -> None:
     """Comes before the kubelet's directory, in which the pool is mounted, and after the pods' volumes."""
+    pool_file.unmount_volumes(context.layout)
     mounts.unmount_components(context.layout)
     pool_file.unmount(context.layout, context.report)
 

@@ -107,7 +107,7 @@ class NodeVolumes:
 
     def inspect(self, volume: str) -> Inventory:
         store = self._session.store
-        trashed = tuple(entry.path.name for entry in store.trashed() if entry.volume == volume)
+        trashed = tuple(entry.path.name for entry in store.recoverable() if entry.volume == volume)
         return Inventory(VolumeCopies(store, volume).report(), str(store.directory / volume), trashed)
 
     def lock(self, volume: str) -> Inventory:

@@ -130,6 +130,18 @@ async def test_unassigned_directory_is_deleted_only_if_empty(bench: ProvisionerH
     assert not bench.path.exists()
 
 
+@pytest.mark.parametrize("is_unused", [False, True])
+async def test_an_unassigned_image_goes_to_the_trash_unless_a_pod_has_used_it(
+    bench: ProvisionerHarness, is_unused: bool
+) -> None:
+    bench.volumes.images.mkdir(parents=True)
+    (image := bench.volumes.images / f"{NAME}.0.img").touch()
+    bench.path.symlink_to(image.relative_to(bench.volumes.directory))
+    bench.volumes.record_claim(NAME, ClaimRecord("x", "copy", is_sized=True, is_unused=is_unused))
+    assert await bench.ask(DISCARD) == GONE
+    assert (image.exists(), bench.path.is_symlink()) == (True, not is_unused)
+
+
 async def test_provisioning_failure_is_reported(bench: ProvisionerHarness) -> None:
     bench.directories.volumes_dir.parent.mkdir(parents=True)
     bench.directories.volumes_dir.write_text("a file in its place")

@@ -21,7 +21,7 @@ from contracts.sized_volumes import (
 from contracts.volume_records import RECORD_ANNOTATION, Hold, VolumeRecord
 from contracts.volumes import CLAIMS, VOLUMES
 from controller_manager.addons.node_requests import NODES
-from controller_manager.addons.sized_volumes import snapshots
+from controller_manager.addons.sized_volumes import request_limits, snapshots
 from controller_manager.addons.sized_volumes.snapshots import CLAIM_FINALIZER, SnapshotController
 from controller_manager.addons.sized_volumes.views import CONTENTS, DEFAULT_CLASS, GROUP, SNAPSHOT_CLASSES, SNAPSHOTS
 from kubeclient.reconcile_plan import Delete
@@ -53,8 +53,8 @@ class World(ProvisionerHarness):
         self.note(NODES, "a", PREFIX + name, text)
         self.run()
 
-    def report(self, *names: str, node: str = "a") -> None:
-        report = PoolReport(GIB, dict.fromkeys(names, SnapshotReport(GIB, 1000)))
+    def report(self, *names: str, node: str = "a", largest: int = 9 * GIB) -> None:
+        report = PoolReport(largest, dict.fromkeys(names, SnapshotReport(GIB, 1000)))
         self.note(NODES, node, POOL_ANNOTATION, sized_volumes.encode(report))
 
     def record(self, record: VolumeRecord) -> None:
@@ -89,14 +89,14 @@ class World(ProvisionerHarness):
         self.respond(NAME, None)
         assert self.status(SNAPSHOTS, "s")["readyToUse"]
 
-    def copy(self, kind: str, name: str, size: str = "1Gi", namespace: str = "x") -> object:
-        """Creates the PVC `copy`, and returns what node a is asked to do."""
+    def copy(self, kind: str, name: str, size: str = "1Gi", namespace: str = "x", to: str = "copy") -> object:
+        """Creates a PVC, and returns what node a is asked to do."""
         source = {"kind": kind, "name": name, "apiGroup": GROUP if kind == "VolumeSnapshot" else None}
         spec: Obj = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
         spec |= {"storageClassName": "standard", "dataSource": source}
-        self.put(CLAIMS, {"metadata": {"name": "copy", "namespace": namespace}, "spec": spec, "status": {}})
+        self.put(CLAIMS, {"metadata": {"name": to, "namespace": namespace}, "spec": spec, "status": {}})
         self.run()
-        return self.request("pvc-uid-copy")
+        return self.request(f"pvc-uid-{to}")
 
     def delete_snapshot(self) -> None:
         self.delete(Delete(f"/apis/{GROUP}/v1/namespaces/x/volumesnapshots/s"))
@@ -186,7 +186,7 @@ def test_a_volume_that_may_be_outdated_is_not_copied(record: VolumeRecord) -> No
     world.record(VolumeRecord(7))
     world.run(later=400)
     assert world.request(NAME) == CreateSnapshot(VOLUME, 7, GIB)
-    assert world.request("pvc-uid-copy") == CreateVolume(GIB, volume=VOLUME, generation=7)
+    assert world.request("pvc-uid-copy") == CreateVolume(GIB, volume=VOLUME, generation=7, claim="x/copy")
 
 
 def test_a_copy_is_made_on_the_node_of_its_source_and_keeps_that_snapshot_meanwhile() -> None:
@@ -194,7 +194,7 @@ def test_a_copy_is_made_on_the_node_of_its_source_and_keeps_that_snapshot_meanwh
     world.ready_snapshot()
     assert world.copy("VolumeSnapshot", "s", "512Mi") == ""
     assert world.has_event("has 1Gi; request at least that")
-    assert world.copy("VolumeSnapshot", "s", "2Gi") == CreateVolume(2 * GIB, snapshot=NAME)
+    assert world.copy("VolumeSnapshot", "s", "2Gi") == CreateVolume(2 * GIB, snapshot=NAME, claim="x/copy")
     world.note(NODES, "b", PREFIX + "pvc-uid-copy", format_created("/forged"))
     world.delete_snapshot()
     assert (world.request(NAME), world.bound("copy")) == ("", "")
@@ -217,7 +217,7 @@ def test_a_retained_snapshot_outlives_its_objects_and_can_be_bound_again() -> No
     spec["volumeSnapshotRef"] = {"namespace": "y", "name": "again"}
     world.put(CONTENTS, {"metadata": {"name": "static"}, "spec": spec})
     world.snapshot("again", "2", "y", source={"volumeSnapshotContentName": "static"})
-    assert world.copy("VolumeSnapshot", "again", namespace="y") == CreateVolume(GIB, snapshot=NAME)
+    assert world.copy("VolumeSnapshot", "again", namespace="y") == CreateVolume(GIB, snapshot=NAME, claim="y/copy")
 
 
 def test_a_tenant_cannot_reach_the_data_of_another_by_naming_its_content_or_volume() -> None:
@@ -248,3 +248,43 @@ def test_a_node_gets_a_bounded_number_of_requests() -> None:
         world.snapshot(f"s{number}", str(number))
     annotations = world.objects[NODES, "a"]["metadata"]["annotations"]
     assert len(sized_volumes.snapshot_annotations(annotations)) == snapshots.MAX_REQUESTS_PER_NODE
+
+
+def test_a_flood_of_clones_takes_turns_and_leaves_room_for_other_namespaces() -> None:
+    world = World()
+    names = [f"copy{number}" for number in range(10)]
+
+    def requested() -> list[str]:
+        return [name for name in names if isinstance(world.request(f"pvc-uid-{name}"), CreateVolume)]
+
+    for name in names:
+        world.copy("PersistentVolumeClaim", "data", to=name)
+    first = requested()
+    assert len(first) == request_limits.MAX_PER_NAMESPACE
+    world.respond(f"pvc-uid-{first[0]}", format_failure("no room"))
+    assert len(requested()) == request_limits.MAX_PER_NAMESPACE
+    assert first[0] not in requested()
+
+    limits = request_limits.RequestLimits()
+    admitted = [limits.admit(f"pvc-{number}", "a", f"tenant{number // 5}", 0) for number in range(100)]
+    assert admitted[:6] == [True, True, True, False, False, True]
+    assert sum(admitted) == request_limits.MAX_PER_NODE
+
+
+def test_a_clone_that_cannot_fit_does_not_freeze_its_source() -> None:
+    world = World()
+    world.report(largest=GIB - MIB)
+    assert world.copy("PersistentVolumeClaim", "data") == ""
+    assert world.has_event("is too full")
+
+
+def test_a_snapshot_can_be_deleted_after_its_pool_was_removed() -> None:
+    world = World()
+    world.ready_snapshot()
+    node = world.objects[NODES, "a"]
+    world.put(NODES, {**node, "status": {"conditions": [{"type": "Ready", "status": "True"}]}})
+    world.note(NODES, "a", POOL_ANNOTATION, None)
+    world.delete_snapshot()
+    assert world.all(CONTENTS), "the driver may only be restarting"
+    world.run(later=2 * snapshots.NO_POOL_SECONDS)
+    assert (world.all(SNAPSHOTS), world.all(CONTENTS)) == ({}, {})

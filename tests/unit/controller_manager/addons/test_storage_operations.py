@@ -11,7 +11,8 @@ from contracts import storage_operations as api
 from contracts import volume_records as records
 from contracts.volume_records import REPLICATE, DiskReport, Hold, Replica, VolumeRecord, generation_proof
 from contracts.volumes import CLAIMS, CLASSES, VOLUMES
-from controller_manager.addons.local_path.provisioner import NODES, LocalPathProvisioner
+from controller_manager.addons.local_path.provisioner import LocalPathProvisioner
+from controller_manager.addons.node_requests import NODES
 from controller_manager.addons.storage_operations.controller import CLUSTER, StorageOperationsController
 from kubeclient.reconcile_plan import Plan
 from tests.unit.controller_manager.caches import NOW, VIEWS, Caches, condition, creates, patches, pod

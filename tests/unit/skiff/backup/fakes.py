@@ -127,7 +127,8 @@ class FakeNode:
         node_state.update(self.layout, cluster_id="ours")
         for name, claim in self.claims.items():
             (self.store.directory / name).mkdir(parents=True)
-            self.store.record_claim(name, ClaimRecord(*claim.split("/")))
+            namespace, _, claim_name = claim.partition("/")
+            self.store.record_claim(name, ClaimRecord(namespace, claim_name))
         self.write("saved")
 
     def _save_datastore(self, _config: object, _layout: object, file: Path, _report: object) -> archive.BackupSummary:

@@ -119,6 +119,15 @@ def test_newer_data_return_from_the_trash_unless_overwritten(node: FakeNode, ove
     assert node.read() == (["saved"] * 3 if overwrite else ["saved", "new", "new"])
 
 
+def test_links_into_a_lost_pool_do_not_count_as_newer_data(node: FakeNode) -> None:
+    for name in ("pvc-1", "pvc-2"):
+        shutil.rmtree(live := node.store.directory / name)
+        live.symlink_to((node.store.images / f"{name}.0.img").relative_to(node.store.directory))
+    node.store.delete("pvc-2", time.time())
+    assert run(node, False) == []
+    assert node.read() == ["saved", "saved", "new"]
+
+
 def test_a_damaged_datastore_changes_nothing_and_spares_the_volumes(node: FakeNode) -> None:
     node.back_up()
     node.write("newest")

@@ -11,6 +11,7 @@ import pytest
 from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
 from contracts.local_path_volumes import PROVISIONER, node_affinity_for
+from contracts.sized_volumes import DRIVER
 from contracts.volume_records import LastBackup, VolumeRecord
 from contracts.volumes import PROVISIONED_BY
 from kinds.resources import RESOURCES
@@ -220,6 +221,16 @@ def test_a_k3s_volume_becomes_a_standard_volume_of_the_renamed_node() -> None:
     assert str(directory) == "PVC a/data on server: cp -aT /old /volumes/pvc-1"
     assert plan.objects["Node server"].key == "/registry/minions/server"
     assert "finalizers" not in plan.objects["Node server"].metadata
+
+
+def test_the_data_of_a_sized_volume_are_named() -> None:
+    spec = {"claimRef": {"namespace": "a", "name": "data"}, "nodeAffinity": node_affinity_for("server")}
+    spec |= {"csi": {"driver": DRIVER, "volumeHandle": "pvc-1"}, "capacity": {"storage": "1Gi"}}
+    volume = stored("PersistentVolume pvc-1", {"annotations": {PROVISIONED_BY: DRIVER}}, spec=spec)
+    plan = plan_for(stored("Node server") | volume)
+    (directory,) = volumes.data_directories([plan.lookup("PersistentVolume pvc-1")], [], VOLUMES)
+    assert str(directory) == "PVC a/data on server: cp -aT /mnt/volume /volumes/pvc-1"
+    assert any("--pool-size" in warning for warning in plan.warnings)
 
 
 def test_services_lose_only_stale_finalizers_and_reserved_addresses() -> None:

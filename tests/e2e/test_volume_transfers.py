@@ -114,7 +114,11 @@ class Site:
         assert shell(self.a, POSTGRES_CHECK[POSTGRES_CHECK.index("pg_amcheck") :]) == "500000|t"
 
     def wait_for_replica(self, after: float = 0.0) -> None:
-        eventually(lambda: (r := self.volume().record.replica) and r.time > after, "a replica", seconds=300, pause=2)
+        def is_replicated() -> bool:
+            replicas = [Volume(volume).record.replica for volume in self.get("pv")["items"]]
+            return all(replica and replica.time > after for replica in replicas)
+
+        eventually(is_replicated, "a replica of each volume", seconds=300, pause=2)
 
     @contextmanager
     def pgbench(self) -> Iterator[subprocess.Popen[str]]:
@@ -164,7 +168,8 @@ def site() -> Iterator[Site]:
 
 def test_a_migration_that_cannot_work_stops_nothing(site: Site) -> None:
     pod = site.get("pod/app-0")["metadata"]["uid"]
-    assert "untolerated taint" in skiff(site.a, "volumes", "migrate", CLAIM, "--to=a", code=1)
+    reason = "no working pool" if STORAGE_CLASS == "sized" else "untolerated taint"
+    assert reason in skiff(site.a, "volumes", "migrate", CLAIM, "--to=a", code=1)
     assert "not a node" in skiff(site.a, "volumes", "migrate", CLAIM, "--to=x", code=1)
     kubectl(site.a, "create", "pdb", "app", "--selector=app=app", "--min-available=1")
     assert "--disable-eviction" in skiff(site.a, "volumes", "migrate", CLAIM, code=1)

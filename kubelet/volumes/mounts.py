@@ -18,6 +18,7 @@ from component_base.safe_paths import open_beneath
 from kubelet.volumes.projected_files import VolumeError
 
 VOLUME_DEVICES_DIR = "volumeDevices"
+SUBPATHS = "volume-subpaths"
 
 
 class MountOperations(Protocol):
@@ -125,6 +126,8 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
     descriptor = open_subpath(root, os.path.relpath(resolved, base) if os.path.exists(resolved) else relative, mode)
     try:
         source_stat = os.fstat(descriptor)
+        if not os.path.exists(target) and mount_points(target):  # its filesystem has died, and `root` is a new mount
+            unmount(str(target))
         if target.exists():
             if os.path.samestat(target.stat(), source_stat):
                 return

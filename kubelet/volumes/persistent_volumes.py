@@ -20,6 +20,7 @@ from kubeclient.paths import path_segment
 from kubelet.api import ApiServerClient
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import HostPath, Pod, Volume
+from kubelet.volumes import host_mounts
 from kubelet.volumes.csi.driver import CsiVolumeSource, source_from_inline_volume, source_from_pv
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
@@ -126,6 +127,7 @@ async def _resolve_and_mount(
     if volume.nfs is not None:
         return await _mount_nfs(disks, pod, volume.name, {"nfs": volume.nfs}, bool(volume.nfs.get("readOnly")))
     pv = await _get_pv(api, await _get_bound_pvc(api, pod, volume), node)
+    await host_mounts.check_persistent_volume(pv, pod.uid, disks)
     _check_volume_mode(pod, volume.name, pv["spec"])
     if standard is not None and is_local_path_volume(pv):
         name = pv["metadata"]["name"]

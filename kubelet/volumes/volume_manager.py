@@ -31,11 +31,13 @@ from kubelet.containers.env import MAX_ENV_FILE_BYTES, expand_env_references
 from kubelet.containers.quantities import quantity_to_int
 from kubelet.containers.resources import pod_cgroup
 from kubelet.pod import Container, EmptyDir, HostPath, Pod, Volume
+from kubelet.volumes import host_mounts
 from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
 from kubelet.volumes.mounts import (
+    SUBPATHS,
     MountOperations,
     bind_subpath,
     link_block_device,
@@ -63,7 +65,6 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 #: The default root directory of upstream's kubelet.
 UPSTREAM_ROOT = Path("/var/lib/kubelet")
-SUBPATHS = "volume-subpaths"
 _PROPAGATION = {"HostToContainer": cri.PROPAGATION_HOST_TO_CONTAINER, "Bidirectional": cri.PROPAGATION_BIDIRECTIONAL}
 
 
@@ -163,9 +164,19 @@ class VolumeManager:
         for volume in pod.used_volumes():
             if volume.name in names:
                 try:
+                    await self._replace_broken_bind(pod, volume.name)
                     await self._verify(volume, self.claimed_volumes(pod.uid).get(volume.name))
                 except (OSError, ValueError, VolumeError) as error:
                     raise ContainerConfigError(f'volume "{volume.name}" is not available: {error}') from error
+
+    async def _replace_broken_bind(self, pod: Pod, name: str) -> None:
+        """Binds a `local` volume's directory again if its filesystem has died and has been mounted anew."""
+        claimed = self.claimed_volumes(pod.uid).get(name)
+        if claimed is None or not (claimed.local_pv_name and claimed.directory):
+            return
+        if await run_isolated_with_timeout(claimed.path, host_mounts.is_remounted, claimed.directory, claimed.path):
+            await run_isolated(pod.uid, unmount_all, self._mounter, Path(claimed.path))
+            await self._ensure_claimed_mounted(pod, pod.used_volumes(), is_running=True)
 
     async def _verify(self, volume: Volume, claimed: ClaimedVolume | None) -> None:
         source = claimed.host_path if claimed else None
@@ -175,6 +186,8 @@ class VolumeManager:
             await run_isolated_with_timeout(
                 source.path, os.path.exists, source.path
             )  # without a type, nothing else would notice a hang
+            if claimed is not None:
+                await run_isolated_with_timeout(source.path, host_mounts.check_mounted, source.path)
             await run_isolated_with_timeout(source.path, check_host_path, source)
         elif claimed is not None:
             if await self._has_lost_mount(claimed):

@@ -7,12 +7,16 @@ from pathlib import Path
 
 import pytest
 
+from apimachinery import Obj
 from component_base import mounting
 from component_base.safe_paths import disk_usage, remove_tree
+from contracts.local_path_volumes import PROVISIONER
+from contracts.volumes import PROVISIONED_BY
 from kubelet.containers.config_inputs import ContainerConfigError
 from kubelet.node import eviction_policy
 from kubelet.pod import Pod
-from kubelet.volumes import mounts
+from kubelet.volumes import host_mounts, mounts
+from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.volume_manager import VolumeManager
 from tests.support.fake_nas import fake_nas
@@ -128,3 +132,70 @@ async def test_an_unresponsive_mount_in_an_empty_dir_is_not_touched(where: str, 
             await asyncio.to_thread(disk_usage, manager.pod_dir(owner.uid))
             await manager.tear_down(owner.uid)
     assert (data / "file").read_text() == "kept"
+
+
+def list_in_fstab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *points: Path) -> None:
+    (fstab := tmp_path / "fstab").write_text("".join(f"none {point} auto nofail 0 0\n" for point in points))
+    monkeypatch.setattr("kubelet.volumes.host_mounts.FSTAB", fstab)
+
+
+@pytest.mark.parametrize(
+    ("kind", "path", "path_type"),
+    [
+        ("local", "disk", ""),
+        ("local", "link", ""),
+        ("hostPath", "disk", ""),
+        ("hostPath", "disk/d", "DirectoryOrCreate"),
+    ],
+)
+async def test_no_pod_gets_the_bare_mount_point_of_a_filesystem_in_fstab(
+    kind: str, path: str, path_type: str, tmp_path: Path, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    list_in_fstab(tmp_path, monkeypatch, tmp_path, tmp_path / "dis", data.parent)
+    (tmp_path / "link").symlink_to("disk")
+    mounting.unmount(str(data.parent))
+    manager = volumes(tmp_path, data, kind, mounts, **{kind: {"path": str(tmp_path / path), "type": path_type}})
+    with pytest.raises(VolumeError, match=r"/disk is in .*fstab but is not mounted"):
+        await start(manager, pod())
+    assert not os.listdir(data.parent)
+    mount_disk(data.parent)
+    assert os.stat(await start(manager, pod())).st_dev == os.stat(data).st_dev
+
+
+async def test_after_an_unmount_only_a_pod_with_its_own_mount_restarts(
+    tmp_path: Path, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    list_in_fstab(tmp_path, monkeypatch, data.parent)
+    host_path = volumes(tmp_path, data, "hostPath", mounts)
+    for manager in (host_path, volumes(tmp_path, data, mounter=mounts)):
+        await start(manager, pod())
+    mounting.unmount(str(data.parent))
+    with pytest.raises(ContainerConfigError, match="is not mounted"):
+        await start(host_path, pod())
+    assert (await start(volumes(tmp_path, data, mounter=mounts), pod()) / "file").read_text() == "kept"
+
+
+@pytest.mark.parametrize("sub_path", ["", "data"])
+async def test_a_container_gets_the_new_mount_of_a_dead_filesystem_but_not_the_bare_mount_point(
+    sub_path: str, tmp_path: Path, data: Path
+) -> None:
+    manager = volumes(tmp_path, tmp_path / "nas", mounter=mounts, mountOptions=["noexec"])
+    owner = pod({"a": {"volumeMounts": [{"name": "data", "mountPath": "/d", "subPath": sub_path}]}})
+    with fake_nas(data.parent, tmp_path / "nas"):
+        await start(manager, owner)
+    with pytest.raises(ContainerConfigError, match="not connected"):
+        await start(manager, owner)
+    with fake_nas(data.parent, tmp_path / "nas"):
+        path = await start(manager, owner)
+        assert (path / ("file" if sub_path else "data/file")).read_text() == "kept"
+        assert os.statvfs(path).f_flag & os.ST_NOEXEC
+
+
+async def test_fstab_does_not_hold_back_standard_volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """After `skiff up --accept-storage-changes`, the lost disk may still be listed."""
+    list_in_fstab(tmp_path, monkeypatch, tmp_path)
+    volume: Obj = {"metadata": {"name": "v"}, "spec": {"local": {"path": str(tmp_path)}}}
+    with pytest.raises(VolumeError, match="is not mounted"):
+        await host_mounts.check_persistent_volume(volume, "uid", VolumeMounter(tmp_path, mounts))
+    volume["metadata"]["annotations"] = {PROVISIONED_BY: PROVISIONER}
+    await host_mounts.check_persistent_volume(volume, "uid", VolumeMounter(tmp_path, mounts))

@@ -20,14 +20,16 @@ async def stop_all_pods(
     max_grace: int | None,
     clock: Clock,
     report_progress: Callable[[str], None],
+    root: Path | None = None,
 ) -> bool:
     """Stops all pods of a node whose kubelet has exited, and returns whether all of them stopped.
 
     `endpoint` is the container runtime's address. `max_grace` caps each pod's grace period, in seconds.
+    With the kubelet's directory `root`, CSI drivers unmount the pods' volumes.
     """
     from kubelet import stop_pods  # lazy: most commands need only the names above
 
-    return await stop_pods.run(endpoint, kubeconfig, node, max_grace, clock, report_progress)
+    return await stop_pods.run(endpoint, kubeconfig, node, max_grace, clock, report_progress, root)
 
 
 def docker_logins(image: str, root: Path, environ: Mapping[str, str]) -> list[tuple[str, str, str, str]]:

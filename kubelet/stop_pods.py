@@ -26,6 +26,7 @@ from kubelet.pod import Pod, pod_from_dict
 from kubelet.runtime_state import ContainerState
 from kubelet.sync.pod_actions import should_restart
 from kubelet.sync.stop import PodStopper, grace_period
+from kubelet.volumes.csi.release import release_volumes
 
 API_TIMEOUT_SECONDS = 3.0
 PROGRESS_SECONDS = 10.0
@@ -38,14 +39,16 @@ async def run(
     max_grace: int | None,
     clock: Clock,
     report_progress: Callable[[str], None],
+    root: Path | None = None,
 ) -> bool:
     """Stops all pods of a node through the container runtime at `endpoint`, and returns whether all of them stopped.
 
-    `max_grace` caps each pod's grace period, in seconds.
+    `max_grace` caps each pod's grace period, in seconds. With the kubelet's directory `root`, CSI drivers unmount the
+    pods' volumes.
     """
     runtime = CriClient(GrpcioChannel(endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES))
     try:
-        return await NodePodsStopper(runtime, max_grace, clock, report_progress).stop(
+        return await NodePodsStopper(runtime, max_grace, clock, report_progress, root).stop(
             await _pods_in_api(kubeconfig, node)
         )
     except CriError as failure:
@@ -66,8 +69,14 @@ async def _pods_in_api(kubeconfig: Path, node: str) -> list[Pod]:
 
 class NodePodsStopper:
     def __init__(
-        self, runtime: CriClient, max_grace: int | None, clock: Clock, report_progress: Callable[[str], None]
+        self,
+        runtime: CriClient,
+        max_grace: int | None,
+        clock: Clock,
+        report_progress: Callable[[str], None],
+        root: Path | None = None,
     ) -> None:
+        self._root = root
         self._runtime = runtime
         self._max_grace = max_grace
         self._clock = clock
@@ -75,7 +84,7 @@ class NodePodsStopper:
         self._stopper = PodStopper(runtime, self, clock)
         #: The pods being stopped: a description by UID.
         self._pending: dict[str, str] = {}
-        self._all_stopped = True
+        self._stopped: set[str] = set()
 
     def event(self, reference: dict[str, Any], event_type: str, reason: str, message: str) -> None:
         """Prints the PodStopper's warnings, which a running kubelet would record as Events."""
@@ -97,7 +106,10 @@ class NodePodsStopper:
         for critical in (False, True):
             group = [pod for pod in pods.values() if ((pod.spec.priority or 0) >= SYSTEM_CRITICAL_PRIORITY) == critical]
             await wait_for_first(asyncio.gather(*map(self._stop_pod, group)), self._show_progress())
-        return self._all_stopped
+            if self._root is not None and not critical:
+                for error in await release_volumes(self._root, self._stopped):
+                    self._report_progress(f"warning: {error}")
+        return self._stopped == pods.keys()
 
     async def _show_progress(self) -> None:
         while True:
@@ -117,9 +129,9 @@ class NodePodsStopper:
             runtime_pod = await get_runtime_pod(self._runtime, pod.uid)
             await self._stopper.stop_pod(pod, runtime_pod, grace)
             await self._discard_false_successes(pod, {container.id for container in runtime_pod.running})
+            self._stopped.add(pod.uid)
         except CriError as failure:
             self._report_progress(f"pod {name} could not be stopped: {failure}")
-            self._all_stopped = False
         finally:
             del self._pending[pod.uid]
 

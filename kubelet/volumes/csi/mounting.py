@@ -176,7 +176,7 @@ class CsiMounter:
             publish_context = await self._get_publish_context(source)  # it may have been detached until then
         capability = await driver.volume_capability(source, pod.spec.securityContext.fsGroup)
         if needs_staging:
-            await run_isolated(record.staging, lambda: staging.mkdir(mode=0o750, parents=True, exist_ok=True))
+            await run_isolated(record.staging, volume_records.create_staging_directory, record)
             stage_request = csi.NodeStageVolumeRequest(
                 volume_id=source.handle,
                 publish_context=publish_context,

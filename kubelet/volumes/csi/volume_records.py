@@ -88,6 +88,12 @@ def remove_published_volume_files(volume_dir: Path, record: CsiVolumeRecord) -> 
     remove_empty_directories(volume_dir)
 
 
+def create_staging_directory(record: CsiVolumeRecord) -> None:
+    # `exist_ok` would stat it, which fails on a broken mount. Only NodeStageVolume can repair that.
+    with contextlib.suppress(FileExistsError):
+        Path(record.staging).mkdir(mode=0o750, parents=True)
+
+
 def write_staging_record(record: CsiVolumeRecord) -> None:
     write_private(Path(f"{record.staging}.json"), msgspec.json.encode(record))
 

@@ -36,7 +36,9 @@ async def stop_pods(
                 return False
         endpoint = component_processes.runtime_endpoint(node, layout)
         kubeconfig = layout.kubeconfigs / "kubelet.conf"
-        return await kubelet.stop_all_pods(endpoint, kubeconfig, node.node_name, max_grace, clock, report)
+        return await kubelet.stop_all_pods(
+            endpoint, kubeconfig, node.node_name, max_grace, clock, report, layout.kubelet_root
+        )
     except OSError as error:
         report(f"the container runtime is not available: {error}")
         return False

@@ -18,6 +18,7 @@ from kubelet.volumes.csi import driver, volume_records
 from kubelet.volumes.csi.driver import source_from_inline_volume, source_from_pv
 from kubelet.volumes.csi.mounting import ATTACH_LIMIT_TIMEOUT, REPUBLISH_PERIOD
 from kubelet.volumes.csi.registry import NODE_ID_ANNOTATION, CsiNodeInfoManager, VolumeLimitUpdater
+from kubelet.volumes.csi.release import release_volumes
 from kubelet.volumes.csi.volume_records import CsiVolumeRecord
 from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.persistent_volumes import ClaimedVolume, mount_claimed_volumes
@@ -26,6 +27,7 @@ from kubelet.volumes.usage import VolumeStats, VolumeStatsCollector
 from kubelet.volumes.volume_manager import VolumeManager
 from skiff_pb.csi import csi_pb2 as csi
 from tests.support.csi_driver import NAME
+from tests.support.fake_nas import fake_nas
 from tests.support.waiting import until
 from tests.unit.kubelet.csi_harness import DRIVERS, NODE, Make, pod, volume
 from tests.unit.kubelet.fake_api import FakeApi
@@ -561,3 +563,45 @@ async def test_a_driver_that_wants_no_more_renewals_gets_none(make: Make) -> Non
         await bench.volumes.mount_volume(pod(), source_from_pv("pv", volume(), read_only=False))
         bench.clock.advance(REPUBLISH_PERIOD)
     assert not bench.volumes.needs_republish("uid-1")
+
+
+@pytest.mark.root
+async def test_the_driver_is_asked_to_stage_over_a_broken_mount(make: Make, tmp_path: Path) -> None:
+    bench = make(CAN.STAGE_UNSTAGE_VOLUME)
+    await bench.register()
+    source = source_from_pv("pv", volume(), read_only=False)
+    await bench.volumes.mount_volume(pod(), source)
+    [staging] = bench.root.glob("plugins/*/csi/*/*/globalmount")
+    with fake_nas(tmp_path / "files", tmp_path / "nas"):
+        mounts.bind(str(tmp_path / "nas"), str(staging))
+    bench.driver.fail["Stage"] = Code.UNAVAILABLE  # this driver repairs nothing
+    try:
+        with pytest.raises(VolumeError):
+            await bench.volumes.mount_volume(pod("uid-2"), source)
+    finally:
+        mounts.unmount(str(staging))
+    assert bench.driver.names == ["Stage", "Publish", "Stage"]
+
+
+async def test_a_stopping_node_releases_the_volumes_of_stopped_pods(make: Make) -> None:
+    bench = make(CAN.STAGE_UNSTAGE_VOLUME)
+    await bench.register()
+    (bench.drivers.directory / "left-by-a-dead-driver.sock").touch()
+    sources = {handle: source_from_pv(handle, volume(volumeHandle=handle), read_only=False) for handle in ("v1", "v2")}
+    for uid, handle in (("uid-1", "v1"), ("uid-2", "v1"), ("uid-2", "v2"), ("running", "v2")):
+        kept, _ = await bench.volumes.mount_volume(pod(uid), sources[handle])
+    assert await release_volumes(bench.root, {"uid-1", "uid-2"}) == []
+    assert bench.driver.names[8:] == ["Unpublish"] * 3 + ["Unstage"]
+    assert bench.mounts.points.keys() == {kept, bench.mounts.points[kept]}
+    path, _ = await bench.restarted().mount_volume(pod(), sources["v1"])
+    assert bench.mounts.points[path] in bench.mounts.points
+
+
+async def test_a_stopping_node_reports_a_driver_that_fails(make: Make) -> None:
+    bench = make(CAN.STAGE_UNSTAGE_VOLUME)
+    await bench.register()
+    await bench.volumes.mount_volume(pod(), source_from_pv("pv", volume(), read_only=False))
+    bench.driver.fail["Unpublish"] = Code.INTERNAL
+    [error] = await release_volumes(bench.root, {"uid-1"})
+    assert error.startswith(f"CSI driver {NAME} has not unmounted")
+    assert "Unstage" not in bench.driver.names

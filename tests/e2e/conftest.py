@@ -35,6 +35,7 @@ ASKED_FOR = {
     "SKIFF_TEST_IMPORT": "test_import.py",
     "SKIFF_TEST_CLOUD_INIT": "test_cloud_init.py",
     "SKIFF_TEST_CSI": "test_csi_drivers.py",
+    "SKIFF_TEST_CEPHFS": "test_cephfs.py",
     "SKIFF_TEST_UPGRADE": "test_upgrade.py",
     "SKIFF_TEST_DOCKER": "test_docker.py",
     "SKIFF_TEST_CONTAINER": "test_container.py",

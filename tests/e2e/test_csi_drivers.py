@@ -57,13 +57,13 @@ def make_image(cluster: Cluster, name: str, directory: Path) -> None:
     shutil.copy(SOURCES / PROGRAMS[program] / "bin" / program, directory)
     if program == "hostpathplugin":  # these two are more than busybox has
         for tool in ("losetup", "findmnt"):
-            _copy_with_libraries(str(shutil.which(tool)), directory)
+            copy_with_libraries(str(shutil.which(tool)), directory)
     (directory / "Dockerfile").write_text(DOCKERFILE.format(program=program))
     # The programs have up to 70 MB, which takes minutes on a busy machine.
     cluster.run(SKIFF, "image", "build", directory, f"--tag={name}", f"--state-dir={cluster.directory}", timeout=600)
 
 
-def _copy_with_libraries(program: str, directory: Path) -> None:
+def copy_with_libraries(program: str, directory: Path) -> None:
     listing = subprocess.run(["ldd", program], check=True, capture_output=True, text=True).stdout
     for path in (program, *re.findall(r"(/\S+) \(0x", listing)):
         (directory / path[1:]).parent.mkdir(parents=True, exist_ok=True)

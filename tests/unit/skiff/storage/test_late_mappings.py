@@ -32,6 +32,10 @@ def test_it_does_not_count_as_copied(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert ["file" in volume.copied for volume in volumes.values()] == [True, False]
 
     mapped.clear()
-    uploader = Mock(directory=tmp_path, _writers=lambda _: Mock(mapped_inodes=lambda: frozenset(mapped)))
+    uploader = Mock(
+        directory=tmp_path,
+        _paths={name: tmp_path / name for name in volumes},
+        _writers=lambda _: Mock(mapped_inodes=lambda: frozenset(mapped)),
+    )
     copies, _ = VolumeUploader._copy_live(uploader, list(volumes))
     assert [copy.is_unchanged for copy in copies] == [True, False], "nor as unchanged in a backup"

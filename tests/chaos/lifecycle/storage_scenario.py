@@ -180,10 +180,11 @@ class StorageScenario(Scenario):
             self._succeed(node, "restore", f"--namespace={NAMESPACE}", "--overwrite-volumes")
 
     def undelete_namespace(self, node: Node) -> None:
-        """The volumes are still in the trash, so the restore may lose nothing."""
+        """The volumes are retained or still in the trash, so the restore may lose nothing."""
         self._back_up_cluster(node)
         self._delete_namespace()
-        self._succeed(node, "restore", f"--namespace={NAMESPACE}")
+        retained = ["--keep-volumes"] if self._volumes() else []  # see `_undeleted`
+        self._succeed(node, "restore", f"--namespace={NAMESPACE}", *retained)
 
     def damage_repository(self, node: Node) -> None:
         """A bit flips in each pack of file data. The next backup must say so, and must itself be restorable."""

@@ -9,9 +9,7 @@ import msgspec
 
 from component_base.durability import atomic_write
 from skiff.errors import CommandError
-
-#: Set for processes in a node's namespaces, to its state directory.
-INSIDE_VARIABLE = "SKIFF_ROOTLESS_NODE"
+from skiff.node.config.rootless import INSIDE_VARIABLE
 
 
 class PublishedPort(msgspec.Struct, frozen=True):

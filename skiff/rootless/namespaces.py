@@ -8,8 +8,9 @@ from component_base import subprocesses
 from component_base.processes import read_text_or_empty, start_ticks
 from skiff import bundled_packages
 from skiff.errors import CommandError
+from skiff.node.config.rootless import INSIDE_VARIABLE
 from skiff.rootless import cgroups, prerequisites
-from skiff.rootless.directory import INSIDE_VARIABLE, NodeDirectory, NodeRecord
+from skiff.rootless.directory import NodeDirectory, NodeRecord
 
 #: Variables that would point the node to the files of another cluster.
 _HOST_VARIABLES = ("KUBECONFIG", "SKIFF_STATE_DIR", "SKIFF_HOST_RECORD_DIR", "SUDO_USER")

@@ -14,6 +14,7 @@ from component_base.hosts import default_route_ip
 from kubelet.entry import BRIDGE
 from skiff.errors import CommandError
 from skiff.node.config.component_processes import CNI_DIRECTORIES
+from skiff.node.config.rootless import is_rootless
 from skiff.node.host import fallback_address, runc_advisories
 
 #: tool -> the Debian package that contains it
@@ -184,7 +185,12 @@ def _inspect_optional_features(pods: bool) -> Iterator[Finding]:
 
     if pods and (runc := shutil.which("runc")):
         yield Finding("runc version", *runc_advisories.inspect(runc), runc_advisories.UPGRADE_HINT, fatal=False)
-    if pods:
+    if pods and is_rootless():
+        hint = "a rootless node cannot provide this; use `skiff up` as root if you need it"
+        yield Finding("user namespaces", False, "pods with `hostUsers: false` do not start", hint, fatal=False)
+        if apparmor_profile.is_enabled():
+            yield Finding("AppArmor", False, "containers run without a profile", hint, fatal=False)
+    elif pods:
         is_supported = has_user_namespaces(runc_features())
         detail = "supported" if is_supported else "pods with `hostUsers: false` do not start"
         yield Finding(

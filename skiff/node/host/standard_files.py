@@ -16,6 +16,7 @@ from contracts import pod_pause
 from contracts.addons import CNI
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, standard_paths
+from skiff.node.config.rootless import is_rootless
 from skiff.node.config.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.node.config.standard_paths import is_link_to
 from skiff.node.host import created_resources
@@ -81,8 +82,10 @@ def _steps(node: ClusterSettings, layout: Layout) -> Iterator[Callable[[], None]
     if node.uses_standard_paths(layout):
         if layout.kubelet_root == layout.linked_kubelet_root:
             yield partial(_link, layout, standard_paths.KUBELET, layout.kubelet_root)
-        for directory in (standard_paths.STATIC_PODS, standard_paths.CNI_CONF, standard_paths.CNI_BIN):
+        for directory in (standard_paths.STATIC_PODS, standard_paths.CNI_CONF):
             yield partial(_make_directory, layout, directory)
+        if not is_rootless():  # a rootless node shares the host's /opt, which belongs to root
+            yield partial(_make_directory, layout, standard_paths.CNI_BIN)
         config = f"# Written by skiff.\nruntime-endpoint: {component_processes.runtime_endpoint(node, layout)}\n"
         yield partial(_write, layout, standard_paths.CRICTL_CONFIG, config.encode(), 0o644)
         yield _share_netns_directory

@@ -11,6 +11,7 @@ from component_base.hosts import is_local_ip
 from cri_shim import settings as shim
 from cri_shim.oci import apparmor_profile
 from skiff.errors import CommandError
+from skiff.node.config.rootless import INSIDE_VARIABLE
 from skiff.node.config.settings import ClusterSettings
 from skiff.node.host import node_ip, preflight
 from skiff.node.supervisor.status import is_running
@@ -85,6 +86,16 @@ def test_doctor_reports_optional_prerequisites(able: bool, tmp_path: Path, monke
         assert findings[subject].ok is able
         assert able or advice in findings[subject].hint
         assert not findings[subject].fatal
+
+
+def test_doctor_reports_what_a_rootless_node_lacks_on_a_capable_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(INSIDE_VARIABLE, "/home/ann/cluster")
+    monkeypatch.setattr(apparmor_profile, "is_enabled", lambda: True)
+    monkeypatch.setattr(apparmor_profile, "find_parser", lambda: "/sbin/apparmor_parser")
+    findings = {finding.subject: finding for finding in preflight.inspect_host()}
+    for subject in ("AppArmor", "user namespaces"):
+        assert (findings[subject].ok, findings[subject].fatal) == (False, False)
+        assert "rootless" in findings[subject].hint
 
 
 def test_doctor_knows_how_a_raspberry_pi_gets_limits_of_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

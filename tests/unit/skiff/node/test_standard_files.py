@@ -9,6 +9,7 @@ import pytest
 from cri_shim.entry import CRI_PLUGIN, containerd_config
 from skiff.errors import CommandError
 from skiff.node.config import component_processes, containerd_drop_ins, standard_paths
+from skiff.node.config.rootless import INSIDE_VARIABLE
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import directories, interoperability, node_file_removal, standard_files
 
@@ -178,3 +179,12 @@ def test_host_paths_of_node_agents_do_not_count_as_another_kubelet(layout: Layou
     assert up(layout) == flags
     delete(layout)
     assert not token.exists()
+
+
+def test_a_rootless_node_leaves_the_hosts_opt_alone(
+    layout: Layout, host: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(INSIDE_VARIABLE, "/home/ann/cluster")
+    up(layout)
+    assert standard_paths.CNI_CONF.is_dir()
+    assert not (host / "opt").exists()

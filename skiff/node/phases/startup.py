@@ -329,8 +329,9 @@ async def report_startup_progress(
                     hint = f"\nThis node's datastore is unusable. {storage_checks.RECOVER_HINT}" if is_unusable else ""
                     raise CommandError(f"{process.name} keeps crashing; {log}{hint}")
     except TimeoutError:
+        pending = ", ".join(process.name for process in status.processes(layout.status) if process.state != "ready")
         raise CommandError(
-            f"timed out waiting for components: no progress for {START_TIMEOUT_SECONDS:.0f} s; "
+            f"timed out waiting for {pending or 'components'}: no progress for {START_TIMEOUT_SECONDS:.0f} s; "
             "see `skiff status` and `skiff logs COMPONENT`"
         ) from None
 

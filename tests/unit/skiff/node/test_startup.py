@@ -10,8 +10,8 @@ import pytest
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 from skiff.node.phases import startup
-from skiff.node.supervisor import launch
-from skiff.node.supervisor.status import ProcessStatus
+from skiff.node.supervisor import launch, status
+from skiff.node.supervisor.status import ClusterStatus, ProcessStatus
 from tests.support.quick_clock import QuickClock
 
 
@@ -37,3 +37,16 @@ async def test_a_restore_is_advised_only_for_damaged_data(
     with pytest.raises(CommandError, match=logged) as raised:
         await startup.report_startup_progress(layout, QuickClock(), print, defaultdict(asyncio.Event))
     assert ("skiff restore" in str(raised.value)) == is_damaged
+
+
+async def test_a_timeout_names_the_components_that_are_not_ready(tmp_path: Path) -> None:
+    layout = Layout.of(tmp_path)
+    layout.status.parent.mkdir(parents=True, exist_ok=True)
+    processes = [
+        ProcessStatus(name="etcd", state="ready"),
+        ProcessStatus(name="apiserver"),
+        ProcessStatus(name="kubelet"),
+    ]
+    status.write_json(layout.status, ClusterStatus(supervisor_pid=1, started=0, processes=processes))
+    with pytest.raises(CommandError, match="timed out waiting for apiserver, kubelet: no progress"):
+        await startup.report_startup_progress(layout, QuickClock(), print, defaultdict(asyncio.Event))

@@ -14,7 +14,8 @@ from kubeclient.rest import RestClient
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 
-TIMEOUT_SECONDS = 5.0
+#: On a small, busy host, loading the HTTP client and the TLS handshake alone take several seconds.
+TIMEOUT_SECONDS = 30.0
 
 
 async def describe(layout: Layout, names: Sequence[str], images: Sequence[ImageInfo]) -> list[str]:

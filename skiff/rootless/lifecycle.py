@@ -119,6 +119,13 @@ def _rootlesskit_command(node: NodeDirectory, up_flags: Sequence[str]) -> list[s
     ]
 
 
+def _logs_hint(node: NodeDirectory) -> str:
+    """Returns where to find the logs of a node that has failed to start, since `skiff logs` needs a running one."""
+    if node.path.parent == temporary_nodes():
+        return "The node has stopped, and its logs are removed; `skiff dev --containers --state-dir DIR` keeps them."
+    return f"The node has stopped; its logs are in {node.logs}."
+
+
 @contextmanager
 def _namespaces(node: NodeDirectory, report: Reporter, up_flags: Sequence[str]) -> Iterator[subprocesses.Process]:
     """Runs RootlessKit, and waits until the node in it is ready."""
@@ -148,7 +155,7 @@ def _namespaces(node: NodeDirectory, report: Reporter, up_flags: Sequence[str]) 
     try:
         if not process.stdout.readline():
             reader.join(STOP_SECONDS)
-            raise CommandError("the rootless node did not start: " + "\n".join(output))
+            raise CommandError("the rootless node did not start: " + "\n".join([*output, _logs_hint(node)]))
         yield process
     finally:
         process.stdin.close()

@@ -127,7 +127,7 @@ def test_a_rebuild_names_the_workloads_with_the_old_image(shell: User) -> None:
     shell.sh(build("one"))
     shell.sh("skiffctl create deployment app --image=app:dev -- sleep 1d")
     expect(shell, "skiffctl exec deploy/app -- cat /log /version", "built\none")
-    assert "still runs" not in shell.sh(build("one"))
+    assert shell.sh(build("one")).endswith("\ndocker.io/library/app:dev"), "neither a hint nor a warning follows"
     assert "kubectl rollout restart -n default deployment/app" in shell.sh(build("two"))
     shell.sh("skiffctl rollout restart deployment/app")
     expect(shell, "skiffctl exec deploy/app -- cat /log /version", "built\ntwo")

@@ -1,6 +1,8 @@
 """The decisions of rootless clusters. tests/e2e/rootless runs real ones."""
 
+import asyncio
 import os
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -13,7 +15,9 @@ from cri_shim.images.image_catalog import ImageInfo
 from skiff.commands import outdated_workloads
 from skiff.compose import target
 from skiff.errors import CommandError
-from skiff.rootless import checkpoints, lifecycle, namespaces, prerequisites
+from skiff.node.config import settings
+from skiff.node.config.settings import ClusterSettings, Layout
+from skiff.rootless import cgroups, checkpoints, lifecycle, namespaces, prerequisites
 from skiff.rootless.directory import NodeDirectory, NodeRecord, PublishedPort
 from skiff.rootless.ports import PortPublisher
 
@@ -120,3 +124,32 @@ def test_the_directory_of_another_user_is_not_used(tmp_path: Path, monkeypatch: 
         pass
     with pytest.raises(CommandError, match="belongs to UID"):
         lifecycle.delete(NodeDirectory(tmp_path))
+
+
+@pytest.mark.parametrize(("state_dir", "hint"), [("", "--state-dir DIR` keeps them"), ("kept", "are in .*/kept/log")])
+def test_a_failed_start_says_where_the_logs_are(
+    state_dir: str, hint: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr(prerequisites, "require", lambda: None)
+    monkeypatch.setattr(lifecycle, "_rootlesskit_command", lambda *_: ["sh", "-c", "echo timed out >&2"])
+    monkeypatch.setattr(cgroups, "delegated_v1", lambda _: [])
+    monkeypatch.setattr(cgroups, "wrap", lambda command, environment, _: (command, environment))
+    with (
+        pytest.raises(CommandError, match=f"did not start: timed out\n.*{hint}"),
+        lifecycle.running(tmp_path / state_dir if state_dir else None, print),
+    ):
+        pass
+
+
+@pytest.mark.looptime
+@pytest.mark.parametrize(("seconds", "warnings"), [(15, 0), (600, 1)])
+async def test_outdated_workloads_are_listed_on_a_slow_host_but_not_awaited_forever(
+    seconds: int, warnings: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = Mock(get=lambda *_: asyncio.sleep(seconds, {"items": []}))
+    monkeypatch.setattr(outdated_workloads, "RestClient", lambda *_: nullcontext(client))
+    monkeypatch.setattr(outdated_workloads, "KubeConfig", Mock())
+    layout = Layout.of(tmp_path)
+    settings.save(layout.settings, ClusterSettings(node_name="n"))
+    assert len(await outdated_workloads.describe(layout, [], [])) == warnings

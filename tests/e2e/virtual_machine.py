@@ -28,9 +28,9 @@ def qemu() -> list[str]:
     # Emulated, the processor of a Raspberry Pi 5, or one that finds pages in four steps instead of five.
     kind = "host" if ACCEL != "tcg" else "cortex-a76" if arm else "max,la57=off"
     # System calls skip defences that nobody needs here. `no_timer_check`: on a busy host the kernel misses ticks that
-    # it looks for, and stops.
+    # it looks for, and stops. `norandmaps`: QEMU can reuse translated code that has the same address in each process.
     console = "ttyAMA0" if arm else "ttyS0 no_timer_check"
-    boot = f"root=/dev/vda rw net.ifnames=0 mitigations=off console={console}"
+    boot = f"root=/dev/vda rw net.ifnames=0 mitigations=off norandmaps console={console}"
     network = "user,model=virtio-net-pci,restrict=on,net=10.89.77.0/24,host=10.89.77.254"
     forwards = "".join(f",hostfwd=tcp:127.0.0.1:{here}-{NODE_IP}:{there}" for here, there in ((SSH, 22), (API, 6443)))
     return [

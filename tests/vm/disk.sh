@@ -31,8 +31,9 @@ fi
 inside "make .venv/.runtime && .venv/bin/python -m compileall -q -j 0 -x '/tests/|/site-packages/' . &&
   bash deploy/setup/system-packages.sh node && apt-get clean && systemctl disable -q containerd.service haproxy.service"
 
-[[ -e $root/usr/bin/rootlesskit ]] ||
-  inside "apt-get install -q -y --no-install-recommends rootlesskit slirp4netns uidmap dbus-user-session buildah"
+# Debian 13's buildah only recommends netavark, but does not run without it.
+[[ -e $root/usr/lib/podman/netavark ]] ||
+  inside "apt-get install -q -y --no-install-recommends rootlesskit slirp4netns uidmap dbus-user-session buildah netavark"
 
 compgen -G "$root/boot/vmlinuz-*-$kernel" >/dev/null || inside "apt-get install -q -y linux-image-$kernel"
 

@@ -46,6 +46,8 @@ if [[ $wanted == compiler ]]; then
 elif [[ $wanted != browser && $wanted != only && ! -x /usr/lib/cni/bridge && ! -x /opt/cni/bin/bridge && ! -x /usr/libexec/cni/bridge ]]; then
   missing+=(containernetworking-plugins)
 fi
+# Debian 13's buildah only recommends netavark, but does not run without it.
+if [[ " ${missing[*]} " == *" buildah "* ]] && grep -qsx ID=debian /etc/os-release; then missing+=(netavark); fi
 ((${#missing[@]})) || exit 0
 
 if [[ $(id -u) -ne 0 ]] || ! command -v apt-get >/dev/null 2>&1; then

@@ -67,7 +67,7 @@ class TablePrinter:
             cell = format_table_cell(row["cells"][index]) if index < len(row["cells"]) else ""
             if self._age and self._definitions[index]["name"] == "Age":
                 cell = self._age(row.get("object") or {})
-            is_name = index == 0 or self._definitions[index].get("format") == "name"
+            is_name = self._definitions[index].get("format") == "name"
             cells.append(f"{self._type.prefix}/{cell}" if self._options["show_kind"] and is_name else cell)
         cells += [labels.get(name, "") for name in self._labels]
         if self._options["show_labels"]:

@@ -182,6 +182,13 @@ def test_a_server_s_table_with_everything_added() -> None:
     ]
 
 
+def test_only_the_name_column_gets_the_kind() -> None:
+    printer = TablePrinter(PODS, PLAIN | {"show_kind": True, "no_headers": True})
+    columns = [{"name": "Last Seen"}, {"name": "Name", "format": "name"}]
+    printer.add({"kind": "Table", "columnDefinitions": columns, "rows": [{"cells": ["2m", "one"]}]})
+    assert printer.flush()[0].split() == ["2m", "pod/one"]
+
+
 def test_headings_come_once_and_narrow_tables_hide_columns() -> None:
     printer = TablePrinter(PODS, PLAIN)
     printer.add(table(("one", 1)))

@@ -41,6 +41,8 @@ def test_down_stops_pods_gracefully_even_without_api_and_runtime(
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {**spec, "volumes": volumes}}
         newest("create", "-n", namespace, "-f", "-", input=json.dumps(pod))
     eventually(lambda: len(lines(out / "started")) == 4, "all containers run")
+    # A process runs before containerd has answered the request to start it.
+    newest("wait", "-n", namespace, "--for=condition=Ready", "pods", "--all", "--timeout=60s")
     pids = cluster.pids()
     supervisor = int((cluster.directory / "run" / "supervisor.pid").read_text())
     for pid in (supervisor, pids["apiserver"], pids["containerd"]):

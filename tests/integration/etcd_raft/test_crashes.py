@@ -105,10 +105,12 @@ async def test_large_values_leave_the_heap_and_survive_a_kill(one: MemberProcess
     assert heap_megabytes(one) < 120, "an empty member has 20 MB, the log's newest part 60, the newest values 16"
     assert await contents(one) == values
     one.kill()
-    assert not list(one.directory.glob("one/member/snap/*.tmp"))
+    # The kill may interrupt a snapshot, whose file the next start removes. Spill files never have a name.
+    assert not list(one.directory.glob("one/member/snap/tmp*"))
     one.start()
     await one.ready()
     assert await contents(one) == values
+    await until(lambda: not list(one.directory.glob("one/member/snap/*.tmp")), "no temporary files")
 
 
 @pytest.mark.timeout(300)

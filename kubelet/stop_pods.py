@@ -7,6 +7,7 @@ according to their restart policy. Only the container runtime has to be reachabl
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,7 @@ from kubelet.cri.client import CriClient, CriError
 from kubelet.cri.runtime_status import get_runtime_pod
 from kubelet.events import WARNING
 from kubelet.pod import Pod, pod_from_dict
-from kubelet.runtime_state import ContainerState
+from kubelet.runtime_state import ContainerState, RuntimePod
 from kubelet.sync.pod_actions import should_restart
 from kubelet.sync.stop import PodStopper, grace_period
 from kubelet.volumes.csi.release import release_volumes
@@ -67,6 +68,18 @@ async def _pods_in_api(kubeconfig: Path, node: str) -> list[Pod]:
     return []
 
 
+def _with_unsettled_starts(runtime_pod: RuntimePod) -> RuntimePod:
+    """Returns the pod with its created containers in an unknown state, so that they are stopped like running ones.
+
+    The runtime may still be starting them for the kubelet that has exited, and their processes may already run.
+    """
+    containers = (
+        replace(container, state=ContainerState.UNKNOWN) if container.state is ContainerState.CREATED else container
+        for container in runtime_pod.containers
+    )
+    return replace(runtime_pod, containers=tuple(containers))
+
+
 class NodePodsStopper:
     def __init__(
         self,
@@ -85,6 +98,8 @@ class NodePodsStopper:
         #: The pods being stopped: a description by UID.
         self._pending: dict[str, str] = {}
         self._stopped: set[str] = set()
+        #: Whether a container was killed with its sandbox, without its grace period.
+        self._has_killed = False
 
     def event(self, reference: dict[str, Any], event_type: str, reason: str, message: str) -> None:
         """Prints the PodStopper's warnings, which a running kubelet would record as Events."""
@@ -93,7 +108,7 @@ class NodePodsStopper:
 
     async def stop(self, api_pods: list[Pod]) -> bool:
         """Stops the node's regular pods and then its critical ones, such as storage drivers. Returns whether all of
-        them stopped.
+        them stopped gracefully.
 
         Raises `CriError` if the container runtime cannot list the pods.
         """
@@ -109,7 +124,7 @@ class NodePodsStopper:
             if self._root is not None and not critical:
                 for error in await release_volumes(self._root, self._stopped):
                     self._report_progress(f"warning: {error}")
-        return self._stopped == pods.keys()
+        return self._stopped == pods.keys() and not self._has_killed
 
     async def _show_progress(self) -> None:
         while True:
@@ -126,8 +141,9 @@ class NodePodsStopper:
             grace = min(grace, self._max_grace)
         self._pending[pod.uid] = f"{name} (grace period {grace} s)"
         try:
-            runtime_pod = await get_runtime_pod(self._runtime, pod.uid)
-            await self._stopper.stop_pod(pod, runtime_pod, grace)
+            runtime_pod = _with_unsettled_starts(await get_runtime_pod(self._runtime, pod.uid))
+            if not await self._stopper.stop_pod(pod, runtime_pod, grace):
+                self._has_killed = True
             await self._discard_false_successes(pod, {container.id for container in runtime_pod.running})
             self._stopped.add(pod.uid)
         except CriError as failure:

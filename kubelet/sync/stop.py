@@ -98,18 +98,24 @@ class PodStopper:
         remaining = max(MINIMUM_GRACE, grace - round(self._clock.monotonic() - start))
         await self._runtime.stop_container(runtime_container.id, remaining)
 
-    async def stop_pod(self, pod: Pod, runtime_pod: RuntimePod, override: int | None = None) -> None:
-        """Stops all containers, then all sandboxes. Sidecars stop last, in the reverse order of their start."""
+    async def stop_pod(self, pod: Pod, runtime_pod: RuntimePod, override: int | None = None) -> bool:
+        """Stops all containers, then all sandboxes. Sidecars stop last, in the reverse order of their start.
+
+        Returns False if a container could not be stopped, and so was killed with its sandbox. Raises `CriError` if a
+        sandbox cannot be stopped.
+        """
         pod_ip = runtime_pod.sandbox.ips[0] if runtime_pod.sandbox is not None and runtime_pod.sandbox.ips else ""
         sidecars = [c.name for c in reversed(pod.spec.initContainers or ()) if c.is_sidecar]
         batches = [[c for c in runtime_pod.running if c.name not in sidecars]]
         batches += [[c for c in runtime_pod.running if c.name == name] for name in sidecars]
         predecessors: list[asyncio.Event] = []
+        failed: list[str] = []
 
         async def stop(target: RuntimeContainer, after: Sequence[asyncio.Event], stopped: asyncio.Event) -> None:
             try:
                 await self.stop_container(pod, target, override=override, pod_ip=pod_ip, after=after)
             except CriError as failure:
+                failed.append(target.id)
                 log.warning("cannot stop %s of %s: %s", target.name, pod.full_name, failure)
                 message = f'error killing pod: failed to "KillContainer" for "{target.name}" with KillContainerError'
                 self._events.event(pod_reference(pod), WARNING, "FailedKillPod", f'{message}: "{failure}"')
@@ -124,6 +130,7 @@ class PodStopper:
                 predecessors += stopped_events
         for sandbox in runtime_pod.sandboxes:
             await self._runtime.stop_sandbox(sandbox.id)
+        return not failed
 
     async def run_hook(
         self, pod: Pod, container: Container, handler: LifecycleHandler, container_id: str, pod_ip: str

@@ -5,11 +5,15 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
+import pytest
+
 from cri_shim.images.builtin_images import TOOLBOX_IMAGE
 from tests.e2e.cluster import Cluster, Kubectl, eventually, need
+from tests.support.waiting import TIMEOUT_FACTOR
 
 ENFORCE = "pod-security.kubernetes.io/enforce"
 APPLICATION = """
@@ -73,3 +77,38 @@ def test_a_deleted_namespace_is_restored(cluster: Cluster, newest: Kubectl, name
     newest("label", "namespace", namespace, f"{ENFORCE}-")
     weaker = cluster.skiff("restore", *repository, f"--namespace={namespace}", "--keep-volumes", check=False)
     assert "pass --accept-namespace-labels" in weaker.stderr
+
+
+#: At any one moment, the sizes of the two files differ by one byte at most.
+WRITER = "while :; do echo >> /data/first; echo >> /data/second; done"
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300 * TIMEOUT_FACTOR)
+def test_the_pause_captures_a_busy_volume_at_one_moment(
+    cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path
+) -> None:
+    """The suite `vm` runs this with systemd and cgroup v2, whose freezer has another interface."""
+
+    def shell(script: str) -> str:
+        return eventually(lambda: newest("exec", "-n", namespace, "app-0", "--", "sh", "-ec", script).stdout, script)
+
+    def sizes() -> list[int]:
+        return [int(size) for size in shell("stat -c %s /data/first /data/second").split()]
+
+    cluster.run("sh", "-ec", f"mkdir -p {tmp_path}; echo secret > {tmp_path}/password")
+    repository = f"--repository={tmp_path / 'repository'}", f"--password-file={tmp_path / 'password'}"
+    application = re.sub(r"backup.skiff.dev/pre-hook.*\n.*", "backup.skiff.dev/max-pause: 1m", APPLICATION)
+    newest("apply", "-n", namespace, "-f-", input=application)
+    shell(f"setsid sh -c '{WRITER}' < /dev/null > /dev/null 2>&1 & echo started")
+    before, _ = sizes()
+    cluster.skiff("backup", *repository, timeout=600)
+    listed = cluster.skiff("backup", "--list", *repository).stdout
+    assert f"{namespace}/data-app-0(consistent;paused=" in listed
+    after, _ = sizes()
+    eventually(lambda: sizes()[0] > after, "the pod writes again")
+
+    cluster.skiff("restore", *repository, f"--pvc={namespace}/data-app-0", "--overwrite-volumes", timeout=600)
+    first, second = sizes()
+    assert before < first < after
+    assert first - second in (0, 1)

@@ -35,6 +35,8 @@ inside "make .venv/.runtime && .venv/bin/python -m compileall -q -j 0 -x '/tests
 [[ -e $root/usr/lib/podman/netavark ]] ||
   inside "apt-get install -q -y --no-install-recommends rootlesskit slirp4netns uidmap dbus-user-session buildah netavark"
 
+[[ -e $root/usr/bin/restic ]] || inside "apt-get install -q -y --no-install-recommends restic"
+
 compgen -G "$root/boot/vmlinuz-*-$kernel" >/dev/null || inside "apt-get install -q -y linux-image-$kernel"
 
 [[ -e $machine/key ]] || ssh-keygen -q -t ed25519 -N '' -f "$machine/key"

@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import SystemClock
-from diagnostics.client import Reader
+from diagnostics.client import Reader, resource_path
 from diagnostics.why import diagnose, format_diagnosis
 from kubeclient.rest import APPLY_PATCH, RestClient
 from skiff.compose.containers import readiness_probe
-from skiff.compose.documents import KINDS, PROJECT_LABEL, SERVICE_LABEL, Document, collection
+from skiff.compose.documents import KINDS, PROJECT_LABEL, SERVICE_LABEL, Document
 from skiff.compose.project import Project
 from skiff.errors import CommandError
 from skiff.testing.cluster import is_met
@@ -61,7 +61,7 @@ class Deployer:
             manifest = {**document.manifest, "metadata": {**document.manifest["metadata"], "namespace": namespace}}
             options = {"dryRun": "All", "fieldValidation": "Strict"}
             try:
-                await self._client.create(collection(document.kind, namespace), manifest, options)
+                await self._client.create(resource_path(document.kind, namespace), manifest, options)
             except StatusError as error:
                 # Objects are validated before their name is checked, and the quota may count this one twice.
                 if error.code != 409 and "exceeded quota" not in error.message:
@@ -72,7 +72,7 @@ class Deployer:
         """Brings the cluster in line with the documents, in the order of depends_on, and waits for all services."""
         await self.remove(keep={document.path for document in documents})
         versions = {}
-        for document in sorted(documents, key=lambda document: list(KINDS).index(document.kind)):
+        for document in sorted(documents, key=lambda document: KINDS.index(document.kind)):
             # The user may have expanded a volume.
             is_kept = document.kind == "PersistentVolumeClaim" and await self._client.find(document.path)
             if document.kind not in WORKLOADS and not is_kept:
@@ -147,7 +147,7 @@ class Deployer:
 
     async def owned_paths(self, kind: str) -> list[str]:
         """Returns the API paths of the project's objects of a kind."""
-        path = collection(kind, self._project.namespace)
+        path = resource_path(kind, self._project.namespace)
         listing = await self._client.get(path, {"labelSelector": f"{PROJECT_LABEL}={self._project.label}"})
         return [f"{path}/{item['metadata']['name']}" for item in listing["items"]]
 

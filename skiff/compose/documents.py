@@ -8,21 +8,13 @@ import yaml
 
 from apimachinery import Obj
 from apimachinery.schema.yaml_body import Dumper
+from diagnostics.client import API_VERSIONS, resource_path
 from skiff.compose.project import Project
 
 PROJECT_LABEL = "skiff.dev/compose-project"
 SERVICE_LABEL = "app.kubernetes.io/name"
-#: The API version and resource of each kind, in the order in which they are applied.
-KINDS = {
-    "Namespace": ("v1", "namespaces"),
-    "Secret": ("v1", "secrets"),
-    "ConfigMap": ("v1", "configmaps"),
-    "PersistentVolumeClaim": ("v1", "persistentvolumeclaims"),
-    "NetworkPolicy": ("networking.k8s.io/v1", "networkpolicies"),
-    "Service": ("v1", "services"),
-    "Deployment": ("apps/v1", "deployments"),
-    "Job": ("batch/v1", "jobs"),
-}
+#: In the order in which they are applied.
+KINDS = "Namespace", "Secret", "ConfigMap", "PersistentVolumeClaim", "NetworkPolicy", "Service", "Deployment", "Job"
 
 
 class Document(NamedTuple):
@@ -42,21 +34,14 @@ class Document(NamedTuple):
 
     @property
     def path(self) -> str:
-        return f"{collection(self.kind, self.manifest['metadata'].get('namespace', ''))}/{self.name}"
-
-
-def collection(kind: str, namespace: str) -> str:
-    """Returns the API path of one of KINDS."""
-    version, resource = KINDS[kind]
-    prefix = "/api/v1" if version == "v1" else f"/apis/{version}"
-    return f"{prefix}/namespaces/{namespace}/{resource}" if namespace else f"{prefix}/{resource}"
+        return f"{resource_path(self.kind, self.manifest['metadata'].get('namespace', ''))}/{self.name}"
 
 
 def new_object(project: Project, kind: str, name: str, **fields: Any) -> Obj:
     """Returns a manifest with the project's namespace and label."""
     namespace = {} if kind == "Namespace" else {"namespace": project.namespace}
     metadata = {"name": name, **namespace, "labels": {PROJECT_LABEL: project.label}}
-    return {"apiVersion": KINDS[kind][0], "kind": kind, "metadata": metadata, **fields}
+    return {"apiVersion": API_VERSIONS[kind], "kind": kind, "metadata": metadata, **fields}
 
 
 def to_yaml(documents: Iterable[Document]) -> str:

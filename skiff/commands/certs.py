@@ -10,7 +10,7 @@ import click
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from kubeclient.request_errors import failures
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
@@ -97,7 +97,7 @@ def certs_renew(state_dir: Path, due: bool) -> None:
 @TIMEOUT
 @click.option("--grace-period", default="90s", show_default=True, help="Time for pods to read their new tokens.")
 @click.option("--skip-node", multiple=True, metavar="NAME", help="Skip a worker that is down; it must join again.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@YES
 def certs_rotate_ca(state_dir: Path, timeout: str, grace_period: str, skip_node: tuple[str, ...], yes: bool) -> None:
     """Replace the CAs and the ServiceAccount key on all nodes. Pods keep running.
 

@@ -18,7 +18,7 @@ from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.commands.conventions import ProgressPrinter, confirm_deletion
+from skiff.commands.conventions import YES, ProgressPrinter, confirm_deletion
 from skiff.container_cluster import contexts, lifecycle, nodes
 from skiff.container_cluster.engine import PROGRAMS, Engine, EngineError, find_engine
 from skiff.container_cluster.lifecycle import Cluster, ClusterSpec
@@ -235,7 +235,7 @@ def kubeconfig(name: str, program: str | None) -> None:
 
 @cluster.command("delete", short_help="Delete a cluster and its data.")
 @NAME
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@YES
 @ENGINE
 def delete(name: str, yes: bool, program: str | None) -> None:
     """Delete a cluster's containers, data, network and context. Directories mounted with --volume stay."""

@@ -83,6 +83,8 @@ STATE_DIR = click.option(
     help="Directory that holds this node's state.",
 )
 
+YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+
 EXTERNAL_SERVER = click.option(
     "--server",
     default="",

@@ -11,7 +11,7 @@ import click
 from component_base.clock import SystemClock
 from kubelet.volumes import volume_copies
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, confirm_deletion, fail
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, confirm_deletion, fail
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
 from skiff.node.host import created_resources, directories, node_file_removal, preflight, storage_checks, systemd
@@ -23,7 +23,6 @@ from skiff.node.supervisor import launch
 from skiff.rootless import lifecycle as rootless
 from skiff.rootless.directory import NodeDirectory
 
-YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 GRACE_PERIOD = click.option(
     "--grace-period",
     type=click.IntRange(0),

@@ -31,7 +31,7 @@ from kubeclient.rest import RestClient
 from kubelet.entry import docker_logins
 from skiff.commands import image_targets, outdated_workloads
 from skiff.commands.cluster import ENGINE, complete_cluster
-from skiff.commands.conventions import STATE_DIR, confirm_deletion, fail
+from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail
 from skiff.commands.image_targets import Target
 from skiff.container_cluster.engine import TRANSFER_SECONDS, EngineError, find_engine
 from skiff.ctl.printing.columns import print_table
@@ -338,7 +338,7 @@ def remove(target: Target, names: tuple[str, ...], ignore_not_found: bool) -> No
 @image.command("prune", short_help="Remove unused images and the build cache.")
 @click.option("--all", "-a", "include_named", is_flag=True, help="Also remove unused images that have a name.")
 @click.option("--dry-run", is_flag=True, help="Only list the images that would be removed.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@YES
 @with_target
 def prune(target: Target, include_named: bool, dry_run: bool, yes: bool) -> None:
     """Remove the build cache, and dangling images: those whose tag has moved to a newer build.

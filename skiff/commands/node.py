@@ -13,8 +13,7 @@ from contracts.volume_records import how_to_rescue
 from kubeclient.rest import RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
 from skiff.backup import inventory
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
-from skiff.commands.down import YES
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.token import call_api, require_control_plane
 from skiff.errors import CommandError
 from skiff.node import workflow

@@ -14,8 +14,7 @@ from contracts.volume_records import LIVE, Copy
 from kinds.parts import ages
 from skiff.backup.restic import RepositoryAccess
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
-from skiff.commands.down import YES
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.node_options import parse_seconds
 from skiff.commands.restore import confirm_or_exit
 from skiff.commands.token import require_control_plane

@@ -33,7 +33,7 @@ from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, inventory, volume_data
 from skiff.backup.schedules import backup_lock
 from skiff.commands import volume_transfers
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
 from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.yaml_json import to_yaml
@@ -48,7 +48,6 @@ from skiff.sized_volumes import pool_file
 from skiff.sized_volumes.pool import Pool, capacity_of, reserved_bytes
 
 LIST_TIMEOUT_SECONDS = 10.0
-YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 
 
 @click.group(short_help="Migrate, fail over, list, undelete and move volumes.", commands=volume_transfers.COMMANDS)

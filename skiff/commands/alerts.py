@@ -25,7 +25,7 @@ from skiff.alerts.monitor import Monitor
 from skiff.backup.suspension import is_suspended
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.commands.health import OUTPUT
-from skiff.commands.token import parse_duration_flag
+from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -46,14 +46,6 @@ def alerts() -> None:
 
     The settings apply to the whole cluster. Run these commands on any control-plane node.
     """
-
-
-def _control_plane(state_dir: Path) -> tuple[ClusterSettings, Layout]:
-    layout = Layout.of(state_dir)
-    node = settings.require(layout)
-    if node.role == "worker":
-        fail("this host is a worker; run this command on a control-plane node")
-    return node, layout
 
 
 def _read_problems(node: ClusterSettings, layout: Layout) -> list[problems.Problem]:
@@ -82,7 +74,7 @@ def _cache_settings(node: ClusterSettings, layout: Layout) -> receivers.AlertSet
 @OUTPUT
 def list_problems(state_dir: Path, output: str) -> None:
     """Show the problems of all nodes and applications, the receivers and the silences."""
-    node, layout = _control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     found = _read_problems(node, layout)
     if output == "json":
         click.echo(msgspec.json.format(msgspec.json.encode({"problems": found})))
@@ -116,7 +108,7 @@ def set_receivers(
     skiff alerts set 'mailtos://USER:PASSWORD@example.org?to=me@example.org'
     skiff alerts set jsons://example.org/webhook
     """
-    node, layout = _control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     listed = receivers.parse_urls("\n".join([*urls, from_file.read() if from_file else ""]))
     if not listed and (urls or from_file or (heartbeat_url is None and cluster_name is None)):
         fail("no URL was given; `skiff alerts off` turns notifications off", 2)
@@ -151,7 +143,7 @@ def set_receivers(
 @STATE_DIR
 def off(state_dir: Path) -> None:
     """Delete all receivers and the heartbeat URL. Problems are still listed."""
-    node, layout = _control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
 
     async def delete(client: RestClient) -> None:
         with tolerate(404):
@@ -165,7 +157,7 @@ def off(state_dir: Path) -> None:
 @STATE_DIR
 def send_test(state_dir: Path) -> None:
     """Send a test message to each receiver, and request the heartbeat URL. Exit code 1 if any fails."""
-    node, layout = _control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     configured = store.call(node, layout, store.read_settings)
     if not configured.receivers:
         fail(NOT_CONFIGURED)
@@ -203,7 +195,7 @@ def silence(pattern: str, duration: str, state_dir: Path) -> None:
 
     ID is from `skiff alerts list`, and may contain *, as in 'node/pi-2/*', 'namespace/dev/*' or '*'.
     """
-    node, layout = _control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     seconds = parse_duration_flag("--for", duration, 2)
     if not 0 < seconds <= MAX_SILENCE_SECONDS:
         fail("--for must be positive and at most ten years", 2)
@@ -219,7 +211,8 @@ def silence(pattern: str, duration: str, state_dir: Path) -> None:
 @STATE_DIR
 def unsilence(pattern: str, state_dir: Path) -> None:
     """End a silence early."""
-    _change_silence(*_control_plane(state_dir), pattern, 0)
+    layout, node = require_control_plane(state_dir)
+    _change_silence(node, layout, pattern, 0)
 
 
 @alerts.command()

@@ -18,6 +18,11 @@ def read_text_or_empty(path: Path) -> str:
         return ""
 
 
+def boot_id() -> str:
+    """Returns the random ID that the kernel has chosen at its start, or "" if it is unreadable."""
+    return read_text_or_empty(Path("/proc/sys/kernel/random/boot_id"))
+
+
 def start_ticks(pid: int) -> str:
     """Returns the start time of a process in clock ticks since boot, or "" if it has exited.
 

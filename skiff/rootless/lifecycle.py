@@ -16,7 +16,7 @@ from pathlib import Path
 from component_base import subprocesses
 from component_base.clock import SystemClock
 from component_base.file_locks import file_lock
-from component_base.processes import start_ticks, terminate_pid
+from component_base.processes import boot_id, start_ticks, terminate_pid
 from component_base.tasks import restart_on_failure, wait_for_first
 from skiff.errors import CommandError
 from skiff.node.config import user_kubeconfig
@@ -53,7 +53,7 @@ def running(state_dir: Path | None, report: Reporter, up_flags: Sequence[str] = 
         try:
             node = stack.enter_context(_temporary() if state_dir is None else _persistent(state_dir))
             owner = os.getpid(), start_ticks(os.getpid())
-            record = NodeRecord(namespaces.boot_id(), owner, apiserver_port=node.read().apiserver_port)
+            record = NodeRecord(boot_id(), owner, apiserver_port=node.read().apiserver_port)
             node.write(record)
             process = stack.enter_context(_namespaces(node, report, up_flags))
             # In this order, so that the watches for ports end before the apiserver does.

@@ -2,10 +2,9 @@
 
 import os
 from collections.abc import Sequence
-from pathlib import Path
 
 from component_base import subprocesses
-from component_base.processes import read_text_or_empty, start_ticks
+from component_base.processes import boot_id, start_ticks
 from skiff import bundled_packages
 from skiff.errors import CommandError
 from skiff.node.config.rootless import INSIDE_VARIABLE
@@ -14,10 +13,6 @@ from skiff.rootless.directory import NodeDirectory, NodeRecord
 
 #: Variables that would point the node to the files of another cluster.
 _HOST_VARIABLES = ("KUBECONFIG", "SKIFF_STATE_DIR", "SKIFF_HOST_RECORD_DIR", "SUDO_USER")
-
-
-def boot_id() -> str:
-    return read_text_or_empty(Path("/proc/sys/kernel/random/boot_id"))
 
 
 def is_alive(record: NodeRecord, process: tuple[int, str]) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from component_base.durability import make_directories, rename, write_private
-from component_base.processes import read_text_or_empty
+from component_base.processes import boot_id
 from component_base.safe_paths import disk_usage
 from contracts import pod_pause
 from contracts.volume_records import Copy, how_to_choose
@@ -31,7 +31,6 @@ from skiff.storage.agent.volumes import Session
 
 #: In a volume's directory of copies: the `_Sent` of its last transfer.
 SENT = "sent"
-_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class _Sent(msgspec.Struct):
@@ -103,7 +102,7 @@ class Sender:
             storage_checks.record_mounts(self._session.layout)
         with suppress(OSError, msgspec.MsgspecError):
             sent = msgspec.msgpack.decode((copies.directory / SENT).read_bytes(), type=_Sent)
-            if (sent.replica, sent.boot_id) == (replica, read_text_or_empty(_BOOT_ID)):
+            if (sent.replica, sent.boot_id) == (replica, boot_id()):
                 copied = {os.fsdecode(path): entry for path, entry in sent.entries.items()}
         self._volumes[volume] = _Outgoing(copies, root, copied, has_files)
 
@@ -169,7 +168,7 @@ class Sender:
         """Records what the new replicas have, so that the next transfer reads only what changes."""
         for name, replica in replicas.items():
             entries = {os.fsencode(path): entry for path, entry in self._volumes[name].copied.items()}
-            sent = _Sent(replica, read_text_or_empty(_BOOT_ID), entries)
+            sent = _Sent(replica, boot_id(), entries)
             with suppress(OSError):
                 write_private(self._session.lock(name).directory / SENT, msgspec.msgpack.encode(sent))
 

@@ -11,13 +11,14 @@ import pytest
 
 from apimachinery import Obj
 from component_base import id_maps
+from component_base.processes import boot_id
 from cri_shim.images.image_catalog import ImageInfo
 from skiff.commands import outdated_workloads
 from skiff.compose import target
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
-from skiff.rootless import cgroups, checkpoints, lifecycle, namespaces, prerequisites
+from skiff.rootless import cgroups, checkpoints, lifecycle, prerequisites
 from skiff.rootless.directory import NodeDirectory, NodeRecord, PublishedPort
 from skiff.rootless.ports import PortPublisher
 
@@ -60,7 +61,7 @@ def test_prerequisites(changes: Obj, command: str, tmp_path: Path, monkeypatch: 
 
 def test_a_reused_pid_is_not_signalled(tmp_path: Path) -> None:
     node = NodeDirectory(tmp_path)
-    node.write(NodeRecord(namespaces.boot_id(), owner=(os.getpid(), "1")))
+    node.write(NodeRecord(boot_id(), owner=(os.getpid(), "1")))
     assert not lifecycle.stop(node)
 
 

@@ -10,7 +10,7 @@ from component_base import mount_table
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4, 8, 32, 4096, 16384
 MS_PRIVATE, MS_SLAVE, MS_SHARED = 1 << 18, 1 << 19, 1 << 20
 MS_NOSYMFOLLOW, MNT_DETACH = 256, 2
-_MS_SLAVE, _CLONE_NEWNS = 1 << 19, 0x20000
+_CLONE_NEWNS = 0x20000
 #: Numbers of system calls, the same on all processors, and their flags.
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
 _OPEN_TREE_CLONE, _AT_EMPTY_PATH, _MOVE_EMPTY_PATH, _MOUNT_ATTR_IDMAP, _AT_FDCWD = 1, 0x1000, 4, 0x100000, -100
@@ -42,7 +42,7 @@ def unmount(target: str) -> None:
 def unshare_mounts() -> None:
     """Moves this process to a new mount namespace, whose mounts do not propagate to the host. Raises OSError."""
     check_libc_result(_libc.unshare(_CLONE_NEWNS), "create a mount namespace")
-    mount("", "/", "", MS_REC | _MS_SLAVE)
+    mount("", "/", "", MS_REC | MS_SLAVE)
 
 
 def switch_root(root: str) -> None:

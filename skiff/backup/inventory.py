@@ -9,6 +9,7 @@ import httpx
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from contracts.volumes import VOLUMES
+from kubeclient.drain import is_finished
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
@@ -38,7 +39,7 @@ def call_api(config: ClusterSettings, layout: Layout, request: Callable[[RestCli
 async def list_active_node_pods(node: str, client: RestClient) -> list[Obj]:
     """Returns the node's pods that have not terminated."""
     pods = (await client.get("/api/v1/pods", {"fieldSelector": f"spec.nodeName={node}"}))["items"]
-    return [pod for pod in pods if pod["status"].get("phase") not in ("Succeeded", "Failed")]
+    return [pod for pod in pods if not is_finished(pod)]
 
 
 def pod_pvc_keys(pod: Obj) -> list[str]:

@@ -109,7 +109,7 @@ def _open_attached(file: Path) -> int | None:
     wanted = file.stat()
     for link in Path("/sys/block").glob("loop*/loop/backing_file"):
         # Its directory is as another mount namespace sees it. Opening other devices would disturb their owners.
-        if not read_text_or_empty(link).rstrip("\n").endswith(f"/{file.resolve().name}"):
+        if not read_text_or_empty(link).endswith(f"/{file.resolve().name}"):
             continue
         with suppress(OSError), open(f"/dev/{link.parent.parent.name}", "rb", 0) as device:  # it may just be detaching
             identity = _STATUS.unpack(fcntl.ioctl(device, _GET_STATUS, bytes(_STATUS.size)))

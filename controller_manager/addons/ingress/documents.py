@@ -20,14 +20,10 @@ def remaining_bytes(rules: RulesByHost, claims: tuple[HostClaim, ...]) -> int:
     )
 
 
-def new_document(
-    rules: RulesByHost, claims: tuple[HostClaim, ...], certificates: tuple[routes.SiteCertificate, ...] = ()
-) -> RoutesDocument:
+def new_document(rules: RulesByHost, claims: tuple[HostClaim, ...]) -> RoutesDocument:
     virtual_hosts = tuple(
         routes.VirtualHost(host, tuple(sorted(host_rules, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
         for host, host_rules in sorted(rules.items())
     )
-    listener = routes.ProxyListener(
-        routes.HTTP_PORT, sites=virtual_hosts, certificates=certificates, tls_port=routes.HTTPS_PORT
-    )
+    listener = routes.ProxyListener(routes.HTTP_PORT, sites=virtual_hosts, tls_port=routes.HTTPS_PORT)
     return RoutesDocument((listener,), claims)

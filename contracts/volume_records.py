@@ -192,7 +192,7 @@ def how_to_choose(claim: str) -> str:
 def describe_hold(record: VolumeRecord, claim: str) -> str:
     """Returns why a volume is on hold, and what to do."""
     if record.hold == Hold.EMPTY:
-        return "its data have not been restored; run `skiff restore` again"
+        return "its data have not been restored; run `skiff restore` again, or delete the PVC to do without them"
     return f"{record.message}; {how_to_choose(claim)}"
 
 

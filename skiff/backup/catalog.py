@@ -182,7 +182,10 @@ def find_backup_by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
     """Returns the backup that --snapshot names. Raises CommandError."""
     found = [backup for backup in backups if backup.id.startswith(prefix)]
     if len(found) != 1:
-        raise CommandError(f"--snapshot: {len(found)} backups match {prefix!r}; `skiff backup --list` shows them")
+        raise CommandError(
+            f"--snapshot: {len(found)} backups match {prefix!r}; `skiff backup --list --repository ...` shows them. "
+            "For a worker's volumes, pass a control-plane node's backup of the same time"
+        )
     return found[0]
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup import (
     restore,
 )
@@ -58,6 +59,11 @@ class SavedVolume:
 
     source: SavedObject
     target: SavedObject
+
+    @property
+    def claims(self) -> set[str]:
+        """Its NAMESPACE/PVC in the backup and in the cluster, which differ with --as."""
+        return {str(ClaimRecord.from_pv(volume.body)) for volume in (self.source, self.target)}
 
 
 @dataclass

@@ -275,8 +275,8 @@ def _choose_volumes(context: RestoreContext) -> None:
     is_same_cluster = context.plan is not None or source.cluster_id == node_state.load(context.layout).cluster_id
     if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
-    in_cluster = {v.source.name: str(ClaimRecord.from_pv(v.target.body)) for v in context.cluster_volumes}
-    if unknown := set(options.skip_volumes).difference(source.volumes.values(), in_cluster.values()):
+    in_cluster = {v.source.name: v.claims for v in context.cluster_volumes}
+    if unknown := set(options.skip_volumes).difference(source.volumes.values(), *in_cluster.values()):
         raise CommandError(f"--skip-volume: the backup has no PVC {min(unknown)}; pass NAMESPACE/NAME")
     if options.claim or options.new_name:
         names = []

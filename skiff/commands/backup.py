@@ -16,9 +16,11 @@ from apimachinery import timestamps
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
 from component_base.durations import format_duration
+from component_base.logs import escape_control_chars
 from component_base.safe_paths import disk_usage
 from contracts.incarnation import RESUME_COMMAND
 from contracts.storage_operations import MIN_BACKUP_INTERVAL_SECONDS, BackupSpec
+from kubeclient.kubeconfig import KubeConfigError
 from skiff.backup import (
     archive,
     attempts,
@@ -49,6 +51,7 @@ from skiff.node.host.file_permissions import untrusted_writer
 from skiff.node.supervisor import launch
 from skiff.node.workflow import Reporter
 from skiff.storage import cluster, cluster_backup, schedule
+from skiff.storage.volume_backups import list_worker_backups
 
 REPOSITORY = click.option(
     "--repository",
@@ -151,7 +154,7 @@ def backup(
         elif repository and every == "never":
             _unschedule_repository(layout, this_node, report)
         elif repository and lists:
-            _list_repository(layout, Restic(RepositoryAccess.from_flags(repository, password_file), None, report))
+            _list_repository(layout, RepositoryAccess.from_flags(repository, password_file), report)
         elif repository and every:
             access, seconds = RepositoryAccess.from_flags(repository, password_file), _parse_interval(every)
             planned = RepositorySchedule(access=access, every_seconds=seconds, share_storage_credentials=share, **keep)
@@ -336,10 +339,20 @@ def _list_files(layout: Layout) -> None:
         except archive.BackupArchiveError:
             rows.append((str(path), "-", "damaged"))
     print_table([("FILE", "CLUSTER", "NOTES"), *rows])
+    if layout.backup_repository.exists():
+        click.echo("These are only the backup files; add --repository for the backups with volumes.", err=True)
 
 
-def _list_repository(layout: Layout, restic: Restic) -> None:
-    damaged = repository_check.load(layout, restic.access).damaged_backups
+def _list_repository(layout: Layout, access: RepositoryAccess, report: Reporter) -> None:
+    restic = Restic(access, None, report)
+    damaged = repository_check.load(layout, access).damaged_backups
+    backups = catalog.parse(restic.snapshots())
+    problems = [f"snapshot {snapshot} is unreadable" for snapshot in restic.unreadable_snapshots]
+    if not worker_passwords.worker_name_from_password(access.password):
+        try:
+            backups += cluster.run(layout, report, partial(list_worker_backups, access=access, problems=problems))
+        except (CommandError, KubeConfigError):  # as on a new host
+            click.echo("The backups of workers are only listed on a running control-plane node.", err=True)
     rows = [
         (
             entry.id[:8],
@@ -350,7 +363,8 @@ def _list_repository(layout: Layout, restic: Restic) -> None:
             ",".join([*sorted(entry.defects), *([retention.DAMAGED] if entry.id in damaged else [])]) or "-",
             ",".join(sorted(f"{claim}({entry.volume(name)})" for name, claim in entry.volumes.items())) or "-",
         )
-        for entry in catalog.parse(restic.snapshots())
+        for entry in sorted(backups, key=lambda backup: backup.time)
     ]
-    print_table([("SNAPSHOT", "TIME", "CLUSTER", "NODE", "DATASTORE", "NOTES", "VOLUMES"), *rows])
-    exit_if_incomplete("list", [f"snapshot {snapshot} is unreadable" for snapshot in restic.unreadable_snapshots])
+    header = "SNAPSHOT", "TIME", "CLUSTER", "NODE", "DATASTORE", "NOTES", "VOLUMES"
+    print_table([header, *([escape_control_chars(cell) for cell in row] for row in rows)])  # workers write their tags
+    exit_if_incomplete("list", problems)

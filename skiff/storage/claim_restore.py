@@ -41,7 +41,7 @@ def restore_volumes(context: RestoreContext) -> None:
     options = context.options
     # Data in the trash are newer than the backup, so they are only replaced on request.
     present = [t for t in targets if t.has_data and (t.exists or options.overwrite or options.snapshot)]
-    present = [t for t in present if options.repository and str(t.volume.claim) not in options.skip_volumes]
+    present = [t for t in present if options.repository and t.saved.claims.isdisjoint(options.skip_volumes)]
     if present and context.confirm.overwrite_volumes([str(target.volume.claim) for target in present]):
         for target in present:
             target.has_data = False
@@ -129,7 +129,7 @@ class _ClaimRestore:
             volume = target.volume
             if not target.exists:
                 await self._cluster.client.create(VOLUMES, volume.body)
-            if not target.has_data and str(volume.claim) not in self._options.skip_volumes:
+            if not target.has_data and target.saved.claims.isdisjoint(self._options.skip_volumes):
                 try:
                     target.backup = await self._choose_backup(target)
                 except CommandError as error:

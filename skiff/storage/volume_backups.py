@@ -5,6 +5,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from apimachinery import timestamps
 from contracts.storage_operations import TransferVolume
 from skiff.backup import catalog, schedules
@@ -104,3 +106,15 @@ class Repositories:
                     raise
                 self._cluster.report(f"warning: earlier backups by node {worker} are left out: {error}")
         return sorted(found, key=lambda entry: (entry.backup.volume(first).generation, entry.backup.time))
+
+
+async def list_worker_backups(cluster: Cluster, access: RepositoryAccess, problems: list[str]) -> list[NodeBackup]:
+    """Returns the backups in the repositories of the cluster's workers, and adds unreadable ones to `problems`."""
+    repositories, backups = Repositories(cluster, access), list[NodeBackup]()
+    for node in await cluster.nodes():  # a control-plane node may have been a worker
+        try:
+            # A worker can write anything to its repository.
+            backups += [replace(backup, node=node, has_datastore=False) for backup in await repositories.list(node)]
+        except ResticError as error:
+            problems.append(printable(f"the repository of node {node} is unreadable: {error}"))
+    return backups

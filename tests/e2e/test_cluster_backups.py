@@ -97,6 +97,11 @@ def test_a_namespace_returns_from_another_nodes_trash_and_as_a_copy(hosts: list[
 def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[Host]) -> None:
     a, _, worker, _ = hosts
     skiff(a, "backup", *repository_flags(a, a.directory.with_name("repository")), "--every=12h")
+    listed = skiff(a, "backup", "--list", *repository_flags(a, a.directory.with_name("repository")))
+    assert "c/data-app-0(consistent" in listed
+    skipped = skiff(a, "restore", "--namespace=c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
+    assert "PVC skipped/data-app-0 is on hold" in skipped
+    kubectl(a, "delete", "namespace", "skipped")
     worker.lose_power()
     assert "PVC c/data-app-0 on node c is not backed up" in skiff(a, "backup", "--now", code=3)
     assert "node c does not respond" in skiff(a, "status", "--timeout=120s", code=1)

@@ -8,9 +8,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from contracts.local_path_volumes import node_affinity_for
-from contracts.volume_records import REPORTS_ANNOTATION, VolumeRecord, generation_proof
+from contracts.volume_records import REPORTS_ANNOTATION, Hold, VolumeRecord, generation_proof
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
 from skiff.backup import namespace_restore_plan
+from skiff.backup.restore_context import SavedVolume
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.claim_restore import _ClaimRestore, _Target
 
@@ -49,3 +50,16 @@ async def test_deleted_data_on_the_successor_of_a_removed_node(
     context = Mock(problems=[], options=Mock(snapshot="", overwrite=False))
     await _ClaimRestore(cluster, context)._locate(Mock(source=saved, target=saved))
     assert len(context.problems) == problems
+
+
+@pytest.mark.parametrize("skipped", ["shop/data", "copy/data"])
+async def test_a_renamed_volume_is_skipped_by_either_name(skipped: str) -> None:
+    def in_namespace(namespace: str) -> Mock:
+        spec = {"claimRef": {"namespace": namespace, "name": "data"}, "capacity": {"storage": "1Gi"}}
+        return Mock(body={"metadata": {"name": "pvc-1"}, "spec": spec})
+
+    volume = Mock(record=VolumeRecord(hold=Hold.EMPTY), claim=ClaimRecord("copy", "data"))
+    target = _Target(SavedVolume(in_namespace("shop"), in_namespace("copy")), volume, True)
+    context = Mock(problems=[], options=Mock(skip_volumes=[skipped], repository=None))
+    await _ClaimRestore(AsyncMock(), context).restore_all([target])
+    assert [problem.partition(":")[0] for problem in context.problems] == ["PVC copy/data is on hold"]

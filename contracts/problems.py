@@ -46,11 +46,13 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str = ""
     #: The ID of the problem that explains this one, and whose notification stands for both.
     causedBy: str = ""
-    #: Changes while a rollout or Job advances, which restarts the delay.
+    #: Changes while a rollout or Job advances, which restarts the delay. A change to or from "" does not.
     progress: str = ""
     #: When it was first and last observed.
     since: float = 0.0
     observedAt: float = 0.0
+    #: The time since then during which `causedBy` has held it back.
+    inhibitedSeconds: float = 0.0
     #: Whether it has lasted long enough to be sent.
     firing: bool = False
     silenced: bool = False
@@ -65,6 +67,11 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         if self.severity == "note":
             return "inactive"
         return "inhibited" if self.causedBy else "pending"
+
+    @property
+    def source(self) -> str:
+        """Its node, namespace or cluster-wide subject, as the start of the ID."""
+        return "/".join(self.id.split("/")[:2])
 
     @property
     def title(self) -> str:
@@ -92,6 +99,8 @@ class ProblemList(msgspec.Struct, frozen=True, kw_only=True):
     deliveries: dict[str, dict[str, Delivery]] = {}
     #: The IDs of the receivers whose last message has failed.
     failedReceivers: list[str] = []
+    #: By `Problem.source`: when its rate limit will have recovered completely.
+    limitedUntil: dict[str, float] = {}
 
 
 class Disk(msgspec.Struct, frozen=True):

@@ -1,8 +1,10 @@
 """Lists the certificates of Ingresses and Gateways, including those of automatic HTTPS, with their expiry."""
 
 import base64
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from itertools import count
 
 import msgspec
 from cryptography import x509
@@ -43,28 +45,40 @@ async def read_certificates(reader: Reader, namespace: str, now: float) -> list[
     """Returns the certificates used in a namespace, or in all for "". Raises UnavailableError if it cannot list."""
     users = [*await reader.list("Ingress", namespace), *await _list_permitted(reader, "Gateway", namespace)]
     automatic = await _automatic_secrets(reader)
+    routes = await _list_permitted(reader, "HTTPRoute", namespace) if automatic else []
     result = []
-    for user in users:
-        for secret_namespace, entry in _references(user):
-            try:
-                secret = await reader.get("Secret", secret_namespace, entry.secret)
-            except UnavailableError as error:
-                result.append(replace(entry, severity="unknown", message=f"not checked: {error}"))
-                continue
-            missing = f"Secret {entry.secret} does not exist"
-            if secret:
-                result.append(_evaluate(entry, secret, now))
-            elif automatic is None:
-                result.append(replace(entry, severity="unknown", message=f"{missing}; automatic HTTPS may apply"))
-            elif not (automatic and await _accepts_automatic(reader, user)):
-                fix = "create it with `kubectl create secret tls`, or see why its issuer has not"
-                result.append(replace(entry, severity="warning", message=missing, fix=fix))
+    #: Thousands of entries may name the same large Secret.
+    evaluated: dict[tuple[str, str], Certificate] = {}
+    for user, secret_namespace, entry in _take_turns(users):
+        try:
+            secret = await reader.get("Secret", secret_namespace, entry.secret)
+        except UnavailableError as error:
+            result.append(replace(entry, severity="unknown", message=f"not checked: {error}"))
+            continue
+        missing = f"Secret {entry.secret} does not exist"
+        if secret:
+            key = secret_namespace, entry.secret
+            first = evaluated[key] = evaluated.get(key) or _evaluate(entry, secret, now)
+            result.append(
+                replace(first, kind=entry.kind, namespace=entry.namespace, name=entry.name, hosts=entry.hosts)
+            )
+        elif automatic is None:
+            result.append(replace(entry, severity="unknown", message=f"{missing}; automatic HTTPS may apply"))
+        elif not (automatic and await _accepts_automatic(reader, user)):
+            fix = "create it with `kubectl create secret tls`, or see why its issuer has not"
+            result.append(replace(entry, severity="warning", message=missing, fix=fix))
     if automatic:
-        users += await _list_permitted(reader, "HTTPRoute", namespace)
-        users = [user for user in users if await _accepts_automatic(reader, user)]
-        covered = [host for entry in result if entry.notAfter for host in entry.hosts]
+        users = [user for user in (*users, *routes) if await _accepts_automatic(reader, user)]
+        covered = {(entry.namespace, host) for entry in result if entry.notAfter for host in entry.hosts}
         result += _automatic_certificates(users, automatic, covered, now)
     return result
+
+
+def _take_turns(users: Sequence[Obj]) -> Iterator[tuple[Obj, str, Certificate]]:
+    """Yields each user with its `_references`, one per namespace at a time, so that none uses up the time limit."""
+    turns = defaultdict[str, Iterator[int]](count)
+    references = [(user, *each) for user in users for each in _references(user)]
+    yield from sorted(references, key=lambda each: next(turns[namespace_of(each[0])]))
 
 
 async def _list_permitted(reader: Reader, kind: str, namespace: str) -> list[Obj]:
@@ -105,7 +119,9 @@ def _references(user: Obj) -> Iterator[tuple[str, Certificate]]:
     resolved = {
         listener["name"]
         for listener in field(user, "status.listeners", ())
-        if "True" in find(".conditions[?(@.type=='ResolvedRefs')].status", listener)
+        for condition in field(listener, "conditions", ())
+        if (condition.get("type"), condition.get("status")) == ("ResolvedRefs", "True")
+        if condition.get("observedGeneration") == field(user, "metadata.generation")  # not about earlier references
     }
     for listener in field(user, "spec.listeners", ()):
         for ref in field(listener, "tls.certificateRefs", ()):
@@ -162,16 +178,22 @@ async def _accepts_automatic(reader: Reader, user: Obj) -> bool:
 
 
 def _automatic_certificates(
-    users: Sequence[Obj], secrets: dict[str, Obj], covered: Sequence[str], now: float
+    users: Sequence[Obj], secrets: dict[str, Obj], covered: Collection[tuple[str, str]], now: float
 ) -> Iterator[Certificate]:
-    """Yields those that are in use. The others are left to expire."""
+    """Yields those that are in use. The others are left to expire.
+
+    `covered` has the namespace and host of each other certificate. Any tenant can name any host, so only those of the
+    object's own namespace and its Gateways count.
+    """
     paths = (".spec.rules[*].host", ".spec.listeners[*].hostname", ".spec.hostnames[*]")
-    by_host = {host: user for user in users for path in paths for host in find(path, user)}
-    for host, user in by_host.items():
-        secret = secrets.get(ingress_settings.secret_prefix(host))
-        if secret is None or any(host_matches(name, host, one_label=True) for name in covered):
+    by_host = {(namespace_of(user), host): user for user in users for path in paths for host in find(path, user)}
+    for (namespace, host), user in by_host.items():
+        if (secret := secrets.get(ingress_settings.secret_prefix(host))) is None:
             continue
-        entry = Certificate(user["kind"], namespace_of(user), name_of(user), [host], "")
+        trusted = {namespace, *find(".spec.parentRefs[*].namespace", user)}
+        if any(owner in trusted and host_matches(name, host, one_label=True) for owner, name in covered):
+            continue
+        entry = Certificate(user["kind"], namespace, name_of(user), [host], "")
         if field(secret, "data"):
             entry = _evaluate(entry, secret, now)
         else:

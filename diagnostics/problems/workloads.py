@@ -30,6 +30,10 @@ STARTUP_SECONDS = 60.0
 #: A container that is Ready between its crashes counts as broken for this long after each.
 CRASH_SECONDS = 180.0
 MIN_RESTARTS = 3
+#: The kubelet waits this long only after several crashes in a row.
+LOOP_BACK_OFF_SECONDS = 60.0
+#: After a longer run, it resets the back-off.
+BACK_OFF_RESET_SECONDS = 600.0
 #: For others, only the symptom is reported.
 MAX_DIAGNOSES = 40
 MAX_DIAGNOSES_PER_NAMESPACE = 5
@@ -42,9 +46,14 @@ class BrokenWorkload(NamedTuple):
     pods: Sequence[Obj]
 
 
-async def find_problems(reader: Reader, lost_nodes: Mapping[str, str], now: float) -> AsyncIterator[Problem]:
-    """Yields a problem for each broken workload. `lost_nodes` has problem IDs by node. Raises UnavailableError."""
-    broken = list(find_broken([obj for kind in _KINDS for obj in await reader.list(kind)], now))
+async def find_problems(
+    reader: Reader, lost_nodes: Mapping[str, str], now: float, only: str = ""
+) -> AsyncIterator[Problem]:
+    """Yields a problem for each broken workload, of all namespaces or `only` one. Raises UnavailableError.
+
+    `lost_nodes` has problem IDs by node.
+    """
+    broken = list(find_broken([obj for kind in _KINDS for obj in await reader.list(kind, only)], now))
     # Applications also fail because their database was on the lost node. A DaemonSet still serves the other nodes.
     causes = {
         namespace_of(item.workload): cause
@@ -107,14 +116,22 @@ def _is_failing(pod: Obj, now: float) -> bool:
     if not is_active(pod) or now - created_at(pod) < STARTUP_SECONDS or field(pod, "spec.schedulingGates"):
         return False
     statuses = [*field(pod, "status.initContainerStatuses", ()), *field(pod, "status.containerStatuses", ())]
-    for status in statuses:
-        has_just_exited = now - time_at(status, "lastState.terminated.finishedAt") < CRASH_SECONDS
-        if has_just_exited and status.get("restartCount", 0) >= MIN_RESTARTS:
-            return True
+    if any(_keeps_restarting(status, now) for status in statuses):
+        return True
     if field(pod, "spec.restartPolicy", "Always") == "Always":
         return not is_true(pod, "Ready")
     # A Job's pod need not be Ready, and its init containers may work for hours.
     return not any("running" in field(status, "state", {}) for status in statuses)
+
+
+def _keeps_restarting(status: Obj, now: float) -> bool:
+    """After a back-off, a container counts as crashing until it has clearly outlasted its previous run."""
+    if status.get("restartCount", 0) < MIN_RESTARTS:
+        return False
+    exited, started = time_at(status, "lastState.terminated.finishedAt"), time_at(status, "state.running.startedAt")
+    last_run = exited - time_at(status, "lastState.terminated.startedAt")
+    is_looping = started - exited >= LOOP_BACK_OFF_SECONDS and last_run < BACK_OFF_RESET_SECONDS
+    return now - (started + last_run if is_looping else exited) < CRASH_SECONDS
 
 
 def _job_symptom(jobs: Sequence[Obj]) -> str:

@@ -181,6 +181,7 @@ def keep_unchecked(previous: Iterable[Problem], observed: Sequence[Problem]) -> 
         for item in previous
         if item.id not in ids and item.severity != "unknown"
         if (item.node, "", item.check) in unknown
+        or (item.node, item.namespace, item.check) in unknown
         or ((item.node, "", REPORT_CHECK) in unknown and item.check != "nodes")
     ]
 

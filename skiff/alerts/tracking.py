@@ -6,10 +6,15 @@ from fnmatch import fnmatchcase
 from msgspec.structs import replace
 
 from contracts.problems import Problem, ProblemList, is_fresh
+from skiff.alerts.aggregation import rank
 
 #: How long a problem must be observed without interruption. Both outlast a reboot, and the longer one a rollout.
 DELAY_SECONDS = {"problem": 300.0, "warning": 600.0, "unknown": 600.0}
 MAX_RESOLVED = 100
+#: This many problems of one source can start firing at once, and then one per interval. Otherwise a tenant or a worker
+#: could use up a receiver's daily quota, and with it suppress all other messages.
+FIRING_BURST = 20
+FIRING_INTERVAL_SECONDS = 3600.0
 
 
 def advance(
@@ -27,6 +32,10 @@ def advance(
 
     earlier = {problem.id: problem for problem in (*previous.problems, *previous.recovering)}
     problems = [with_silence(_continue(earlier.get(problem.id), problem)) for problem in observed]
+    fired = {problem.id for problem in earlier.values() if problem.firing}
+    starting = [problem for problem in problems if problem.firing and not problem.silenced and problem.id not in fired]
+    delayed, limited_until = _limit_rate(starting, previous.limitedUntil, now)
+    problems = [replace(problem, firing=False) if problem.id in delayed else problem for problem in problems]
     firing = {problem.id for problem in problems if problem.firing}
     recovering = [problem for problem in previous.problems if problem.firing and problem.id not in firing]
     told = {problem_id for receiver in receivers for problem_id in previous.deliveries.get(receiver, ())}
@@ -46,7 +55,24 @@ def advance(
             for receiver in receivers
         },
         failedReceivers=[receiver for receiver in previous.failedReceivers if receiver in receivers],
+        limitedUntil=limited_until,
     )
+
+
+def _limit_rate(
+    starting: Sequence[Problem], limited_until: Mapping[str, float], now: float
+) -> tuple[set[str], dict[str, float]]:
+    """Returns the IDs that have to wait, and the new `limitedUntil`. The worst and oldest problems go first."""
+    latest = now + FIRING_BURST * FIRING_INTERVAL_SECONDS  # also bounds the wait after a clock was set back
+    until = {source: min(end, latest) for source, end in limited_until.items() if end > now}
+    delayed = set()
+    for problem in sorted(starting, key=lambda item: (rank(item.severity), item.since)):
+        end = until.get(problem.source, now) + FIRING_INTERVAL_SECONDS
+        if end > latest:
+            delayed.add(problem.id)
+        else:
+            until[problem.source] = end
+    return delayed, until
 
 
 def forget(listed: ProblemList, ids: Collection[str]) -> ProblemList:
@@ -65,9 +91,12 @@ def _continue(old: Problem | None, new: Problem) -> Problem:
         return replace(new, since=old.since if old else new.observedAt)
     if old and old.firing:
         return replace(new, since=old.since, firing=True)
-    since = new.observedAt
+    since, inhibited = new.observedAt, 0.0
     if old and old.severity != "note" and is_fresh(old.observedAt, new.observedAt):
-        is_unchanged = (old.progress, old.causedBy) == (new.progress, new.causedBy)
-        since = min(old.since, since) if is_unchanged else since
-    has_lasted = new.observedAt - since >= DELAY_SECONDS[new.severity]
-    return replace(new, since=since, firing=has_lasted and not new.causedBy)
+        new = replace(new, progress=new.progress or old.progress)
+        if old.progress in ("", new.progress):
+            since = min(old.since, since)
+            # A cause only pauses the delay. If it restarted it, a node that keeps returning would hide this forever.
+            inhibited = old.inhibitedSeconds + (max(0.0, new.observedAt - old.observedAt) if old.causedBy else 0.0)
+    has_lasted = new.observedAt - since - inhibited >= DELAY_SECONDS[new.severity]
+    return replace(new, since=since, inhibitedSeconds=inhibited, firing=has_lasted and not new.causedBy)

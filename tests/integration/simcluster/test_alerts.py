@@ -168,3 +168,20 @@ def test_a_pending_import_sends_no_heartbeat_for_its_source(site: Site) -> None:
     settings.save(site.layouts["a"].settings, ClusterSettings(node_name="a", import_pending=True))
     site.run(1, "a")
     assert site.inbox.heartbeats == 0
+
+
+def test_a_namespace_that_cannot_be_listed_hides_no_other(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def create_stuck_pod(namespace: str, name: str) -> None:
+        spec = {"nodeSelector": {"no": "node"}, "containers": [{"name": "a", "image": "a"}]}
+        metadata = {"namespace": namespace, "name": name}
+        site.cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+
+    monkeypatch.setattr("diagnostics.client._PAGE_SIZE", 10)
+    monkeypatch.setattr("diagnostics.client.MAX_LIST_ITEMS", 10)
+    create_stuck_pod("default", "first")
+    assert site.run(6, "a") == ["Problem: pod/first in namespace default"]
+    for number in range(10):
+        create_stuck_pod("default", f"p{number}")
+    create_stuck_pod("kube-public", "other")
+    expected = ["Problem: pod/other in namespace kube-public", "Problem: workloads in namespace default"]
+    assert site.run(6, "a") == expected

@@ -49,6 +49,25 @@ def test_deployments(ready: int, status: str, created: str, is_broken: bool) -> 
     assert [item.workload for item in find_broken(objects, NOW)] == [deployment] * is_broken
 
 
+@pytest.mark.parametrize(
+    ("last_start", "last_exit", "start", "is_broken"),
+    [
+        ("02:48", "02:52", "02:57", True),
+        ("02:46", "02:47", "02:52", False),  # it has recovered
+        ("02:48", "02:56", "02:56", False),  # a single crash has no back-off
+        ("01:00", "02:52", "02:57", False),  # a reboot
+    ],
+)
+def test_a_container_that_runs_between_its_back_offs(
+    last_start: str, last_exit: str, start: str, is_broken: bool
+) -> None:
+    at = "'2026-01-02T{}:00Z'".format
+    last = f"lastState: {{terminated: {{startedAt: {at(last_start)}, finishedAt: {at(last_exit)}}}}}"
+    status = f"{{restartCount: 9, {last}, state: {{running: {{startedAt: {at(start)}}}}}}}"
+    pod = owned("Pod", "p", "", f"status: {{{READY}, containerStatuses: [{status}]}}")
+    assert len(list(find_broken([pod], NOW))) == is_broken
+
+
 @pytest.mark.parametrize("results", [("Failed", "Complete"), ("Complete", "Failed")])
 def test_only_the_last_run_of_a_cron_job_counts(results: tuple[str, str]) -> None:
     jobs = [
@@ -95,6 +114,55 @@ async def test_own_and_automatic_certificates(left: int, lifetime: int, expected
 async def test_a_gateway_learns_nothing_about_a_foreign_secret() -> None:
     gateway = make("Gateway", "g", "spec: {listeners: [{name: a, tls: {certificateRefs: [{namespace: b, name: t}]}}]}")
     assert await severities(gateways={"items": [gateway]}) == []
+
+
+@pytest.mark.parametrize(("observed", "expected"), [(2, ["warning"]), (1, [])])
+async def test_an_outdated_status_grants_no_reference(observed: int, expected: list[str]) -> None:
+    spec = "listeners: [{name: a, tls: {certificateRefs: [{namespace: b, name: t}]}}]"
+    condition = f"type: ResolvedRefs, status: 'True', observedGeneration: {observed}"
+    gateway = make(
+        "Gateway", "g", f"spec: {{{spec}}}, status: {{listeners: [{{name: a, conditions: [{{{condition}}}]}}]}}"
+    )
+    gateway["metadata"]["generation"] = 2
+    assert await severities(gateways={"items": [gateway]}) == expected
+
+
+def in_namespace(namespace: str, kind: str, spec: str) -> Obj:
+    obj = make(kind, "a", f"spec: {{{spec}}}")
+    obj["metadata"]["namespace"] = namespace
+    return obj
+
+
+async def expired_in(**lists: list[Obj]) -> set[str]:
+    """Returns the namespaces that are told of shop.example's expired automatic certificate. Secret `tls` is valid."""
+    objects: Obj = {name: {"items": items} for name, items in lists.items()}
+    objects["tls"] = make("Secret", "tls", "") | {"data": tls_data(NOW, 30)}
+    objects["secrets"] = {"items": [make("Secret", "shop.example-0a1b", "") | {"data": tls_data(NOW, -1)}]}
+    objects["skiff-settings"] = {"data": {"acmeEmail": "a@example.org"}}
+    api = Api(**{name: msgspec.json.encode(obj) for name, obj in objects.items()})
+    return {entry.namespace for entry in await read_certificates(Reader(api), "", NOW) if entry.severity}
+
+
+@pytest.mark.parametrize("spec", ["tls: [{secretName: tls, hosts: [shop.example]}]", "rules: [host: shop.example]"])
+async def test_a_tenant_cannot_hide_the_expiry_of_anothers_certificate(spec: str) -> None:
+    ingresses = [in_namespace("shop", "Ingress", "rules: [host: shop.example]"), in_namespace("z", "Ingress", spec)]
+    assert "shop" in await expired_in(ingresses=ingresses)
+
+
+async def test_the_certificate_of_its_gateway_covers_a_route() -> None:
+    listener = "{name: a, hostname: shop.example, tls: {certificateRefs: [name: tls]}}"
+    route = in_namespace("shop", "HTTPRoute", "hostnames: [shop.example], parentRefs: [{namespace: edge, name: a}]")
+    assert not await expired_in(
+        gateways=[in_namespace("edge", "Gateway", f"listeners: [{listener}]")], httproutes=[route]
+    )
+
+
+async def test_many_certificates_of_one_namespace_do_not_use_up_the_time_of_others() -> None:
+    many = ", ".join(f"secretName: s{number}" for number in range(50))
+    items = [in_namespace("a", "Ingress", f"tls: [{many}]"), in_namespace("b", "Ingress", "tls: [secretName: tls]")]
+    api = Api(ingresses=msgspec.json.encode({"items": items}))
+    await read_certificates(Reader(api), "", NOW)
+    assert "/api/v1/namespaces/b/secrets/tls" in [path for path in api.paths if "/secrets/" in path][:2]
 
 
 @pytest.mark.parametrize(("kind", "cause"), [("StatefulSet", "lost"), ("DaemonSet", "")])

@@ -52,6 +52,7 @@ def test_what_sends_nothing() -> None:
     assert Timeline().run(20, replace(problem(), observedAt=1000)) == [], "the last report before a reboot"
     timeline = Timeline()
     assert [type_ for step in "abcdef" for type_ in timeline.run(3, replace(problem(), progress=step))] == []
+    timeline = Timeline()
     assert timeline.run(20, replace(problem(), causedBy="x")) + timeline.run(3, problem()) == []
     timeline.now += 8 * 3600  # the laptop has slept
     assert timeline.run(3, problem()) == []
@@ -190,3 +191,36 @@ def test_a_lost_node_does_not_stand_for_the_address_of_another() -> None:
         for name, addresses in {"server": ["10.0.0.1"], "w": ["10.0.0.2", "10.0.0.2", "10.0.0.1", "backup"]}.items()
     ]
     assert aggregation.own_addresses(nodes)["w"] == ["10.0.0.2"]
+
+
+@pytest.mark.parametrize("causes", [("lost", ""), ("lost", "lost", "")])
+def test_a_node_that_keeps_returning_does_not_hide_what_it_would_explain(causes: tuple[str, ...]) -> None:
+    timeline, failed = Timeline(), problem("cluster backups", node="")
+    sent = [type_ for cause in causes * 5 for type_ in timeline.run(1, replace(failed, causedBy=cause))]
+    assert sent == ["Problem"]
+
+
+@pytest.mark.parametrize("source", ["namespace/a", "node/w"])
+def test_changing_problems_cannot_flood_the_inbox(source: str) -> None:
+    def churn(step: int) -> list[Problem]:
+        return [replace(problem(str(number)), id=f"{source}/{number}") for number in range(step, step + 20)]
+
+    timeline, rounds = Timeline(), int(86_400 / INTERVAL_SECONDS)
+    assert sum(len(timeline.run(1, *churn(step))) for step in range(rounds)) < 100
+    timeline.run(4, *churn(rounds), problem(node="b"))
+    assert "node/b/disk" in timeline.listed.deliveries["r"], "other sources are not delayed"
+    timeline.run(31, replace(problem(), id=f"{source}/lasting"))
+    assert f"{source}/lasting" in timeline.listed.deliveries["r"]
+
+
+def test_being_ready_between_crashes_is_no_progress() -> None:
+    timeline = Timeline()
+    sent = [type_ for step in ("1/1", "") * 3 for type_ in timeline.run(1, replace(problem(), progress=step))]
+    assert sent == ["Problem"]
+
+
+def test_silenced_problems_delay_no_others() -> None:
+    timeline = Timeline()
+    timeline.silences = {"node/a/noise*": 1e9}
+    timeline.run(4, *(problem(f"noise {number}") for number in range(20)))
+    assert timeline.run(4, problem()) == ["Problem"]

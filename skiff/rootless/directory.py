@@ -104,9 +104,13 @@ def user_directory(variable: str, default: str) -> Path:
     return (Path(value) if os.path.isabs(value) else Path.home() / default).resolve() / "skiff"
 
 
+def user_cache() -> Path:
+    return user_directory("XDG_CACHE_HOME", ".cache")
+
+
 def temporary_nodes() -> Path:
-    """Returns the parent of the numbered directories of temporary clusters."""
-    return user_directory("XDG_CACHE_HOME", ".cache") / "rootless"
+    """Returns the parent of the numbered directories of temporary clusters, resolved as a --state-dir is."""
+    return (user_cache() / "rootless").resolve()
 
 
 def from_kubeconfig() -> NodeDirectory | None:

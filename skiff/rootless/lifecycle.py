@@ -22,7 +22,7 @@ from skiff.errors import CommandError
 from skiff.node.config import user_kubeconfig
 from skiff.node.config.settings import ComponentPorts, Layout
 from skiff.rootless import cgroups, init, namespaces, prerequisites
-from skiff.rootless.directory import NodeDirectory, NodeRecord, PublishedPort, temporary_nodes
+from skiff.rootless.directory import NodeDirectory, NodeRecord, PublishedPort, temporary_nodes, user_cache
 
 Reporter = Callable[[str], None]
 #: As in a simulated cluster, so that tests can name it on both.
@@ -98,8 +98,7 @@ def _temporary() -> Iterator[NodeDirectory]:
 
 def _socket_directory(node: NodeDirectory) -> Path:
     """Returns RootlessKit's state directory, which it removes when it exits."""
-    candidates = node.path / "run", Path(f"/run/user/{os.geteuid()}", node.name), temporary_nodes().parent / node.name
-    for path in candidates:
+    for path in (node.path / "run", Path(f"/run/user/{os.geteuid()}", node.name), user_cache() / node.name):
         if len(os.fsencode(path)) <= MAX_SOCKET_DIRECTORY and path.parent.is_dir():
             return path
     raise CommandError(f"{node.path} is too long a path for unix sockets; choose a shorter one")

@@ -154,3 +154,15 @@ async def test_outdated_workloads_are_listed_on_a_slow_host_but_not_awaited_fore
     layout = Layout.of(tmp_path)
     settings.save(layout.settings, ClusterSettings(node_name="n"))
     assert len(await outdated_workloads.describe(layout, [], [])) == warnings
+
+
+@pytest.mark.parametrize("link", ["skiff", "skiff/rootless"])
+def test_no_cluster_is_kept_where_a_temporary_one_would_replace_it(
+    link: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    (tmp_path / "larger-disk").mkdir()
+    (tmp_path / link).parent.mkdir(exist_ok=True)
+    (tmp_path / link).symlink_to(tmp_path / "larger-disk")
+    with pytest.raises(CommandError, match="reserved"), lifecycle._persistent(tmp_path / "skiff/rootless/1"):
+        pass

@@ -9,6 +9,7 @@ import yaml
 from apimachinery import Obj
 from apimachinery.schema.yaml_body import Dumper
 from diagnostics.client import API_VERSIONS, resource_path
+from diagnostics.why.text import printable
 from skiff.compose.project import Project
 
 PROJECT_LABEL = "skiff.dev/compose-project"
@@ -47,8 +48,13 @@ def new_object(project: Project, kind: str, name: str, **fields: Any) -> Obj:
 def to_yaml(documents: Iterable[Document]) -> str:
     """Formats the documents as one YAML stream with comments."""
     return "---\n".join(
-        textwrap.fill(document.comment, 100, initial_indent="# ", subsequent_indent="# ", break_on_hyphens=False)
-        + "\n"
+        _comment(document.comment)
         + yaml.dump(document.manifest, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=120)
         for document in documents
     )
+
+
+def _comment(text: str) -> str:
+    # It contains paths from the Compose file, and YAML has more line breaks than textwrap knows.
+    lines = textwrap.wrap(printable(text), 98, break_on_hyphens=False)
+    return "".join(f"# {line}\n" for line in lines)

@@ -106,3 +106,8 @@ def check(project: Project, target: Target, nodes: list[Obj]) -> None:
             project.errors.append(f"services.{name}.volumes: a rootless node does not see the host's {source}")
         elif not os.path.exists(source) and ("bind" not in mount or mount["bind"].get("create_host_path") is False):
             project.errors.append(f"services.{name}.volumes: {source} does not exist")
+        elif target.rootless and not namespaces.shares_path(target.rootless, Path(source)):
+            # The node would create the directory in its own /etc or /var/lib, which are in memory.
+            hint = "new entries of /etc and /var/lib appear only after a restart of the cluster"
+            remarks = project.warnings if mount.get("read_only") else project.errors
+            remarks.append(f"services.{name}.volumes: the rootless node does not see the host's {source}; {hint}")

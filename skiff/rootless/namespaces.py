@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Sequence
+from pathlib import Path
 
 from component_base import subprocesses
 from component_base.processes import boot_id, start_ticks
@@ -25,6 +26,21 @@ def is_running(node: NodeDirectory) -> bool:
     """Returns whether the node has started completely, and has not exited since."""
     record = node.read()
     return is_alive(record, record.init)
+
+
+def shares_path(node: NodeDirectory, path: Path) -> bool:
+    """Returns whether a running node and the host have the same file at a path, or at its nearest existing parent."""
+    existing = next(each for each in (path, *path.parents) if os.path.exists(each))
+    root = _root(node)
+    try:
+        # An absolute link would lead from there back to the host's root.
+        return all(each.samefile(f"{root}{each}") for each in (existing, existing.resolve()))
+    except OSError:
+        return False
+
+
+def _root(node: NodeDirectory) -> str:
+    return f"/proc/{node.read().init[0]}/root"
 
 
 def environment(node: NodeDirectory) -> dict[str, str]:

@@ -129,6 +129,12 @@ def test_features_on_a_rootless_cluster(shell: User) -> None:
     check_features(shell, "127.0.0.1")
 
 
+def test_a_bind_mount_does_not_end_up_in_the_nodes_memory(host: Host, shell: User) -> None:
+    host.sh(f"install -d -o {shell.name} /var/lib/later")
+    shell.write("later/compose.yaml", "services: {app: {image: skiff.local/toolbox, volumes: [/var/lib/later:/data]}}")
+    assert "does not see the host's /var/lib/later" in shell.sh("cd later; skiff compose up", fails=True)
+
+
 def test_a_crashing_service_is_explained(shell: User) -> None:
     shell.write("crash/compose.yaml", "services: {app: {image: skiff.local/toolbox, command: cat /missing.conf}}")
     error = shell.sh("cd crash; skiff compose up", fails=True)

@@ -16,6 +16,7 @@ from skiff.compose.deploy import Deployer
 from skiff.compose.documents import to_yaml
 from skiff.compose.project import Project
 from skiff.errors import CommandError
+from skiff.rootless import namespaces
 from skiff.rootless.directory import NodeDirectory
 
 LOOPBACK = {"target": 80, "published": "8000", "host_ip": "127.0.0.1"}
@@ -91,6 +92,27 @@ def test_a_rootless_node_does_not_bind_its_own_files_for_the_hosts(tmp_path: Pat
     assert project.errors == ["services.web.volumes: a rootless node does not see the host's /var/log"]
 
 
+@pytest.mark.parametrize("name", ["later", "later/missing", "link"])
+@pytest.mark.parametrize("read_only", [False, True])
+def test_a_directory_that_a_running_node_does_not_see_gets_no_data(
+    name: str, read_only: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    on_node = Path(f"{tmp_path}/root{tmp_path}")
+    on_node.mkdir(parents=True)
+    monkeypatch.setattr(namespaces, "_root", lambda _: f"{tmp_path}/root")
+    for directory in ("earlier", "later"):
+        (tmp_path / directory).mkdir()
+    (on_node / "earlier").symlink_to(tmp_path / "earlier")
+    for parent in (tmp_path, on_node):
+        (parent / "link").symlink_to(tmp_path / "later")
+    sources = f"{tmp_path}/earlier", f"{tmp_path}/earlier/missing", f"{tmp_path}/{name}"
+    mounts = [{"type": "bind", "source": source, "read_only": read_only, "bind": {}} for source in sources]
+    project = project_of(web={"volumes": mounts})
+    target.check(project, target.Target(NodeDirectory(tmp_path)), [{}])
+    (remark,) = project.warnings if read_only else project.errors
+    assert f"does not see the host's {sources[2]};" in remark
+
+
 def test_what_containers_write_is_not_watched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for name in ("compose.yaml", "web/app.py", "web/uploads/file", "web/.git/index"):
@@ -129,3 +151,10 @@ def test_down_deletes_only_the_volumes_that_the_file_declares(
     result = CliRunner().invoke(compose.compose, ["down", "--volumes", "--yes"], catch_exceptions=False)
     assert [Path(call.args[0]).name for call in client.delete.call_args_list] == deleted
     assert "kept the volume earlier" in result.output
+
+
+@pytest.mark.parametrize("separator", ["\n", "\x85", "\u2028", "\u2029"])
+def test_a_comment_cannot_add_an_object(separator: str) -> None:
+    mount = {"type": "volume", "target": separator.join(["/a", "kind: Extra", "---", "#"])}
+    documents = manifests.convert(project_of(web={"volumes": [mount]}))
+    assert [obj["kind"] for obj in yaml.safe_load_all(to_yaml(documents))] == [item.kind for item in documents]

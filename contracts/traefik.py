@@ -14,6 +14,7 @@ _PRIORITY = f"{PREFIX}router.priority"
 #: These can make a router match other requests than its paths say.
 MATCHING_ANNOTATIONS = _PRIORITY, f"{PREFIX}router.pathmatcher"
 _ENTRY_POINTS, _TLS = f"{PREFIX}router.entrypoints", f"{PREFIX}router.tls"
+_IMPLY_TLS = f"{_TLS}.certresolver", f"{_TLS}.domains."
 
 
 def is_for_traefik(class_name: str, annotations: Mapping[str, str]) -> bool:
@@ -21,7 +22,7 @@ def is_for_traefik(class_name: str, annotations: Mapping[str, str]) -> bool:
     return CLASS in class_name or (class_name != nginx.CLASS and any(key.startswith(PREFIX) for key in annotations))
 
 
-def router_priority(annotations: Mapping[str, str], host: str, path: str) -> int:
+def router_priority(annotations: Mapping[str, str], host: str, path: str, is_exact: bool) -> int:
     """Returns the priority of a path's router. The highest one that matches wins, however specific the others are.
 
     The default is the length of the router's rule, so a wildcard usually outranks the names that it covers.
@@ -29,7 +30,7 @@ def router_priority(annotations: Mapping[str, str], host: str, path: str) -> int
     text = annotations.get(_PRIORITY, "").strip()
     if explicit := parse_unsigned(text.lstrip("+-")):
         return -explicit if text.startswith("-") else explicit
-    rule = f"PathPrefix(`{path or '/'}`)"
+    rule = f"{'Path' if is_exact else 'PathPrefix'}(`{path or '/'}`)"
     if host.startswith("*"):
         pattern = host.replace(".", r"\.").replace("*", "[a-zA-Z0-9-]+")
         return len(f"HostRegexp(`^{pattern}$`) && {rule}")
@@ -42,6 +43,7 @@ def translate_annotations(class_name: str, annotations: Mapping[str, str]) -> di
     if not is_for_traefik(class_name, annotations) or restricts_access(_ENTRY_POINTS, result.get(_ENTRY_POINTS, "")):
         return result
     is_secure_only = entry_points(result.pop(_ENTRY_POINTS, "")) == {"websecure"}
+    is_secure_only |= any(key.startswith(_IMPLY_TLS) for key in result)
     if result.pop(_TLS, "").strip().lower() in ("true", "t", "1") or is_secure_only:
         result[f"{nginx.PREFIX}force-ssl-redirect"] = "true"  # Traefik does not serve it without TLS
     # Often copied from examples. Traefik ignores it, whereas here every path would become `/`.

@@ -1,7 +1,5 @@
 """The hosts on which one Ingress's unenforceable restriction also covers its namespace's other Ingresses. Pure."""
 
-import math
-
 from contracts import nginx, traefik
 from contracts.routes import RouteRule
 from contracts.third_party_ingress_annotations import TRAEFIK_HINT
@@ -17,12 +15,14 @@ class ClosedHosts:
         self._traefik: dict[tuple[str, str], str] = {}
         #: The highest priority of a closed router, and its Ingress, by namespace and host.
         self._priorities: dict[tuple[str, str], tuple[float, str]] = {}
+        #: The same for each path prefix.
+        self._prefixes: dict[tuple[str, str], dict[str, tuple[float, str]]] = {}
 
     def add(self, ingress: Ingress, options: nginx.NginxAnnotations) -> None:
         """Records what an Ingress closes."""
         meta, class_name = ingress.metadata, ingress_class_name(ingress)
         rules = ingress.spec.rules
-        if options.closes_hosts and nginx.is_for_nginx(class_name, meta.annotations):
+        if options.closes_hosts and traefik.CLASS not in class_name:  # one without a class has got the class skiff
             self._nginx |= {(meta.namespace, class_name, rule.host): meta.key for rule in rules}
         if not (options.is_closed and traefik.is_for_traefik(class_name, meta.annotations)):
             return
@@ -31,8 +31,12 @@ class ClosedHosts:
             if any(name in meta.annotations for name in traefik.MATCHING_ANNOTATIONS):
                 self._traefik[key] = meta.key
             for entry in rule.http.paths if rule.http is not None else ():
-                router = traefik.router_priority(meta.annotations, rule.host, entry.path), meta.key
+                is_exact = entry.pathType == "Exact"
+                router = traefik.router_priority(meta.annotations, rule.host, entry.path, is_exact), meta.key
                 self._priorities[key] = max(router, self._priorities.get(key, router))
+                if not is_exact:
+                    prefixes, path = self._prefixes.setdefault(key, {}), entry.path or "/"
+                    prefixes[path] = max(router, prefixes.get(path, router))
 
     def reason(self, ingress: Ingress, host: str, rule: RouteRule) -> str:
         """Returns why one of an Ingress's rules must be closed, or ""."""
@@ -41,15 +45,17 @@ class ClosedHosts:
         if cause := self._nginx.get((ingress.metadata.namespace, class_name, original)):
             message = f"skiff cannot enforce the auth-tls-secret or server-snippet of Ingress {cause}, "
             return f"{message}which covers all paths of {original or 'any host'}; {nginx.FAIL_CLOSED_HINT}"
-        if class_name != nginx.CLASS and (cause := self._traefik_cause(ingress, host, rule.path)):
-            message = f"Ingress {cause} restricts access, and its priority or path matcher may cover all paths of "
+        if class_name != nginx.CLASS and (cause := self._traefik_cause(ingress, host, rule)):
+            message = f"Ingress {cause} restricts access, and its priority or path matcher may cover these paths of "
             return f"{message}{host or 'any host'}; {nginx.FAIL_CLOSED_HINT}; {TRAEFIK_HINT}"
         return ""
 
-    def _traefik_cause(self, ingress: Ingress, host: str, path: str) -> str:
-        meta = ingress.metadata
-        for wider in (wildcard_for(host), "") if self._priorities else ():
-            priority, cause = self._priorities.get((meta.namespace, wider), (-math.inf, ""))
-            if wider != host and priority >= traefik.router_priority(meta.annotations, host, path):
-                return cause
+    def _traefik_cause(self, ingress: Ingress, host: str, rule: RouteRule) -> str:
+        meta, path = ingress.metadata, rule.path or "/"
+        routers = [self._priorities.get((meta.namespace, wider)) for wider in {wildcard_for(host), ""} - {host}]
+        if prefixes := self._prefixes.get((meta.namespace, host)):
+            routers += [prefixes.get(path[:end]) for end in range(1, len(path) + 1)]
+        priority, cause = max(filter(None, routers), default=(0, ""))
+        if cause and priority >= traefik.router_priority(meta.annotations, host, path, rule.kind == "exact"):
+            return cause
         return self._traefik.get((meta.namespace, host), "")

@@ -162,6 +162,32 @@ async def test_a_restricted_wildcard_closes_the_hosts_that_it_outranks(tenants: 
     assert await tenants.who(*expected) == list(expected.values())
 
 
+async def test_any_tls_setting_of_a_router_keeps_it_off_plain_http(tenants: Tenants) -> None:
+    tenants.ingress("a/resolver", "a.com", router(tls_certresolver="acme"))
+    tenants.ingress("a/domains", "b.com", router(tls_domains_0_main="b.com"))
+    tenants.ingress("a/plain", "c.com", router(tls="false"))
+    assert await tenants.who("a.com", "b.com", "c.com") == ["308", "308", "a"]
+
+
+async def test_a_restricted_prefix_closes_the_paths_that_it_outranks(tenants: Tenants) -> None:
+    backend = {"service": {"name": "a", "port": {"number": 80}}}
+    paths = [{"path": path, "pathType": "Exact", "backend": backend} for path in ("/admin/x", "/admin/longer", "/x")]
+    tenants.ingress("a/exact", "", rules=[{"host": "a.com", "http": {"paths": paths}}])
+    tenants.ingress("a/admin", "a.com/admin", router(middlewares="login@file"))
+    tenants.ingress("a/low", "a.com/admin/users", router(priority="1"))
+    tenants.ingress("a/public", "a.com/admin/p")
+    expected = dict.fromkeys(("a.com/admin/x", "a.com/admin/users"), "503")
+    expected |= dict.fromkeys(("a.com/admin/longer", "a.com/admin/p", "a.com/x"), "a")
+    assert await tenants.who(*expected) == list(expected.values())
+
+
+async def test_client_certificates_of_ingress_nginx_also_cover_a_host_in_the_default_class(tenants: Tenants) -> None:
+    tenants.ingress("a/open", "a.com/")
+    tenants.ingress("a/mtls", "a.com/mtls", nginx(auth_tls_secret="a/ca"))
+    tenants.ingress("a/other", "b.com/")
+    assert await tenants.who("a.com/", "b.com/") == ["503", "a"]
+
+
 async def test_auth_requests_count_for_the_rate_limit_of_their_server(tenants: Tenants) -> None:
     auth = nginx(auth_url="https://login.com/oauth2/auth")
     tenants.ingress("a/login", "login.com/oauth2", nginx(limit_rps="1"))

@@ -16,6 +16,7 @@ from skiff.storage import protocol
 from skiff.storage.protocol import Message, Progress
 
 CHUNK_BYTES = 256 << 10
+POLL_SECONDS = 1.0
 
 
 def printable(text: str) -> str:
@@ -36,8 +37,12 @@ class Connection:
         self._reader = peer.dup()
         self._reader.settimeout(protocol.TIMEOUT_SECONDS)
         self._accept_upgrade()
-        for work in (self._read, self._send_heartbeats):
-            threading.Thread(target=_interrupt_after, args=(work,), daemon=True).start()
+        self._threads = [
+            threading.Thread(target=_interrupt_after, args=(work,), daemon=True)
+            for work in (self._read, self._send_heartbeats)
+        ]
+        for thread in self._threads:
+            thread.start()
 
     def _accept_upgrade(self) -> None:
         http = h11.Connection(h11.SERVER)
@@ -50,7 +55,15 @@ class Connection:
         self._socket.sendall(http.send(h11.InformationalResponse(status_code=101, headers=headers)))
 
     def receive(self) -> Message:
-        return self._messages.get()
+        """Returns the next message. Raises ConnectionError if the connection has ended and the interrupt was lost.
+
+        Python misses a signal that arrives just before a wait for a lock, and ignores what a finalizer raises.
+        """
+        while True:
+            with suppress(queue.Empty):
+                return self._messages.get(timeout=POLL_SECONDS)
+            if not all(thread.is_alive() for thread in self._threads):
+                raise ConnectionError("the connection was closed")
 
     def send(self, message: Message) -> None:
         with self._send_lock:

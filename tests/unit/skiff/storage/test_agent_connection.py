@@ -1,0 +1,22 @@
+"""A storage agent ends with its coordinator's connection."""
+
+import socket
+
+import pytest
+
+from skiff.storage import protocol
+from skiff.storage.agent import connection
+
+
+@pytest.mark.timeout(30)
+def test_a_closed_connection_is_noticed_without_the_interrupt(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "_interrupt_after", lambda work: work())
+    monkeypatch.setattr(connection.Connection, "_send_heartbeats", lambda self: self._read())
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        ours.sendall(b"POST /storage HTTP/1.1\r\nhost: kubelet\r\nupgrade: %s\r\n\r\n" % protocol.PROTOCOL)
+        agent = connection.Connection(theirs)
+        ours.shutdown(socket.SHUT_WR)
+        with pytest.raises(ConnectionError):
+            agent.receive()
+        agent._reader.close()

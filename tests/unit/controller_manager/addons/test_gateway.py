@@ -30,7 +30,12 @@ from contracts.routes import (
     WeightedBackend,
 )
 from controller_manager.addons.gateway import addresses, statuses
-from controller_manager.addons.gateway.controller import APPLIED_ANNOTATION, DISCOVERY_SECONDS, GatewayController
+from controller_manager.addons.gateway.controller import (
+    APPLIED_ANNOTATION,
+    DISCOVERY_SECONDS,
+    ROUTE_KINDS,
+    GatewayController,
+)
 from controller_manager.addons.gateway.kinds import API_PATH, Gateway, Route, UntypedResource
 from controller_manager.addons.gateway.listeners import intersect_hostnames
 from controller_manager.addons.gateway.references import BackendTlsPolicyState, ReferenceResolver
@@ -187,6 +192,13 @@ def test_route_attachment_failure_reasons(spec: dict[str, Any], expected: str) -
     assert reason(site.parent("y/away").rejection) == "NotAllowedByListeners"
     site.route("pipe", kind="TCPRoute")
     assert reason(site.parent("pipe", "TCPRoute").rejection) == "NotAllowedByListeners"
+
+
+def test_gateway_class_lists_every_served_route_kind() -> None:
+    gateway_class = msgspec.convert({"metadata": {"name": "skiff"}, "spec": {}}, UntypedResource)
+    features = [feature["name"] for feature in statuses.gateway_class_status(gateway_class, NOW)["supportedFeatures"]]
+    assert set(ROUTE_KINDS.values()) <= set(features)
+    assert features == sorted(features)  # the API requires this order
 
 
 def test_other_namespaces_must_allow_references() -> None:

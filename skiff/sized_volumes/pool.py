@@ -142,20 +142,21 @@ class Pool:
 
     def _expendable(self) -> dict[TrashedVolume, int]:
         """Returns the reserved bytes of each trashed image that would expire anyway, oldest first."""
-        entries = (e for e in self.store.trashed() if e.reason != DIVERGED and self.store.is_erasable(e.path))
+        entries = (e for e in self.store.trashed() if not self._is_kept(e) and self.store.is_erasable(e.path))
         return {entry: reserved_bytes(image) for entry in entries if (image := self.store.image_of(entry.path))}
 
-    def _make_room(self, subject: str, size: int, volume: str = "") -> None:
-        """Purges as little of the trash as necessary, and nothing in vain. Needs the lock.
+    def _is_kept(self, entry: TrashedVolume) -> bool:
+        """What a restore has replaced stays, since its owner may still find that it was the better copy."""
+        is_restored = entry.reason in (DELETED, REPLACED) and os.path.lexists(self.store.directory / entry.volume)
+        return is_restored or entry.reason == DIVERGED
 
-        What a restore of `volume` has replaced stays, since its owner may still find that it was the better copy.
-        """
+    def _make_room(self, subject: str, size: int) -> None:
+        """Purges as little of the trash as necessary, and nothing in vain. Needs the lock."""
         expendable = self._expendable()
-        own = [entry for entry in expendable if entry.volume == volume and entry.reason in (DELETED, REPLACED)]
-        kept = sum(map(expendable.pop, own))
         available = self._unreserved() + sum(expendable.values())
         if size > available:
-            purge = "or give up the volume's earlier data in the trash with `skiff volumes purge`"
+            kept = any(self._is_kept(entry) and self.store.image_of(entry.path) for entry in self.store.trashed())
+            purge = "or give up the earlier data of volumes in the trash with `skiff volumes purge`"
             raise PoolFullError(subject, size, available, f"{HOW_TO_GET_ROOM}, {purge}" if kept else HOW_TO_GET_ROOM)
         for entry in expendable:
             if size > self._unreserved():
@@ -226,7 +227,7 @@ class Pool:
         xfs.grow(image, target)
 
     @contextmanager
-    def draft(self, volume: str, capacity: int, source: Path | None = None) -> Iterator[Draft]:
+    def draft(self, capacity: int, source: Path | None = None) -> Iterator[Draft]:
         """Reserves and yields a new image for a volume: empty, or a clone of a snapshot or of a volume's image."""
         with self.work_directory() as work:
             draft, size = Draft(work / "draft.img", work / "draft"), capacity + LOG_BYTES
@@ -237,7 +238,7 @@ class Pool:
                 xfs.mount(source, in_use[0])
                 sync_filesystem(in_use[0])
             with self._lock():
-                self._make_room(f"a volume of {format_size(capacity)}", size, volume)
+                self._make_room(f"a volume of {format_size(capacity)}", size)
                 if source is None:
                     # Without reflinks, whose files would take more space in a backup or replica than they do here.
                     xfs.create(draft.image, size, "-mreflink=0")
@@ -252,21 +253,21 @@ class Pool:
                 draft.root.chmod(0o777)  # containers may run as any user
             yield draft
 
-    def fill(self, draft: Draft, volume: str, files: Path, capacity: int) -> None:
+    def fill(self, draft: Draft, files: Path, capacity: int) -> None:
         """Copies a volume's own files into its draft, which may grow a little beyond the `capacity`."""
         for fraction in IMPORT_SLACK_FRACTIONS:
             with suppress(VolumeFullError):
                 return draft.copy_from(files)
-            self._allocate(draft.image, capacity_for(int(capacity * (1 + fraction))), volume)
+            self._allocate(draft.image, capacity_for(int(capacity * (1 + fraction))))
             xfs.mount(draft.image, draft.root)
             xfs.grow(draft.image, draft.root)
         return draft.copy_from(files)
 
-    def _allocate(self, image: Path, capacity: int, volume: str) -> None:
+    def _allocate(self, image: Path, capacity: int) -> None:
         with self._lock():
             if (growth := capacity - capacity_of(image)) > 0:
                 xfs.require("xfs_growfs")
-                self._make_room(f"the expansion to {format_size(capacity)}", growth, volume)
+                self._make_room(f"the expansion to {format_size(capacity)}", growth)
                 xfs.allocate(image, capacity + LOG_BYTES, offset=image.stat().st_size)
 
     def install(self, draft: Draft, volume: str, replaced: os.stat_result | None = None) -> None:
@@ -306,8 +307,8 @@ class Pool:
                 return
             files = copies.live.lstat()
             if prepared is None:
-                prepared = stack.enter_context(self.draft(volume, capacity))
-                self.fill(prepared, volume, copies.live, capacity)
+                prepared = stack.enter_context(self.draft(capacity))
+                self.fill(prepared, copies.live, capacity)
             with copies.lock("state"):
                 self.install(prepared, volume, files)
 
@@ -316,7 +317,7 @@ class Pool:
         self.import_files(volume, capacity)
         image = self.image(volume)
         assert image is not None
-        self._allocate(image, capacity, volume)
+        self._allocate(image, capacity)
         failpoint("pool_before_grow")
         with self.work_directory() as work:
             self.mount(volume, work / volume)

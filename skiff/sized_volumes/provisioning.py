@@ -23,7 +23,7 @@ def create_volume(pool: Pool, kubelet_root: Path, name: str, capacity: int, snap
     # A directory has no snapshots, so its copy counts only if nothing has used it meanwhile.
     directory = pool.store.directory / source if source and image is None else None
     before = _digest_unused(directory, kubelet_root) if directory else 0
-    with pool.draft(name, capacity, image) as draft:
+    with pool.draft(capacity, image) as draft:
         if directory:
             draft.copy_from(directory)
             if _digest_unused(directory, kubelet_root) != before:

@@ -13,7 +13,7 @@ from msgspec import structs
 
 from component_base.clock import SystemClock
 from contracts.sized_volumes import MIB, MIN_CAPACITY
-from kubelet.volumes.local_path_store import DIVERGED, IMPORTED, REPLACED
+from kubelet.volumes.local_path_store import DELETED, DIVERGED, IMPORTED, REPLACED
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.errors import CommandError
 from skiff.node.config import settings
@@ -237,6 +237,19 @@ def test_a_restore_never_purges_the_image_that_it_has_replaced(pool: Pool) -> No
     pool.store.delete(A, 2)
     pool.store.undelete(pool.store.trashed()[0], A)
     assert read(pool, A) == b"newest"
+
+
+@pytest.mark.parametrize("reason", [REPLACED, DELETED])
+def test_an_import_never_purges_what_the_restore_of_another_volume_has_replaced(pool: Pool, reason: str) -> None:
+    for volume in (A, B):
+        create(pool, volume)
+        write(pool, volume, b"newest")
+        pool.store.delete(volume, 1, reason)
+        plain_files(pool.store.directory / volume)
+    with pytest.raises(PoolFullError, match="skiff volumes purge"):
+        pool.import_files(A, MIN_CAPACITY)
+    assert [entry.volume for entry in pool.store.recoverable()] == [A, B]
+    assert pool.available() < MIN_CAPACITY
 
 
 def test_a_deleted_volume_keeps_its_space_while_a_backup_reads_it(pool: Pool) -> None:

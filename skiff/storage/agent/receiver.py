@@ -104,14 +104,14 @@ class Receiver:
         session, tree = self._session, self._current(volume)
         if volume not in session.drafts:
             session.cleanup.enter_context(session.pool.lock_import(volume))
-            session.drafts[volume] = session.cleanup.enter_context(session.pool.draft(volume, claim.capacity))
+            session.drafts[volume] = session.cleanup.enter_context(session.pool.draft(claim.capacity))
         draft, before = session.drafts[volume], self._imported.get(volume, {})
         inodes = self._imported[volume] = {path: info.st_ino for path, info in islice(walk(tree), MAX_FILES)}
         # Size and mtime may be unchanged, but a round creates each changed file before it removes the old one.
         for path, info in walk(draft.root):
             if not stat.S_ISDIR(info.st_mode) and (path not in before or before[path] != inodes.get(path)):
                 (draft.root / path).unlink()
-        session.pool.fill(draft, volume, tree, claim.capacity)
+        session.pool.fill(draft, tree, claim.capacity)
 
     def extract(self, volume: str, access: RepositoryAccess, saved_name: str, saved: VolumeBackup) -> str:
         """Restores a backup as the new copy. Returns what it lacks, or ""."""

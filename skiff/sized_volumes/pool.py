@@ -231,13 +231,13 @@ class Pool:
         """Reserves and yields a new image for a volume: empty, or a clone of a snapshot or of a volume's image."""
         with self.work_directory() as work:
             draft, size = Draft(work / "draft.img", work / "draft"), capacity + LOG_BYTES
-            if source is not None and capacity_of(source) > capacity:
-                raise OSError(f"its source has {format_size(capacity_of(source))}; request at least that")
             in_use = [work / "source"] if source is not None and source.parent == self.store.images else []
             if source is not None and in_use:
                 xfs.mount(source, in_use[0])
                 sync_filesystem(in_use[0])
             with self._lock():
+                if source is not None and capacity_of(source) > capacity:  # it can grow until the lock is taken
+                    raise OSError(f"its source has {format_size(capacity_of(source))}; request at least that")
                 self._make_room(f"a volume of {format_size(capacity)}", size)
                 if source is None:
                     # Without reflinks, whose files would take more space in a backup or replica than they do here.
@@ -245,7 +245,7 @@ class Pool:
                 else:
                     with _frozen(in_use):
                         xfs.clone(source, draft.image, 0o600)
-                    os.truncate(draft.image, max(size, draft.image.stat().st_size))
+                    os.truncate(draft.image, size)
             failpoint("pool_after_reserve")
             xfs.mount(draft.image, draft.root)
             xfs.grow(draft.image, draft.root)

@@ -252,6 +252,22 @@ def test_an_import_never_purges_what_the_restore_of_another_volume_has_replaced(
     assert pool.available() < MIN_CAPACITY
 
 
+def test_a_clone_does_not_get_the_size_to_which_its_source_grows_meanwhile(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def expand_first(*arguments: Path) -> None:
+        monkeypatch.setattr(xfs, "mount", mount)
+        pool.expand(A, 450 * MIB)
+        mount(*arguments)
+
+    create(pool, A)
+    mount = xfs.mount
+    monkeypatch.setattr(xfs, "mount", expand_first)
+    with pytest.raises(OSError, match="its source has 450Mi"):
+        create(pool, B, source=A)
+    assert sum(map(reserved_bytes, pool.images())) <= pool.size()
+
+
 def test_a_deleted_volume_keeps_its_space_while_a_backup_reads_it(pool: Pool) -> None:
     create(pool, A, 500 * MIB)
     with pool.files(A):

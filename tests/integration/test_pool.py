@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from msgspec import structs
@@ -15,6 +16,8 @@ from component_base.clock import SystemClock
 from contracts.sized_volumes import MIB, MIN_CAPACITY
 from kubelet.volumes.local_path_store import DELETED, DIVERGED, IMPORTED, REPLACED
 from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.backup.restic import RepositoryAccess, Restic
+from skiff.backup.volume_backup import VolumeUploader
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import ClusterSettings, Layout
@@ -266,6 +269,35 @@ def test_a_clone_does_not_get_the_size_to_which_its_source_grows_meanwhile(
     with pytest.raises(OSError, match="its source has 450Mi"):
         create(pool, B, source=A)
     assert sum(map(reserved_bytes, pool.images())) <= pool.size()
+
+
+def test_a_backup_does_not_pass_off_the_link_as_the_files_that_are_imported_meanwhile(
+    pool: Pool, layout: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def import_first(*arguments: Any) -> tuple[str, str]:
+        pool.import_files(A, MIN_CAPACITY)
+        return back_up(*arguments)
+
+    expected = plain_files(pool.store.directory / A)
+    restic = Restic(RepositoryAccess(str(layout.state / "repository"), "password"), None, print)
+    restic.snapshots(create=True)
+    back_up = restic.backup
+    monkeypatch.setattr(restic, "backup", import_first)
+    uploader = VolumeUploader(
+        restic=restic,
+        layout=layout,
+        directory=pool.store.directory,
+        claims={A: "shop/data"},
+        host="a",
+        tags=(),
+        trusted_snapshots=[],
+        list_pods=list,
+        report=print,
+    )
+    assert uploader.store([A], [])[A].flaw == "missing"
+    assert "PVC shop/data is not backed up" in uploader.problems[0]
+    restic.restore(uploader.store([A], [])[A].snapshot, [A], layout.state / "restored")
+    assert describe(layout.state / "restored" / A).keys() == expected.keys()
 
 
 def test_a_deleted_volume_keeps_its_space_while_a_backup_reads_it(pool: Pool) -> None:

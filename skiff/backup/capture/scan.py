@@ -126,6 +126,8 @@ def scan(
     memory = used = sum(other.memory_bytes for other in others)
     for path, info in walk(volume):
         check_time()
+        if not path and not stat.S_ISDIR(info.st_mode):  # as when a pool has just imported its files
+            raise CaptureError("it was replaced while it was read; try again")
         entry = Entry.from_stat(info)
         result.digest += hash((path, entry))
         result.allocated_bytes += info.st_blocks * BLOCK_BYTES // max(1, info.st_nlink)

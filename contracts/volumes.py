@@ -72,6 +72,8 @@ class ClaimStatus(Struct, frozen=True):
     phase: str = ""
     accessModes: list[str] = []
     capacity: ResourceList = {}
+    #: A ResourceQuota counts this instead of a smaller request (KEP-1790).
+    allocatedResources: ResourceList = {}
     currentVolumeAttributesClassName: str | None = None
     modifyVolumeStatus: ModifyVolumeStatus | None = None
     conditions: list[Condition] = []

@@ -78,7 +78,7 @@ class ResourceQuotaController(ImperativeController):
             enqueue((new or old).metadata.key)  # type: ignore[union-attr]
 
         def quota_fields(pvc: PersistentVolumeClaim) -> tuple[object, ...]:
-            return pvc.spec.resources, pvc.status.capacity, pvc.attributes_classes
+            return pvc.spec.resources, pvc.status.capacity, pvc.status.allocatedResources, pvc.attributes_classes
 
         self._enqueue = enqueue
         self._quotas.add_handler(on_quota)

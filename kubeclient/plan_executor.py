@@ -115,13 +115,14 @@ class PlanExecutor:
                 await for_each_concurrently(part, partial(self._execute_action, key), MAX_BATCH_CONCURRENCY)
 
     async def _execute_action(self, key: Hashable, action: Action) -> None:
-        announce = action.events if isinstance(action, Create | Delete) else None
+        announce = action.events if isinstance(action, Create | Patch | Delete) else None
         try:
             async with self._action_slots:
                 name = await self._send_action(key, action)
         except StatusError as error:
             # Expected, so not reported: the namespace is being deleted, or an earlier object of the name is.
-            if announce is not None and not is_namespace_terminating(error) and error.reason != "AlreadyExists":
+            is_expected = error.reason == ("Conflict" if isinstance(action, Patch) else "AlreadyExists")
+            if announce is not None and not is_namespace_terminating(error) and not is_expected:
                 for reason, message in filter(None, (announce.failed, announce.prevented)):
                     self._recorder.event(announce.reference, "Warning", reason, message.format(error=error))
             raise

@@ -59,6 +59,8 @@ class Patch:
     ignore_not_found: bool = True
     #: Path and uid of an object. If it is gone or being deleted, which a cache may not show yet, nothing is changed.
     required_owner: tuple[str, str] | None = None
+    #: A conflict is not reported, since it only means that the cache was behind.
+    events: OutcomeEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -232,9 +232,10 @@ class QuotaCharge:
     def check(self, quota_obj: Obj, delta: ResourceList) -> None:
         """Raises StatusError 403 if adding the usage `delta` would exceed a ResourceQuota.
 
-        Status updates, such as those of drivers, are charged but never denied.
+        Status updates, such as those of drivers, are charged but not denied. An addition to upstream: they are denied
+        for a Pending PVC, whose provisioner thereby asks whether it may round the request up.
         """
-        if self._request.subresource == "status":
+        if self._request.subresource == "status" and (self._request.new.get("status") or {}).get("phase") != "Pending":
             return
         status = quota_obj.get("status") or {}
         hard = parse_resource_list(status.get("hard"))

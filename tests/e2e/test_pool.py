@@ -26,7 +26,11 @@ def test_a_volume_is_limited_expanded_and_restored_from_a_snapshot() -> None:
         site.resize("first", "330Mi")
         site.wait("pvc/first", ".status.capacity.storage", "330Mi")
         assert "No space left" not in site.sh("first", fill)
+        site.kubectl("create", "quota", "storage", "--hard=requests.storage=500Mi")
+        site.wait("quota/storage", r".status.used.requests\.storage", "330Mi")
         site.claim("second", source="VolumeSnapshot/before")
+        site.wait_for_event("second", "exceeded quota")  # it requests 100Mi, but would get 256Mi
+        site.kubectl("delete", "quota", "storage")
         site.pod("second")
         assert site.sh("second", "cat /data/file") == "before"
         skiff(host, "delete", "--yes")

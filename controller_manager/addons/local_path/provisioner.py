@@ -6,6 +6,7 @@ It behaves like an external provisioner, with the same annotations and events, a
 """
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from apimachinery import Obj, timestamps
 from contracts import local_path_volumes, sized_volumes, stored_volumes, volumes
@@ -18,7 +19,7 @@ from contracts.local_path_volumes import (
     MAKE,
     REMOVE,
 )
-from contracts.sized_volumes import DRIVER, HOW_TO_GET_ROOM, CreateVolume, ExpandVolume, PoolReport, Request
+from contracts.sized_volumes import DRIVER, HOW_TO_GET_ROOM, CreateVolume, ExpandVolume, PoolReport
 from contracts.volume_records import PARAMETERS, Hold, VolumeRecord, parse_reports
 from contracts.volumes import HOSTNAME_LABEL, OWN_PROVISIONERS
 from controller_manager.addons.node_requests import NODES, request_node_volume_operation
@@ -221,10 +222,20 @@ class LocalPathProvisioner(Controller):
         )
 
     def _request_sized(
-        self, claim: volumes.PersistentVolumeClaim, name: str, node_name: str, request: Request, now: float
+        self,
+        claim: volumes.PersistentVolumeClaim,
+        name: str,
+        node_name: str,
+        request: CreateVolume | ExpandVolume,
+        now: float,
     ) -> list[Action]:
         """Returns nothing while the request has to wait, for which the caller must requeue."""
-        if not self._limits.admit(name, node_name, claim.metadata.namespace, now):
+        if self._limits.is_backing_off(name, now):
+            return []
+        if volumes.storage_bytes(claim.status.allocatedResources) < request.capacity:
+            reason = "ProvisioningFailed" if isinstance(request, CreateVolume) else "VolumeResizeFailed"
+            return [_allocate(claim, request.capacity, reason)]
+        if not self._limits.admit(name, node_name, claim.metadata.namespace):
             return []
         if isinstance(request, CreateVolume):
             return _request_creation(claim, node_name, sized_volumes.encode(request))
@@ -296,12 +307,15 @@ class LocalPathProvisioner(Controller):
         clear: list[Action] = [request_node_volume_operation(volume.node, name, None)]
         if claim is None:
             return [clear] if reason or sized_volumes.parse_expanded(state) else []
-        capacity = claim.sized_capacity
+        # A request can be lowered while the node carries out the earlier one.
+        allocated = volumes.storage_bytes(claim.status.allocatedResources)
+        capacity = max(claim.sized_capacity, sized_volumes.capacity_for(allocated))
         if capacity <= volume.sized_capacity or sized_volumes.parse_expanded(state) >= capacity:
             return _record_size(volume, claim, sized_volumes.format_size(max(capacity, volume.sized_capacity)))
         if reason:
             event = Event(claim_reference(claim), "Warning", "VolumeResizeFailed", f'node "{volume.node}": {reason}')
-            return [self._retry_later(name, volume.node, event, now)]
+            release = _allocate(claim, volume.sized_capacity, event.reason)
+            return [[release], self._retry_later(name, volume.node, event, now)]
         record = VolumeRecord.parse(volume.metadata.annotations)
         # A migration has reserved the present size on its destination.
         if record.hold or record.transfer or (state and not sized_volumes.parse_expanded(state)):
@@ -328,6 +342,14 @@ def _record_size(
         event = Event(claim_reference(claim), "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
         writes.append([merge_status(claim.path, {"capacity": {"storage": size}}), event])
     return writes
+
+
+def _allocate(claim: volumes.PersistentVolumeClaim, capacity: int, failure_reason: str) -> Patch:
+    """Returns the write that makes ResourceQuotas count a `sized` volume's real capacity. They may deny it."""
+    size = sized_volumes.format_size(capacity)
+    patch = merge_status(claim.path, {"allocatedResources": {"storage": size}}, claim.metadata.resourceVersion)
+    failed = failure_reason, f"its volume would have {size}: {{error}}"
+    return replace(patch, events=OutcomeEvents(claim_reference(claim), failed=failed))
 
 
 def _recheck_seconds(claim: volumes.PersistentVolumeClaim, now: float) -> float:

@@ -32,11 +32,13 @@ class RequestLimits:
         if not any(map(sized_volumes.parse_request, states)):
             self._outstanding.pop(volume, None)
 
-    def admit(self, volume: str, node: str, namespace: str, now: float) -> bool:
-        """Returns whether a request may be sent now, and if so counts it."""
-        failure = self._failures.get(volume)
-        if failure and now < failure.time + exponential_delay(failure.count, MIN_RETRY_SECONDS, MAX_RETRY_SECONDS):
+    def is_backing_off(self, volume: str, now: float) -> bool:
+        if (failure := self._failures.get(volume)) is None:
             return False
+        return now < failure.time + exponential_delay(failure.count, MIN_RETRY_SECONDS, MAX_RETRY_SECONDS)
+
+    def admit(self, volume: str, node: str, namespace: str) -> bool:
+        """Returns whether a node has room for a request, and if so counts it."""
         others = [other for name, (at, other) in self._outstanding.items() if at == node and name != volume]
         if len(others) >= MAX_PER_NODE or others.count(namespace) >= MAX_PER_NAMESPACE:
             return False

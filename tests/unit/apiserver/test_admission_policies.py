@@ -488,6 +488,8 @@ class TestResourceQuota:
             change: dict[str, Any] = {"old": claim(), "operation": Operation.UPDATE, "subresource": "status"}
             await admit(chain, request("persistentvolumeclaims", claim(**status), **change))
             assert self.used(objects) == {"requests.storage": used}
+        pending = claim(phase="Pending", allocatedResources={"storage": "3Gi"})
+        await expect_rejection(chain, request("persistentvolumeclaims", pending, **change))
 
     async def test_changes_are_charged_by_their_difference(self, objects: MemoryObjects, chain: AdmissionChain) -> None:
         self.quota(objects, {"services.nodeports": "2"}, {"services.nodeports": "1"})

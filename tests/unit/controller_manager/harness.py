@@ -64,7 +64,7 @@ class ControllerHarness:
             if isinstance(action, Event):
                 self.events.append((action.reason, action.message))
             elif self.refused and self.refused == _name(action):
-                if isinstance(action, Create) and action.events is not None and action.events.failed is not None:
+                if isinstance(action, Create | Patch) and action.events and action.events.failed:
                     reason, text = action.events.failed
                     self.events.append((reason, text.format(error="refused")))
                 return False

@@ -19,11 +19,12 @@ from contracts.sized_volumes import (
     SnapshotReport,
 )
 from contracts.volume_records import RECORD_ANNOTATION, Hold, VolumeRecord
-from contracts.volumes import CLAIMS, VOLUMES
+from contracts.volumes import CLAIMS, PROVISIONER, VOLUMES
 from controller_manager.addons.node_requests import NODES
 from controller_manager.addons.sized_volumes import request_limits, snapshots
 from controller_manager.addons.sized_volumes.snapshots import CLAIM_FINALIZER, SnapshotController
 from controller_manager.addons.sized_volumes.views import CONTENTS, DEFAULT_CLASS, GROUP, SNAPSHOT_CLASSES, SNAPSHOTS
+from kinds.core import quota
 from kubeclient.reconcile_plan import Delete
 from tests.unit.controller_manager.addons.test_local_path_provisioner import VOLUME, ProvisionerHarness
 from tests.unit.controller_manager.caches import THEN
@@ -136,6 +137,51 @@ def test_only_what_the_node_has_expanded_is_recorded() -> None:
     world.respond(VOLUME, sized_volumes.format_expanded(9 * GIB))
     assert (world.bound(), world.request()) == (VOLUME, "")
     assert world.status(CLAIMS, "data")["capacity"] == {"storage": "3Gi"}
+
+
+def quota_usage(world: ProvisionerHarness) -> int:
+    return quota.usage("", "persistentvolumeclaims", world.objects[CLAIMS, "data"], 0)["requests.storage"].value()
+
+
+def test_a_quota_must_allow_the_rounded_size_before_a_node_is_asked() -> None:
+    world = ProvisionerHarness(provisioner=DRIVER)
+    world.claim(size="1", storageClassName="standard")
+    world.note(CLAIMS, "data", PROVISIONER, DRIVER)
+    world.refused = "data"
+    world.select("a")
+    world.reconcile_all()
+    assert world.order() == ""
+    assert ("ProvisioningFailed", "its volume would have 256Mi: refused") in world.events
+    world.refused = ""
+    world.asked.append(VOLUME)
+    world.reconcile_all()
+    assert (sized_volumes.parse_request(world.order()), quota_usage(world)) == (CreateVolume(256 * MIB), 256 * MIB)
+
+
+@pytest.mark.parametrize(("response", "size"), [(sized_volumes.format_expanded(5 * GIB), 5), (format_failure("x"), 2)])
+def test_a_lowered_request_frees_quota_only_if_the_expansion_has_failed(response: str, size: int) -> None:
+    world = World()
+    for request in ("5Gi", "2Gi"):
+        world.change(CLAIMS, "data", resources={"requests": {"storage": request}})
+        world.run()
+        assert (world.request(), quota_usage(world)) == (ExpandVolume(5 * GIB), 5 * GIB)
+    world.respond(VOLUME, response)
+    world.run(later=20)
+    if size == 2:
+        assert world.request() == ExpandVolume(2 * GIB)
+        world.respond(VOLUME, sized_volumes.format_expanded(2 * GIB))
+    capacities = world.objects[VOLUMES, VOLUME]["spec"]["capacity"], world.status(CLAIMS, "data")["capacity"]
+    assert (capacities, quota_usage(world)) == (({"storage": f"{size}Gi"},) * 2, size * GIB)
+
+
+def test_a_request_that_is_lowered_after_a_failure_takes_its_place() -> None:
+    world = World()
+    world.change(CLAIMS, "data", resources={"requests": {"storage": "5Gi"}})
+    world.run()
+    world.respond(VOLUME, format_failure("the pool is full"))
+    world.change(CLAIMS, "data", resources={"requests": {"storage": "2Gi"}})
+    world.run(later=20)
+    assert world.request() == ExpandVolume(2 * GIB)
 
 
 def test_a_snapshot_is_ready_only_when_its_own_node_reports_it() -> None:
@@ -266,7 +312,7 @@ def test_a_flood_of_clones_takes_turns_and_leaves_room_for_other_namespaces() ->
     assert first[0] not in requested()
 
     limits = request_limits.RequestLimits()
-    admitted = [limits.admit(f"pvc-{number}", "a", f"tenant{number // 5}", 0) for number in range(100)]
+    admitted = [limits.admit(f"pvc-{number}", "a", f"tenant{number // 5}") for number in range(100)]
     assert admitted[:6] == [True, True, True, False, False, True]
     assert sum(admitted) == request_limits.MAX_PER_NODE
 

@@ -30,6 +30,8 @@ CLAIM_FINALIZER = "snapshot.storage.kubernetes.io/pvc-as-source-protection"
 RETRY_SECONDS = 15.0
 #: After this long, a Ready node without a pool is taken to have none. Else `skiff volumes list` shows the snapshot.
 NO_POOL_SECONDS = 600.0
+#: The cache of VolumeSnapshots may lag behind that of their contents.
+ORPHAN_SECONDS = 60.0
 #: Requests share the space for a Node's annotations, and each one freezes a volume.
 MAX_REQUESTS_PER_NODE = 10
 
@@ -223,6 +225,11 @@ class SnapshotController(Controller):
             return self._delete_content(content, node, state, now)
         if actions := _finalize(content, CONTENT_FINALIZER, True):
             return Plan([actions])
+        if self._is_orphan(content):
+            meta = content.metadata
+            delay = timestamps.parse_or(meta.creationTimestamp, now) + ORPHAN_SECONDS - now
+            deletion = Delete(content.path, meta.uid, meta.resourceVersion)
+            return Plan(requeue_after=delay) if delay > 0 else Plan([[deletion]])
         pool = PoolReport.parse(node.metadata.annotations) if node else None
         if pool and (found := pool.snapshots.get(name)):
             if content.status.readyToUse:
@@ -251,6 +258,9 @@ class SnapshotController(Controller):
             volume = self._volumes.get(content.spec.source.volumeHandle)
             if volume is None or not volume.is_sized:
                 raise NotReadyError(f"{content.spec.source.volumeHandle} is not a `sized` PersistentVolume")
+            owner = volume.spec.claimRef  # it may have been recovered or bound again since the first attempt
+            if owner and owner.namespace != content.spec.volumeSnapshotRef.namespace:
+                raise NotReadyError(f"{volume.metadata.name} belongs to another namespace")
             request = CreateSnapshot(volume.metadata.name, data_sources.generation_of(volume), volume.sized_capacity)
         except NotReadyError as error:
             return Plan([_fail(content, str(error), now)], RETRY_SECONDS)
@@ -260,6 +270,14 @@ class SnapshotController(Controller):
         if node is None or node.is_unreachable:
             return Plan([_fail(content, f"node {node_name} is unreachable", now)], RETRY_SECONDS)
         return _request(node, name, request)
+
+    def _is_orphan(self, content: VolumeSnapshotContent) -> bool:
+        """A tenant can remove the finalizer of its VolumeSnapshot, and no quota would count what that leaves behind."""
+        spec = content.spec
+        if spec.deletionPolicy != "Delete" or not (spec.source.volumeHandle and spec.volumeSnapshotRef.uid):
+            return False
+        snapshot = self._snapshots.get(spec.volumeSnapshotRef.key)
+        return snapshot is None or not content.is_bound_to(snapshot)
 
     def _is_in_use(self, content: VolumeSnapshotContent) -> bool:
         snapshot = self._snapshots.get(content.spec.volumeSnapshotRef.key)

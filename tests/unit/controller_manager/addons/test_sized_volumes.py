@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from apimachinery import Obj
+from apimachinery import Obj, timestamps
 from contracts import sized_volumes
 from contracts.local_path_volumes import GONE, PREFIX, format_created, format_failure
 from contracts.sized_volumes import (
@@ -264,6 +264,30 @@ def test_a_retained_snapshot_outlives_its_objects_and_can_be_bound_again() -> No
     world.put(CONTENTS, {"metadata": {"name": "static"}, "spec": spec})
     world.snapshot("again", "2", "y", source={"volumeSnapshotContentName": "static"})
     assert world.copy("VolumeSnapshot", "again", namespace="y") == CreateVolume(GIB, snapshot=NAME, claim="y/copy")
+
+
+@pytest.mark.parametrize(("snapshot_class", "expected"), [("own", DeleteSnapshot()), ("kept", "")])
+def test_a_tenant_who_removes_the_finalizer_leaves_no_snapshot_behind(snapshot_class: str, expected: object) -> None:
+    world = World()
+    world.ready_snapshot(volumeSnapshotClassName=snapshot_class)
+    world.now = timestamps.parse(world.objects[CONTENTS, CONTENT]["metadata"]["creationTimestamp"])
+    world.drop(SNAPSHOTS, "s")
+    world.run()
+    assert world.request(NAME) == "", "the cache may only be behind"
+    world.snapshot(uid="2")
+    world.run(later=1000)
+    assert world.request(NAME) == expected
+
+
+def test_a_pending_snapshot_is_not_taken_once_its_volume_belongs_to_another_namespace() -> None:
+    world = World()
+    world.snapshot()
+    world.respond(NAME, format_failure("no room"))
+    world.put(CLAIMS, {"metadata": {"name": "new", "namespace": "y"}, "spec": {"volumeName": VOLUME}, "status": {}})
+    world.change(VOLUMES, VOLUME, claimRef={"namespace": "y", "name": "new", "uid": "uid-new"})
+    world.run(later=400)
+    assert world.request(NAME) == ""
+    assert world.has_event("belongs to another namespace")
 
 
 def test_a_tenant_cannot_reach_the_data_of_another_by_naming_its_content_or_volume() -> None:

@@ -193,7 +193,9 @@ class _ClaimRestore:
         if not found:
             raise CommandError(f"the repository has no backup of it by node {saved.node}")
         if self._options.snapshot:
-            if (closest := _closest(found, self._context.source)) is None:
+            # A node that the volume had left by then can only have saved a stale copy, or forged one.
+            recent = [entry for entry in found if entry.backup.volume(name).generation >= saved.record.generation]
+            if (closest := _closest(recent, self._context.source) or _closest(found, self._context.source)) is None:
                 raise CommandError("all its backups are later than --snapshot")
             return closest
         if newer := describe_newer_backup([current or saved], max(entry.backup.time for entry in found)):

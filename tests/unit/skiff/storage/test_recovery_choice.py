@@ -56,7 +56,7 @@ async def test_the_advised_snapshots_select_the_good_and_the_flawed_backup(monke
 
     found = [of_worker(101, ""), of_worker(114, "partial")]
     listed = [NodeBackup(id=f"a{t}", node="a", cluster_id="c", time=t, has_datastore=True) for t in (50, 100, 113)]
-    volume = Mock(record=VolumeRecord())
+    volume = Mock(record=VolumeRecord(), body={"metadata": {}})
     volume.name = "pv"
     target = Mock(volume=volume, saved=Mock(source=volume))
     context = Mock(options=Mock(snapshot=""), backups=listed[:2], source=listed[1])
@@ -70,3 +70,18 @@ async def test_the_advised_snapshots_select_the_good_and_the_flawed_backup(monke
     for snapshot, expected in zip(re.findall(r"--snapshot (\w+)", str(refusal.value)), found, strict=True):
         context.options.snapshot, context.source = snapshot, find_backup_by_id(listed, snapshot)
         assert await restore._choose_backup(target) is expected
+
+
+async def test_a_snapshot_does_not_select_the_stale_copy_of_a_former_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    def of_worker(node: str, generation: int, time: int) -> FoundBackup:
+        stored = {"pv": VolumeBackup(snapshot="1", generation=generation)}
+        return FoundBackup(NodeBackup(node=node, cluster_id="c", time=time, stored=stored), node)
+
+    stale, current = of_worker("former", 0, 100), of_worker("current", 1, 105)
+    volume = Mock(body={"metadata": {"annotations": VolumeRecord(1).annotations()}})
+    volume.name = "pv"
+    target = Mock(volume=volume, saved=Mock(source=volume))
+    restore = _ClaimRestore(Mock(), Mock(source=NodeBackup(node="a", cluster_id="c", time=100)))
+    monkeypatch.setattr(restore._repositories, "find", AsyncMock(side_effect=[[stale, current], [stale]]))
+    assert await restore._choose_backup(target) is current
+    assert await restore._choose_backup(target) is stale, "the volume may have moved just before"

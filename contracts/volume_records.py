@@ -167,11 +167,16 @@ def generation_proof(volume_uid: str, node: str, generation: int) -> str:
     return hashlib.sha256(f"{volume_uid} {node} {generation}".encode()).hexdigest()[:16]
 
 
-def known_generations(volume_uid: str, current: str, reports: Mapping[str, DiskReport]) -> Iterator[tuple[str, int]]:
-    """Yields (node, generation) from the reports, by node, of the `current` node and those that have had the volume."""
+def known_generations(
+    volume_uid: str, current: str, reports: Mapping[str, DiskReport]
+) -> Iterator[tuple[str, str, int]]:
+    """Yields (reporter, holder, generation) from the reports of the `current` node and those that have had the volume.
+
+    A former node can forge its report, but after a restore of the datastore a true one looks the same.
+    """
     for node, report in sorted(reports.items()):
         if node == current or report.proof == generation_proof(volume_uid, node, report.generation):
-            yield (report.successor, report.supersededBy) if report.supersededBy else (node, report.generation)
+            yield node, report.successor if report.supersededBy else node, report.supersededBy or report.generation
 
 
 def lacks_current_copy(volume: str, record: VolumeRecord, node: Obj, now: float) -> bool:

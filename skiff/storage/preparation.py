@@ -278,9 +278,8 @@ class Preparation:
         }
         known = [(volume.record.generation, node), (found.report.generation, node), (found.report.supersededBy, node)]
         known += [(copy.generation, node) for copy in Copy.parse_all(found.report.copies)]
-        for name, report in reports.items():
-            reported = volume_records.known_generations(volume.uid, self._source, {name: report})
-            known += [(generation, name) for _, generation in reported]
+        reported = volume_records.known_generations(volume.uid, self._source, reports)
+        known += [(generation, name) for name, _, generation in reported]
         latest, reporter = max(known)
         if latest > volume.record.generation + MAX_GENERATION_LEAD:
             raise CommandError(

@@ -39,11 +39,12 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
         return record
     current = volume.node
     reports = {name: node.reports.get(volume.metadata.name, DiskReport()) for name, node in nodes.items()}
-    for holder, generation in volume_records.known_generations(volume.metadata.uid, current, reports):
+    for reporter, holder, generation in volume_records.known_generations(volume.metadata.uid, current, reports):
         if generation > record.generation or (generation == record.generation and holder != current):
             message = (
                 f"its record names generation {record.generation} on node {current}, "
-                f"but node {holder} has got generation {generation}"
+                f"but node {reporter} reports generation {generation}"
+                + ("" if holder == reporter else f" on node {holder}")
             )
             return replace(record, hold=Hold.CONFLICT, message=message)
     if record.replica and {current, record.replica.node} <= reports.keys():

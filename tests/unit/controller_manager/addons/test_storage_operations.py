@@ -104,6 +104,12 @@ def test_only_a_node_that_has_had_a_volume_can_contradict_its_record(node: str, 
     assert harness.record().hold == hold
 
 
+def test_a_hold_names_the_node_that_has_caused_it() -> None:
+    harness = Harness(generation=1)
+    harness.node("b", DiskReport(proof=proven("b", 0).proof, supersededBy=2, successor="c"))
+    assert "node b reports generation 2 on node c" in harness.record().message
+
+
 def test_a_restored_volume_waits_for_every_node_that_is_not_declared_off() -> None:
     harness = Harness(OPTED_IN, hold=Hold.UNVERIFIED)
     harness.node("b", None, "Unknown", stored_volumes.UNKNOWN)

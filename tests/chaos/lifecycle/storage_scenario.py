@@ -439,9 +439,10 @@ class SizedScenario(StorageScenario):
 
     def _verify(self) -> None:
         super()._verify()
-        if all(node.running for node in self._nodes):  # diverged copies never expire, and would fill the pools
+        if all(node.running for node in self._nodes):  # these copies do not give way, and would fill the pools
             for worker in self._workers:
-                if any(_volumes_of(worker).glob(".trash/*.diverged.*")):
+                reasons = {entry.name.split(".")[1] for entry in _volumes_of(worker).glob(".trash/*")}
+                if reasons & {"diverged", "replaced", "deleted"}:
                     self._succeed(worker, "volumes", "purge", "--yes")
             self._wait("the pools", self._lacking_pool)
 

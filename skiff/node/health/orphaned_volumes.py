@@ -34,7 +34,9 @@ async def check(node: ClusterSettings, layout: Layout, clock: Clock) -> AsyncIte
 
 def evaluate(nodes: Sequence[Obj], claims: Sequence[Obj], volumes: Sequence[Obj]) -> Iterator[Finding]:
     """Yields a problem for each PVC that waits for a choice, and a warning for each that has another volume."""
-    known = {volume["metadata"]["name"] for volume in volumes}
+    # A recovery leaves a reserved one if its PVC exists with another volume, so its data are still not in use.
+    reserved = {volume["metadata"]["name"] for volume in volumes if _is_reserved(volume)}
+    known = {volume["metadata"]["name"] for volume in volumes} - reserved
     orphans: dict[str, list[tuple[str, str]]] = {}
     for metadata in (node["metadata"] for node in nodes):
         for volume, digest in stored_volumes.decode(metadata.get("annotations") or {}).items():
@@ -47,7 +49,13 @@ def evaluate(nodes: Sequence[Obj], claims: Sequence[Obj], volumes: Sequence[Obj]
         key = f"{metadata['namespace']}/{metadata['name']}"
         for node, volume in orphans.get(stored_volumes.claim_digest(key), ()):
             hint = stored_volumes.how_to_choose(key, node, volume)
-            if claim["spec"].get("volumeName"):
+            if claim["spec"].get("volumeName") not in (None, "", volume):
+                hint += ". To use it, first delete the PVC with its present data, or add `--as NAMESPACE/PVC`"
                 yield Finding(SUBJECT, False, f"PVC {key} is bound, but has other data on node {node}", hint, False)
-            else:
+            elif volume not in reserved:
                 yield Finding(SUBJECT, False, f"PVC {key} is pending, and has earlier data on node {node}", hint)
+
+
+def _is_reserved(volume: Obj) -> bool:
+    """Returns whether a PersistentVolume waits for the PVC that it names."""
+    return volume.get("status", {}).get("phase") == "Available" and bool(volume["spec"].get("claimRef"))

@@ -298,6 +298,16 @@ def test_a_pvc_with_orphaned_data_on_any_node_waits_for_a_choice(volume: str) ->
     assert (world.order(), findings()) == (MAKE, [])
 
 
+@pytest.mark.parametrize(("bound_to", "fatal"), [("pvc-other", [False]), ("pvc-earlier", []), ("", [])])
+def test_a_recovered_volume_is_reported_until_its_pvc_can_use_it(bound_to: str, fatal: list[bool]) -> None:
+    annotations = {stored_volumes.ANNOTATION: stored_volumes.encode({"pvc-earlier": "x/data"})}
+    node = {"metadata": {"name": "b", "annotations": annotations}}
+    claim = {"metadata": {"namespace": "x", "name": "data"}, "spec": {"volumeName": bound_to}}
+    spec = {"claimRef": claim["metadata"]}
+    volume = {"metadata": {"name": "pvc-earlier"}, "spec": spec, "status": {"phase": "Available"}}
+    assert [finding.fatal for finding in orphaned_volumes.evaluate([node], [claim], [volume])] == fatal
+
+
 def test_its_own_directory_and_those_of_other_pvcs_hold_no_pvc_back() -> None:
     world = ProvisionerHarness()
     world.note(NODES, "a", stored_volumes.ANNOTATION, stored_volumes.encode({VOLUME: "x/data", "pvc-2": "y/data"}))

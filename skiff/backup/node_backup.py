@@ -330,7 +330,9 @@ class BackupRun:
         if path.is_symlink():
             self.problems.append(f"{path} is a symbolic link; use a bind mount to have it backed up")
         elif not path.is_dir():
-            self.problems.append(f"PVC {claim} has no directory {path}")
+            self.problems.append(
+                f"PVC {claim} has no directory {path}; mount its disk, or run `skiff restore --pvc {claim}`"
+            )
         return path.is_dir() and not path.is_symlink()
 
     def _list_pods(self) -> list[Obj]:

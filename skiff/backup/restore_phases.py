@@ -345,7 +345,9 @@ def _describe_flaw(context: RestoreContext, name: str) -> str:
 
 def _alternative(context: RestoreContext, name: str) -> str:
     earlier = catalog.previous_backup(context.source, context.backups, name)
-    return f"; backup {earlier.id[:8]} from {timestamps.format(earlier.time)} has it too" if earlier else ""
+    if earlier is None:
+        return ""
+    return f"; `--snapshot {earlier.id[:8]}` takes its good backup from {timestamps.format(earlier.time)}"
 
 
 def _check_unused(context: RestoreContext) -> None:

@@ -217,9 +217,12 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
     if config.role == "worker":
         recover()
         # Applying a Namespace would replace the labels of one that exists.
-        click.echo(f"If namespace {namespace} is gone, first restore it, or create it with its labels.", err=True)
-        click.echo(f"If PVC {claim} has another volume, first delete that PVC, or run this with --as.", err=True)
-        click.echo("Create these objects with `kubectl apply -f -`:", err=True)
+        click.echo(
+            f"If namespace {namespace} is gone, first restore it, or create it with its labels.\n"
+            f"If PVC {claim} has another volume, first delete that PVC, or run this with --as.\n"
+            "Create these objects with `kubectl apply -f -`:",
+            err=True,
+        )
         click.echo("---\n".join(map(to_yaml, objects.values())), nl=False)
     else:
         inventory.call_api(config, layout, create)

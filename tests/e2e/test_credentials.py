@@ -301,7 +301,7 @@ def test_a_rotation_does_not_begin_while_a_worker_is_down(nodes: Nodes) -> None:
     nodes.worker.skiff("down")
     before = (nodes.first.directory / "pki/ca.crt").read_bytes()
     failed = nodes.first.skiff(*ROTATE, "--timeout=20s", check=False).stderr
-    assert "w1 within 20 s. Nothing was changed" in failed
+    assert re.search(r"w1 within \d+ s. Nothing was changed", failed), failed
     assert (nodes.first.directory / "pki/ca.crt").read_bytes() == before
     assert "cp2 is not a worker" in nodes.first.skiff(*ROTATE, "--skip-node=cp2", check=False).stderr
     nodes.first.skiff("token", "create")

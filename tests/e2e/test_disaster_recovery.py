@@ -157,7 +157,8 @@ def test_postgresql_moves_to_another_host_through_s3(
     assert not old.directory.exists()
 
     (new.directory / "lost+found").mkdir(parents=True)
-    assert skiff(new, "backup", "--list", *repository).count("default/data-app-0") == 1
+    marks = re.findall(r"default/data-app-0\((\w+)", skiff(new, "backup", "--list", *repository))
+    assert len(marks) == 1 or marks == ["consistent", "hooks"], "only a better backup outlives --keep"
     assert "wrong password" in skiff(new, "restore", repository[0], f"--password-file={__file__}", code=1)
     skiff(new, "restore", *repository)
     skiff(new, "up", "--no-kubeconfig")

@@ -35,6 +35,7 @@ def skipped(reason: str) -> str:
         ([CASE], PASSED, "1 passed"),
         ([CASE + skipped("this host has no IPv6")], PASSED, "1 skipped: this host has no IPv6"),
         ([CASE + 2 * skipped("clusters need root")], NOT_RUN, "2 skipped: clusters need root"),
+        ([CASE + '<testcase><skipped type="pytest.xfail" message="containerd"/></testcase>'], PASSED, "1 xfailed"),
         ([skipped("no browser")], NOT_RUN, "all tests were skipped"),
         ([CASE, skipped("no browser")], NOT_RUN, "all tests were skipped"),
         ([CASE + "<testcase><error/></testcase>"], FAILED, "1 passed, 1 failed"),

@@ -27,9 +27,12 @@ def evaluate(exit_code: int, reports: Sequence[str], expects_reports: bool, seco
     """
     runs = [list(ElementTree.fromstring(report).iter("testcase")) for report in reports]
     cases = [case for run in runs for case in run]
-    reasons = Counter(skip.get("message", "") for case in cases for skip in case.findall("skipped"))
+    skips = [skip for case in cases for skip in case.findall("skipped") if skip.get("type") != "pytest.xfail"]
+    reasons = Counter(skip.get("message", "") for skip in skips)
+    expected_failures = sum(len(case.findall("skipped")) for case in cases) - len(skips)
     failures = sum(any(child.tag in ("failure", "error") for child in case) for case in cases)
-    counts = f"{len(cases) - failures - reasons.total()} passed" if runs else ""
+    counts = f"{len(cases) - failures - len(skips) - expected_failures} passed" if runs else ""
+    counts += f", {expected_failures} xfailed" if expected_failures else ""
     if failures:
         status, detail = FAILED, f"{counts}, {failures} failed"
     elif exit_code:

@@ -46,15 +46,19 @@ class Monitor:
     clock: Clock
     warn: Callable[[str], None]
 
-    def run(self, take_over: bool = False) -> None:
-        """Runs one round. With `take_over`, this node writes the list in any case. Raises CommandError."""
+    def run(self, take_over: bool = False) -> bool:
+        """Runs one round. With `take_over`, this node writes the list in any case. Raises CommandError.
+
+        Returns False if another node wrote the list at the same time, so that this node's was dropped.
+        """
         if self.node.role == "worker":
             report, _ = node_checks.run(self.node, self.layout, self.clock, with_cluster=False)
             store.call(self.node, self.layout, partial(store.write_report, self.node.node_name, report))
-            return
+            return True
         state = local_state.load(self.layout)
         stored = None
         failure = None
+        is_published = True
         try:
             state.settings = store.call(self.node, self.layout, store.read_settings)
             stored = store.call(self.node, self.layout, store.read_list)
@@ -66,7 +70,7 @@ class Monitor:
             if stored:
                 store.call(self.node, self.layout, partial(store.write_report, self.node.node_name, report))
             if stored and is_writer:
-                self._update_list(stored, shared, state.settings)
+                is_published = self._update_list(stored, shared, state.settings)
         except CommandError as error:
             failure = error
         observed = [self._outage(failure, [*shared, *report.problems])] if failure and state.settings.receivers else []
@@ -74,11 +78,12 @@ class Monitor:
         local_state.save(self.layout, state)
         if failure:
             raise failure
+        return is_published
 
     def _is_writer(self, listed: ProblemList) -> bool:
         return listed.checkedBy == self.node.node_name or abs(self.clock.now() - listed.checkedAt) > TAKEOVER_SECONDS
 
-    def _update_list(self, stored: store.StoredList, shared: list[Problem], settings: AlertSettings) -> None:
+    def _update_list(self, stored: store.StoredList, shared: list[Problem], settings: AlertSettings) -> bool:
         previous = stored.listed
         members = store.call(self.node, self.layout, store.read_members)
         observed = self._observe(members, shared + self._receiver_problems(previous, settings), previous)
@@ -87,13 +92,14 @@ class Monitor:
         listed = replace(self._advance(previous, kept, settings), checkedBy=self.node.node_name)
         version = store.call(self.node, self.layout, partial(store.write_list, listed, stored.resource_version))
         if version is None:
-            return
+            return False
         # Recorded after sending: a crash in between repeats a message instead of losing it.
         if (notified := self._notify(listed, settings, with_heartbeat=True)) != listed:
             store.call(self.node, self.layout, partial(store.write_list, notified, version))
         with suppress(CommandError):  # a slow admission webhook for these is no outage
             store.call(self.node, self.layout, partial(store.write_conditions, members, observed, listed.checkedAt))
             store.call(self.node, self.layout, partial(store.write_events, previous, listed))
+        return True
 
     def _observe(self, members: store.Members, shared: list[Problem], previous: ProblemList) -> list[Problem]:
         now = self.clock.now()

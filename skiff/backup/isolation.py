@@ -17,8 +17,10 @@ from skiff.pki.config_maps import ROTATION
 
 SETTINGS_KEY = f"/registry/configmaps/kube-system/{pod_network.SETTINGS}"
 #: Prefixes of the datastore's keys: the objects that `isolate` needs, and the state of the original's processes.
-EDITED_PREFIXES = tuple(
-    f"/registry/{name}/" for name in ("minions", "pods", "services", "endpointslices", "persistentvolumes")
+EDITED_PREFIXES = (
+    *(f"/registry/{name}/" for name in ("minions", "pods", "services", "endpointslices", "persistentvolumes")),
+    "/registry/snapshot.storage.k8s.io/volumesnapshotcontents/",
+    "/registry/groupsnapshot.storage.k8s.io/volumegroupsnapshotcontents/",
 )
 DELETED_PREFIXES = (
     "/registry/masterleases/",
@@ -28,7 +30,7 @@ DELETED_PREFIXES = (
     "/registry/leases/kube-system/kube-scheduler",
     f"/registry/configmaps/kube-system/{ROTATION}",
 )
-#: Marks the PersistentVolumes whose reclaim policy was Delete.
+#: Marks the PersistentVolumes and snapshot contents whose policy was Delete.
 RETAINED_LABEL = "skiff.dev/retained-by-restore"
 _NOT_ADOPTED_MESSAGE = "the cluster was restored on another host; `skiff join --server` on this node adopts it"
 
@@ -55,7 +57,10 @@ def isolate(objects: Mapping[str, Obj], node_name: str, incarnation: str, now: f
                 if detach(obj, control_plane, reported):
                     disabled.append(f"{kind} {obj['metadata']['namespace']}/{obj['metadata']['name']}")
             case "PersistentVolume":
-                _retain_foreign_data(obj, node_name)
+                if not (is_local_path_volume(obj) and inventory.volume_node_name(obj) == node_name):
+                    _retain(obj, "persistentVolumeReclaimPolicy")
+            case "VolumeSnapshotContent" | "VolumeGroupSnapshotContent":
+                _retain(obj, "deletionPolicy")
     if settings := objects.get(SETTINGS_KEY):
         settings["data"] = {
             key: value
@@ -138,9 +143,8 @@ def _detach_subsets(endpoints: Obj, dropped: Set[str], disabled: Set[str]) -> bo
     return has_disabled
 
 
-def _retain_foreign_data(volume: Obj, node_name: str) -> None:
+def _retain(obj: Obj, policy_field: str) -> None:
     """Keeps a deletion in the copy from removing data on shared storage, or on a node that is adopted later."""
-    is_here = is_local_path_volume(volume) and inventory.volume_node_name(volume) == node_name
-    if not is_here and volume["spec"].get("persistentVolumeReclaimPolicy") != "Retain":
-        volume["spec"]["persistentVolumeReclaimPolicy"] = "Retain"
-        volume["metadata"]["labels"] = {**(volume["metadata"].get("labels") or {}), RETAINED_LABEL: "true"}
+    if obj.setdefault("spec", {}).get(policy_field) != "Retain":
+        obj["spec"][policy_field] = "Retain"
+        obj["metadata"]["labels"] = {**(obj["metadata"].get("labels") or {}), RETAINED_LABEL: "true"}

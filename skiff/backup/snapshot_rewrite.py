@@ -225,8 +225,8 @@ class _Editor:
             )
         if any(isolation.RETAINED_LABEL in (obj["metadata"].get("labels") or {}) for obj in objects.values()):
             self.messages.append(
-                "volumes outside this host now have the reclaim policy Retain, so that deleting a PVC keeps their "
-                f"data; see `kubectl get pv -l {isolation.RETAINED_LABEL}`"
+                "volumes and snapshots outside this host now have the policy Retain, so that deleting a PVC keeps "
+                f"their data; see `kubectl get pv -l {isolation.RETAINED_LABEL}`"
             )
         if self._target.incarnation:
             self.messages.append(f"warning: {SUSPENDED_NOTICE}; once the original is gone, run {RESUME_COMMAND}")

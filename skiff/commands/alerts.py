@@ -227,7 +227,10 @@ def check(scheduled: bool, state_dir: Path) -> None:
         fail("earlier health checks are still blocked on a disk, so no more are started; see `dmesg`")
     on_wait = partial(warn, "waiting for the running checks")
     with file_lock(layout.locks / "alerts.lock", wait=not scheduled, on_wait=on_wait) as acquired:
-        if acquired:
-            Monitor(settings.require(layout), layout, SystemClock(), warn).run(take_over=not scheduled)
+        monitor = Monitor(settings.require(layout), layout, SystemClock(), warn)
+        attempts = 1 if scheduled else 3
+        is_published = acquired and any(monitor.run(take_over=not scheduled) for _ in range(attempts))
     if not scheduled:
+        if not is_published:
+            fail("another node has updated the list at the same time; run this again")
         click.echo("the results are published; `skiff alerts list` on a control-plane node shows them")

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from click.testing import CliRunner
@@ -185,3 +186,9 @@ def test_a_namespace_that_cannot_be_listed_hides_no_other(site: Site, monkeypatc
     create_stuck_pod("kube-public", "other")
     expected = ["Problem: pod/other in namespace kube-public", "Problem: workloads in namespace default"]
     assert site.run(6, "a") == expected
+
+
+def test_a_check_whose_list_was_not_written_is_no_success(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "published" in site.command("check")
+    monkeypatch.setattr(store, "write_list", AsyncMock(return_value=None))
+    assert "run this again" in site.command("check", code=1)

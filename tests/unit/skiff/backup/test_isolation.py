@@ -1,7 +1,7 @@
 """What a restored copy keeps of the original's addresses and volumes."""
 
 from apimachinery import Obj
-from skiff.backup.isolation import isolate
+from skiff.backup.isolation import EDITED_PREFIXES, isolate
 from tests.unit.skiff.backup.fakes import persistent_volume
 
 
@@ -57,3 +57,15 @@ def test_a_copy_deletes_only_the_volumes_on_its_own_host() -> None:
     isolate(volumes, "a", "copy", 0)
     assert [name for name, pv in volumes.items() if pv["spec"]["persistentVolumeReclaimPolicy"] != "Retain"] == ["here"]
     assert [name for name, pv in volumes.items() if "labels" in pv["metadata"]] == ["there", "shared"]
+
+
+def test_a_copy_deletes_none_of_the_originals_snapshots() -> None:
+    key = "/registry/snapshot.storage.k8s.io/volumesnapshotcontents/nightly"
+    content: Obj = {
+        "kind": "VolumeSnapshotContent",
+        "metadata": {"name": "nightly"},
+        "spec": {"deletionPolicy": "Delete"},
+    }
+    assert key.startswith(EDITED_PREFIXES)
+    isolate({key: content}, "a", "copy", 0)
+    assert content["spec"] == {"deletionPolicy": "Retain"}

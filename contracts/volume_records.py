@@ -181,13 +181,24 @@ def known_generations(
 
 def lacks_current_copy(volume: str, record: VolumeRecord, node: Obj, now: float) -> bool:
     """Returns whether a volume's Node reports no copy, or another generation. Covers only transferred volumes."""
+    report = _settled_report(volume, record, node, now)
+    return report is not None and not (report.isLive and report.generation == record.generation)
+
+
+def lacks_replica(volume: str, record: VolumeRecord, node: Obj, now: float) -> bool:
+    """Returns whether the Node of a volume's replica reports none, as after the loss of its disk."""
+    report = _settled_report(volume, record, node, now)
+    return report is not None and not any(copy.kind == REPLICA for copy in Copy.parse_all(report.copies))
+
+
+def _settled_report(volume: str, record: VolumeRecord, node: Obj, now: float) -> DiskReport | None:
+    """Returns what a Node has of a transferred volume, or None if its report may be incomplete or behind."""
     annotations = node["metadata"].get("annotations") or {}
     reports = parse_reports(annotations)
     has_reported = annotations.get(REPORTS_ANNOTATION, "").startswith("{") and len(reports) < MAX_REPORTS
     since = max(record.switchTime, record.replica.time if record.replica else 0)
-    report = reports.get(volume, DiskReport())
-    is_current = report.isLive and report.generation == record.generation
-    return has_reported and 0 < since < now - REPORT_DELAY_SECONDS and not (is_current or record.transfer)
+    is_settled = has_reported and 0 < since < now - REPORT_DELAY_SECONDS and not record.transfer
+    return reports.get(volume, DiskReport()) if is_settled else None
 
 
 def how_to_choose(claim: str) -> str:

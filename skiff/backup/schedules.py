@@ -147,6 +147,9 @@ def check_backup_schedules(config: ClusterSettings, layout: Layout, now: float) 
         elif not attempt.problems:
             yield check_age("volume backups", planned.access, planned.last, planned.every_seconds)
         yield from _integrity_findings(repository_check.load(layout, planned.access), now)
+    elif planned:
+        hint = f"the restored schedule continues after {RESUME_COMMAND}; `skiff backup --now` then makes one at once"
+        yield Finding("volume backups", False, "none since the restore", hint, fatal=False, is_note=True)
     elif any(storage_checks.volumes_directory(layout).glob("pvc-*")):
         hint = "schedule them: `skiff backup --repository DIRECTORY --password-file FILE --every 24h`"
         yield Finding("volume backups", False, "not scheduled for this node's volumes", hint, fatal=False, is_note=True)

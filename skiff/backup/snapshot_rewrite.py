@@ -195,8 +195,9 @@ class _Editor:
                 "has taken it over since, it is put on hold once that node is adopted; see `skiff volumes status`"
             )
         if has_held:
+            pods = "other nodes' pods" if self._is_isolated else "pods"
             self.messages.append(
-                "a volume may have moved since the backup, so pods with volumes start only once all nodes are back "
+                f"a volume may have moved since the backup, so {pods} with volumes start only once all nodes are back "
                 "or removed; see `skiff volumes status`"
             )
 

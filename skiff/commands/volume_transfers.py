@@ -60,6 +60,9 @@ def status(state_dir: Path) -> None:
             if node and volume_records.lacks_current_copy(volume.name, record, node, cluster.clock.now()):
                 state = "Missing"
             replica = (record.replica.node, _age(record.replica.time)) if record.replica else ("-", "-")
+            holder = nodes.get(replica[0])
+            if holder and volume_records.lacks_replica(volume.name, record, holder, cluster.clock.now()):
+                replica = replica[0], "Missing"
             backup = (record.backup.goodTime, record.backup.verifiedTime) if record.backup else (0, 0)
             title = str(volume.claim) if volume.is_bound else volume.name
             rows.append((title, record.hold or state, volume.node, *replica, *map(_age, backup)))

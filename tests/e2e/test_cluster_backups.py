@@ -98,7 +98,7 @@ def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[
     a, _, worker, _ = hosts
     skiff(a, "backup", *repository_flags(a, a.directory.with_name("repository")), "--every=12h")
     listed = skiff(a, "backup", "--list", *repository_flags(a, a.directory.with_name("repository")))
-    assert "c/data-app-0(consistent" in listed
+    assert any(line.split()[3:5] == ["c", "no"] and "c/data-app-0(" in line for line in listed.splitlines())
     skipped = skiff(a, "restore", "--namespace=c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
     assert "PVC skipped/data-app-0 is on hold" in skipped
     kubectl(a, "delete", "namespace", "skipped")

@@ -110,6 +110,9 @@ def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: flo
                 subject, False, f"PVC {claim} has no replica{cause}", hint, fatal=has_failed, is_note=not has_failed
             )
             continue
+        if volume_records.lacks_replica(volume["metadata"]["name"], record, nodes[replica.node], now):
+            yield Finding(subject, False, f"node {replica.node} lacks the replica of PVC {claim}{cause}", hint)
+            continue
         age = max(0, now - replica.time)
         is_stale = age > max(3 * record.replicationSeconds, MIN_STALE_SECONDS)
         if is_stale or error:

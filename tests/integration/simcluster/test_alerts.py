@@ -189,6 +189,7 @@ def test_a_namespace_that_cannot_be_listed_hides_no_other(site: Site, monkeypatc
 
 
 def test_a_check_whose_list_was_not_written_is_no_success(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skiff.commands.alerts.inactive_reason", lambda _: None)
     assert "published" in site.command("check")
     monkeypatch.setattr(store, "write_list", AsyncMock(return_value=None))
     assert "run this again" in site.command("check", code=1)

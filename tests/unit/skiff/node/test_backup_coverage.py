@@ -53,7 +53,7 @@ def test_verification(verified: int, today: int, is_due: bool) -> None:
 @pytest.mark.parametrize("replica", [None, Replica("node-2", 1)])
 def test_a_lost_node_explains_its_stranded_volumes_and_stale_replicas(replica: Replica | None) -> None:
     volumes = [volume("db", VolumeRecord(replicationSeconds=300, replica=replica))]
-    nodes: dict[str, Obj] = {"node-1": {}, "node-2": {}}
+    nodes: dict[str, Obj] = {"node-1": {"metadata": {}}, "node-2": {"metadata": {}}}
     findings = [
         *cluster_storage.evaluate_volumes(volumes, nodes, [], DAY),
         *cluster_storage.evaluate_replicas(volumes, nodes, DAY),

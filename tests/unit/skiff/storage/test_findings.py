@@ -48,7 +48,18 @@ def test_an_unusable_volume_is_named_with_its_command(record: Obj, nodes: Obj, c
 )
 def test_replicas(holder: str, age: int, error: str, ok: bool) -> None:
     replicated = volume(replicationSeconds=300, replicationError=error, replica=Replica(holder, NOW - age))
-    [finding] = cluster_storage.evaluate_replicas([replicated], {"a": node(), "b": node()}, NOW)
+    nodes = {"a": node(), "b": node()}
+    nodes["b"]["metadata"]["annotations"][REPORTS_ANNOTATION] = '{"pvc-1": {"copies": ["replica.0.1000"]}}'
+    [finding] = cluster_storage.evaluate_replicas([replicated], nodes, NOW)
+    assert finding.ok == ok
+
+
+@pytest.mark.parametrize(("age", "reports", "ok"), [(200, "{}", False), (30, "{}", True), (200, "unknown", True)])
+def test_a_replica_that_its_node_has_lost_is_not_current(age: int, reports: str, ok: bool) -> None:
+    replicated = volume(replicationSeconds=300, replica=Replica("b", NOW - age))
+    nodes = {"a": node(), "b": node()}
+    nodes["b"]["metadata"]["annotations"][REPORTS_ANNOTATION] = reports
+    [finding] = cluster_storage.evaluate_replicas([replicated], nodes, NOW)
     assert finding.ok == ok
 
 

@@ -15,7 +15,7 @@ from component_base.clock import Clock
 from etcd_raft.entry import snapshot_items
 from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.local_path_store import ClaimRecord, is_local_path_volume
-from skiff.backup import namespace_restore_plan, workload_state
+from skiff.backup import inventory, namespace_restore_plan, workload_state
 from skiff.backup.archive import STORE
 from skiff.backup.namespace_restore_plan import CLAIMS, CLUSTER_SCOPED, INGRESSES, VOLUMES, SavedObject
 from skiff.backup.restore import UnpackedBackup
@@ -77,13 +77,24 @@ async def check_conflicts(objects: Sequence[SavedObject], client: RestClient, *,
         spec = live["spec"]
         is_reclaimed = live["status"].get("phase") == "Released" and spec["persistentVolumeReclaimPolicy"] == "Delete"
         if live["metadata"].get("deletionTimestamp") or is_reclaimed:
-            raise CommandError(f"{saved} is being deleted; run this again when it is gone")
+            raise CommandError(f"{saved} is being deleted; run this again when it is gone{_if_node_is_lost(live)}")
         _check_same_volume(saved, live)
         if not accept_labels:
             _check_labels(saved, live)
         is_bound = saved.resource == VOLUMES and live["status"].get("phase") == "Bound"
         if is_bound and (claim := str(ClaimRecord.from_pv(live))) != str(ClaimRecord.from_pv(saved.body)):
             raise CommandError(f"{saved} now belongs to PVC {claim}; delete that first")
+
+
+def _if_node_is_lost(live: Obj) -> str:
+    """Returns how to end a deletion that waits for a volume's node, or "" for other objects."""
+    if not is_local_path_volume(live):
+        return ""
+    patch = '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
+    return (
+        f". That needs node {inventory.volume_node_name(live)}; if it is lost, "
+        f"first run `kubectl patch pv {live['metadata']['name']} -p '{patch}'`"
+    )
 
 
 def _check_labels(saved: SavedObject, live: Obj) -> None:

@@ -86,6 +86,8 @@ class _BackupOfNodes:
         self._nodes: dict[str, Obj] = {}
         self._results: dict[str, NodeStatus] = {}
         self._outcomes: dict[str, Outcome] = {}
+        #: The workers whose repository has no snapshots, although the main one has.
+        self._empty_repositories: set[str] = set()
 
     async def run(self) -> tuple[tuple[NodeStatus, ...], tuple[VolumeStatus, ...]]:
         await self._read_schedule()
@@ -98,6 +100,7 @@ class _BackupOfNodes:
             queues = [[agent for agent, is_worker in connected if agent and not is_worker]]
             queues += [[agent] for agent, is_worker in connected if agent and is_worker]
             await for_each_concurrently(queues, self._back_up_in_turn, CONCURRENT_NODES)
+        self._report_lost_repositories(volumes)
         volumes = [volume for volume in volumes if volume.node in names or not self._spec.nodes]
         accounted = [await self._account_for(volume) for volume in volumes]
         return tuple(self._results[name] for name in names), tuple(filter(None, accounted))
@@ -137,8 +140,9 @@ class _BackupOfNodes:
         if not is_worker:
             return self._main
         access = self._main.access.for_worker(name)
-        Restic(self._main.access, None, self._operation.report).snapshots()
-        Restic(access, None, self._operation.report).snapshots(create=True)
+        is_in_use = bool(Restic(self._main.access, None, self._operation.report).snapshots())
+        if not Restic(access, None, self._operation.report).snapshots(create=True) and is_in_use:
+            self._empty_repositories.add(name)
         if not self._schedule.shareStorageCredentials:
             access = replace(access, location=str(access), environment={})
         return replace(self._main, access=access)
@@ -160,6 +164,13 @@ class _BackupOfNodes:
             )
             self._outcomes[agent.node] = outcome
             self._results[agent.node] = NodeStatus(agent.node, printable(outcome.backup.id[:8]), problems, warnings)
+
+    def _report_lost_repositories(self, volumes: Sequence[Volume]) -> None:
+        """Names the workers that had backed up one of their volumes, which a new backup would otherwise hide."""
+        backed_up = {v.node for v in volumes if v.record.backup and v.record.backup.time > v.record.switchTime}
+        for name in sorted(self._empty_repositories & backed_up):
+            problem = f"node {name}: its earlier backups are gone from {self._main.access.for_worker(name)}"
+            self._results[name] = replace(self._results[name], problems=(*self._results[name].problems, problem))
 
     async def _good_times(self, node: str) -> dict[str, float]:
         """Returns the time of the last good backup of each volume that a node has or has had."""

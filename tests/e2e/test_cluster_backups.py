@@ -4,6 +4,7 @@ The tests share the cluster, and run in order.
 """
 
 import json
+import shutil
 import subprocess
 from collections.abc import Iterator
 
@@ -102,6 +103,9 @@ def test_a_lost_worker_is_named_and_its_volumes_return_from_backups(hosts: list[
     skipped = skiff(a, "restore", "--namespace=c", "--as=skipped", "--skip-volume=c/data-app-0", code=3)
     assert "PVC skipped/data-app-0 is on hold" in skipped
     kubectl(a, "delete", "namespace", "skipped")
+    shutil.rmtree(a.directory.with_name("repository") / "worker-c")
+    assert "node c: its earlier backups are gone" in skiff(a, "backup", "--now", code=3)
+    skiff(a, "backup", "--now")
     worker.lose_power()
     assert "PVC c/data-app-0 on node c is not backed up" in skiff(a, "backup", "--now", code=3)
     assert "node c does not respond" in skiff(a, "status", "--timeout=120s", code=1)

@@ -72,7 +72,7 @@ def test_workers_in_one_home_use_their_lan_and_recover(net: Topology) -> None:
     eventually(lambda: key not in control_plane.sh(f"wg show {device} peers"), "the withdrawal of the key")
     assert not checks.pods["w2"].fetch(checks.pods["cp"].ips[0], seconds=2)
     worker.skiff("down", "--grace-period=0")
-    assert "skiff-" not in worker.sh("ip link")
+    assert "skiff-" not in worker.sh("ip -brief link")  # the long form names the test's network namespaces
 
 
 def test_another_control_plane_node_takes_over_relaying(net: Topology) -> None:

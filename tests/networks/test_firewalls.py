@@ -131,6 +131,8 @@ def test_failures_are_named(net: Topology) -> None:
         kubeconfig = f"--kubeconfig={control_plane.directory}/kubeconfig/admin.conf"
         return control_plane.run(SKIFF.with_name("skiffctl"), kubeconfig, "why", "svc/w1", check=False).stdout
 
+    # Nothing listens on its second port, which would be the first finding.
+    net.kubectl("patch", "service/w1", "--type=json", '--patch=[{"op": "remove", "path": "/spec/ports/1"}]')
     assert re.match(r"The control plane cannot reach .*:8080: i/o timeout", why())
     control_plane.sh("ip route add unreachable 10.244.1.0/25")
     assert "no route to host" in why()

@@ -45,7 +45,8 @@ while sleep 2; do psql -qc checkpoint; done &
 pgbench -n -R 20 -T 86400
 """
 POSTGRES_CHECK = """
-rm -f $PGDATA/postmaster.pid; pg_ctl -sw -t 600 -l /tmp/log start -o '-k /tmp -F'
+rm -f $PGDATA/postmaster.pid; export PGHOST=/dev/shm
+pg_ctl -sw -t 600 -l /dev/shm/log start -o '-k /dev/shm -F' || { tail -n 5 /dev/shm/log; exit 1; }
 pg_amcheck --install-missing --heapallindexed -s public
 psql -Atc "select count(*), (select sum(delta) from pgbench_history) = all(array[sum(abalance),
   (select sum(tbalance) from pgbench_tellers), (select sum(bbalance) from pgbench_branches)]) from pgbench_accounts"
@@ -100,9 +101,8 @@ def sqlite_damage(volume: Path) -> str:
 
 
 def postgres_damage(volume: Path) -> str:
-    mount = (
-        f"mount --bind {TOOLS} /opt; mount --bind {volume} /mnt; mount -t tmpfs tmp /tmp; mount -t tmpfs shm /dev/shm"
-    )
+    # Nothing may hide TOOLS, which can be below /tmp: PostgreSQL reads its time zones there.
+    mount = f"mount --bind {TOOLS} /opt; mount --bind {volume} /mnt; mount -t tmpfs shm /dev/shm"
     script = f'{mount}; ip link set lo up; exec setpriv --reuid=65534 --regid=65534 --clear-groups sh -ec "$0"'
     command = "unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "sh", "-ec", script, POSTGRES_CHECK
     result = subprocess.run(command, env=ENVIRONMENT | {"PGDATA": "/mnt/pg"}, cwd="/", capture_output=True, text=True)

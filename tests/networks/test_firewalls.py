@@ -129,7 +129,8 @@ def test_failures_are_named(net: Topology) -> None:
 
     def why() -> str:
         kubeconfig = f"--kubeconfig={control_plane.directory}/kubeconfig/admin.conf"
-        return control_plane.run(SKIFF.with_name("skiffctl"), kubeconfig, "why", "svc/w1", check=False).stdout
+        command = SKIFF.with_name("skiffctl"), kubeconfig, "why", "svc/w1", "--request=/"
+        return control_plane.run(*command, check=False).stdout
 
     # Nothing listens on its second port, which would be the first finding.
     net.kubectl("patch", "service/w1", "--type=json", '--patch=[{"op": "remove", "path": "/spec/ports/1"}]')

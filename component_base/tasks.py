@@ -175,7 +175,12 @@ def spawn(work: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
 
 def _on_task_done(task: asyncio.Task[Any]) -> None:
     _running.discard(task)
-    if not task.cancelled() and (error := task.exception()) is not None:
+    if task.cancelled():
+        # Until its result is read, a task keeps its CancelledError. The traceback holds all local variables of the
+        # coroutine, and they usually lead back to the task, so that only the garbage collector could free them.
+        with suppress(asyncio.CancelledError):
+            task.result()
+    elif (error := task.exception()) is not None:
         log.error("background task %s failed", task.get_name(), exc_info=error)
 
 

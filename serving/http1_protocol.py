@@ -375,6 +375,8 @@ class Http1Protocol(HttpToolsProtocol):
             if cycle is not None:
                 cycle.disconnected = cycle.disconnected or not cycle.response_complete
                 cycle.wake()
+        for cycle in self.pipeline:
+            cycle.scope = None  # it refers to its cycle, which will never run
         self.pipeline.clear()
         self.flow.unparsed = b""
 

@@ -200,9 +200,9 @@ class Http2Protocol(Http2Connection):
         if self.state.should_go_away(self):
             self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
         cycle = stream.cycle = Http2RequestCycle(stream, scope, True, ("expect", "100-continue") in headers)
-        scope["extensions"]["skiff.response"] = cycle
         self.on_message(stream)
         if not cycle.disconnected:
+            scope["extensions"]["skiff.response"] = cycle  # a reference cycle, which `run` breaks
             self._running += 1
             self.state.start(cycle, self.app, self._loop)
 

@@ -94,7 +94,7 @@ class Http2RequestCycle(RequestCycle):
             if stream.unsent:
                 async with asyncio.timeout(KEEP_ALIVE_SECONDS):
                     await stream.drain()
-        except TimeoutError:
+        except (TimeoutError, asyncio.CancelledError):  # as in the base class, a cancelled request ends normally
             self._close()
         finally:
             stream.state.tasks.discard(task)

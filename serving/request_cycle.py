@@ -43,6 +43,7 @@ class RequestCycle(ABC):
         "_bytes_left",
         "_chunked",
         "_connection",
+        "_delivered_bytes",
         "_expects_continue",
         "_has_input",
         "_head",
@@ -73,6 +74,8 @@ class RequestCycle(ABC):
         self.response_complete = False
         self._is_head = scope["method"] == "HEAD"
         self._reserved_bytes = 0
+        #: Bytes of the body that the application has received, and presumably keeps until the request ends.
+        self._delivered_bytes = 0
         self._chunked = False
         self._bytes_left = 0
         #: The response head, until it is sent together with the first part of the body.
@@ -108,8 +111,8 @@ class RequestCycle(ABC):
                 state.on_response_started()
 
     def memory(self) -> int:
-        """Returns an estimate, in bytes, of the memory that this HTTP request's headers and unread body occupy."""
-        return self.head_memory + len(self.body)
+        """Returns an estimate, in bytes, of the memory that this HTTP request's headers and body occupy."""
+        return self.head_memory + self._delivered_bytes + len(self.body)
 
     async def run_guarded(self, guard: ConnectionGuard, app: App, scope: Any, receive: Any, send: Any) -> None:
         """Runs the ASGI application for a request that is not authenticated yet.
@@ -162,6 +165,7 @@ class RequestCycle(ABC):
         if self.disconnected or self.response_complete:
             return _CLOSED
         message = {"type": "http.request", "body": bytes(self.body), "more_body": self.more_body}
+        self._delivered_bytes += len(self.body)
         self.body = b""
         return message
 

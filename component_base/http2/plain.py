@@ -170,9 +170,9 @@ class Http1ConnectionHandler:
         except httptools.HttpParserUpgrade:
             self._reject(400, b"protocol upgrade is not supported\n")
         except httptools.HttpParserError as error:
-            cause = error.__context__
-            if isinstance(cause, InvalidRequestHeadError):
-                self._reject(cause.status, f"{cause}\n".encode())
+            # In a variable, the cause would form a reference cycle with its traceback.
+            if isinstance(error.__context__, InvalidRequestHeadError):
+                self._reject(error.__context__.status, f"{error.__context__}\n".encode())
             else:
                 self._reject(400, b"malformed HTTP request\n")
         if self._head_bytes > _MAX_HEAD:

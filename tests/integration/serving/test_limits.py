@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import ssl
+import threading
 import time
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, suppress
@@ -18,7 +19,8 @@ from component_base.http2.server import GrpcServer
 from component_base.pki import CertificateAuthority, CertificateUsage
 from component_base.rpc import RpcService
 from serving import http1_protocol
-from serving.http_server import HttpsServer
+from serving.http_server import HttpServer, HttpsServer
+from serving.lazy_app import App, LazyApp
 from skiff_pb.etcd import rpc_pb2
 from tests.hostile.attacks import HTTP2_START, client_tls, http1_request, http2_request
 from tests.support.waiting import SECONDS, until
@@ -31,7 +33,10 @@ Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Rig:
-    """A server that responds to `/N` with N bytes, computes for `/busy`, and never responds to `/wait`."""
+    """A server that responds to `/N` with N bytes, computes for `/busy`, and never responds to `/wait`.
+
+    For `/read`, it first reads the request's body.
+    """
 
     def __init__(self, files: tuple[Path, Path]) -> None:
         self.server = HttpsServer(
@@ -41,7 +46,7 @@ class Rig:
         self.stack = ExitStack()
         self.started = self.running = 0
 
-    async def app(self, scope: Any, *_: Any) -> None:
+    async def app(self, scope: Any, receive: Any, _: Any) -> None:
         self.started += 1
         self.running += 1
         try:
@@ -50,6 +55,8 @@ class Rig:
             word, end = scope["path"][1:], time.thread_time() + 0.004
             if word == "wait":
                 await asyncio.Event().wait()
+            while word == "read" and (await receive()).get("more_body"):
+                pass
             while word == "busy" and time.thread_time() < end:
                 pass
             scope["extensions"]["skiff.response"].respond(200, [], bytes(int(word) if word.isdecimal() else 0))
@@ -223,6 +230,42 @@ async def test_authenticated_slow_readers_are_never_evicted(rig: Rig) -> None:
         await rig.send(HTTP2_START + http2_request(0, f"/{2 * MB}"))
     await until(lambda: rig.started == 9)
     assert await body_size(reader) == 30 * MB
+
+
+async def test_bodies_still_count_after_the_application_has_received_them(rig: Rig) -> None:
+    unfinished = http1_request("/read", b"Content-Length: %d\r\n" % (5 * MB), "POST") + bytes(4 * MB)
+    for _ in range(5):
+        await rig.send(unfinished)
+    await until(lambda: rig.started == 5 and rig.running <= 3)
+
+
+async def test_requests_that_waited_for_a_lazy_application_do_not_all_run_at_once(rig: Rig) -> None:
+    may_finish = threading.Event()
+    arrived = most_at_once = 0
+
+    def build() -> App:
+        may_finish.wait(SECONDS)
+        return app
+
+    async def app(*arguments: Any) -> None:
+        nonlocal arrived, most_at_once
+        arrived += 1
+        most_at_once = max(most_at_once, arrived)
+        await asyncio.sleep(0)
+        arrived -= 1
+        await rig.app(*arguments)
+
+    server = HttpServer(LazyApp(build), "127.0.0.1", 0)
+    await server.start()
+    for _ in range(50):
+        _, writer = await asyncio.open_connection("127.0.0.1", server.port)
+        rig.stack.callback(writer.transport.abort)
+        writer.write(http1_request("/0"))
+    await until(lambda: len(server.state.tasks) == 50)
+    may_finish.set()
+    await until(lambda: rig.started == 50)
+    await server.stop(0)
+    assert most_at_once < 25
 
 
 async def test_requests_count_after_their_clients_have_left(rig: Rig) -> None:

@@ -1,0 +1,101 @@
+"""Hostile clients leave no reference cycles behind.
+
+The memory budget forgets a connection when it closes. Memory that then waits for the garbage collector has no limit:
+servers collect rarely, and by the number of objects, not by their size.
+"""
+
+import asyncio
+import gc
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from component_base.http2.plain import TEXT, NonGrpcRequest, NonGrpcResponse
+from component_base.http2.server import GrpcServer
+from component_base.listening.budget import current_budget
+from component_base.pki import CertificateAuthority, CertificateUsage
+from serving.http_server import HttpsServer
+from tests.hostile.attacks import HTTP2_START, Attack, Flood, attacks_on, http2_request
+from tests.hostile.inventory import Endpoint
+from tests.support.waiting import SECONDS, until
+
+pytestmark = pytest.mark.timeout(SECONDS)
+#: Enough to fill the socket of a client that does not read.
+RESPONSE = bytes(300_000)
+
+
+async def serve_asgi(scope: Any, receive: Any, _: Any) -> None:
+    if scope["path"] == "/wait":
+        await asyncio.Event().wait()
+    await receive()
+    scope["extensions"]["skiff.response"].respond(200, [], RESPONSE)
+
+
+async def serve_plain(request: NonGrpcRequest) -> NonGrpcResponse:
+    if request.path == "/wait":
+        await asyncio.Event().wait()
+    return NonGrpcResponse(200, TEXT, RESPONSE)
+
+
+@pytest.fixture
+async def https_port(tmp_path: Path) -> AsyncIterator[int]:
+    files = tmp_path / "crt", tmp_path / "key"
+    CertificateAuthority.create("test").issue("a", usages=CertificateUsage.SERVER).write(*files)
+    server = HttpsServer(serve_asgi, "127.0.0.1", 0, *files, max_http2_streams=100)
+    await server.start()
+    yield server.port
+    await server.stop(0)
+
+
+@pytest.fixture
+async def grpc_port() -> AsyncIterator[int]:
+    server = GrpcServer([], http_handler=serve_plain)
+    port = server.add_listener("127.0.0.1:0")
+    await server.start()
+    yield port
+    await server.stop(0)
+
+
+@pytest.fixture
+def without_collections() -> Iterator[None]:
+    gc.collect()
+    gc.disable()
+    yield
+    gc.enable()
+
+
+def garbage() -> Counter[str]:
+    """Counts the unreachable objects of the servers' classes, by class."""
+    gc.set_debug(gc.DEBUG_SAVEALL)
+    try:
+        gc.collect()
+        classes = [type(item) for item in gc.garbage]
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
+    return Counter(kind.__name__ for kind in classes if kind.__module__.startswith(("serving.", "component_base.")))
+
+
+@pytest.mark.usefixtures("without_collections")
+@pytest.mark.parametrize("path", ["/large", "/wait"])
+@pytest.mark.parametrize("has_tls", [True, False], ids=["https", "grpc"])
+async def test_closed_connections_are_freed_without_the_garbage_collector(
+    https_port: int, grpc_port: int, has_tls: bool, path: str
+) -> None:
+    speaks = ("tcp", *["tls"] * has_tls, "http1", "http2")
+    missing_body = Attack("missing-body", HTTP2_START + http2_request(0, path, ("content-length", "1")), "h2")
+    attacks = [*attacks_on(Endpoint("test", "test", 0, speaks, target=path)), missing_body]
+    budget: Any = current_budget()
+    with closing(Flood(("127.0.0.1", https_port if has_tls else grpc_port), has_tls, attacks, 1)) as clients:
+        await asyncio.to_thread(clients.run, 0.5)
+        assert clients.sending == len(attacks)
+        await until(lambda: not budget.has_waiting_jobs)
+        for connection in list(budget._held):
+            connection.evict("test")
+        for _ in range(20):
+            await asyncio.sleep(0)
+    assert not garbage()

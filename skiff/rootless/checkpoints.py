@@ -2,9 +2,10 @@
 
 import asyncio
 from contextlib import suppress
+from dataclasses import dataclass, field
 
 from apimachinery import Obj
-from apimachinery.errors import StatusError, tolerate
+from apimachinery.errors import StatusError
 from component_base.tasks import for_each_concurrently
 from kubeclient.discovery import Resource, fetch_discovery_documents
 from kubeclient.rest import MERGE_PATCH, RestClient
@@ -38,22 +39,44 @@ _COMPONENTS = {
 _BOUND_KINDS = ("Pod", "PersistentVolumeClaim", "PersistentVolume")
 
 
-async def read_objects(client: RestClient) -> Objects:
-    """Returns all objects that can be deleted."""
-    objects = {}
+@dataclass
+class Checkpoint:
+    """All objects that can be deleted, as far as they could be listed."""
+
+    objects: Objects = field(default_factory=dict)
+    #: The error of each list that has failed, by API version and kind.
+    unreadable: dict[tuple[str, str], str] = field(default_factory=dict)
+
+    def objects_known_to(self, other: "Checkpoint") -> Objects:
+        """Returns the objects of the kinds that `other` could list, so that absence from it means something."""
+        return {
+            path: obj for path, obj in self.objects.items() if (obj["apiVersion"], obj["kind"]) not in other.unreadable
+        }
+
+
+async def read_checkpoint(client: RestClient) -> Checkpoint:
+    """Lists all objects that can be deleted. Raises StatusError, unless only single kinds are unavailable."""
+    checkpoint = Checkpoint()
 
     async def read(resource: Resource) -> None:
-        with tolerate(404, 500, 503):  # its CRD is being deleted, or its conversion webhook or API server is gone
-            for item in (await client.get(resource.path("")))["items"]:
-                path = resource.path(item["metadata"].get("namespace", ""), item["metadata"]["name"])
-                objects[path] = {"apiVersion": resource.api_version, "kind": resource.kind, **item}
+        try:
+            items = (await client.get(resource.path("")))["items"]
+        except StatusError as error:
+            if error.code in (500, 503):  # its conversion webhook or API server is gone
+                checkpoint.unreadable[resource.api_version, resource.kind] = error.message
+            elif error.code != 404:  # its CRD is being deleted
+                raise
+            return
+        for item in items:
+            path = resource.path(item["metadata"].get("namespace", ""), item["metadata"]["name"])
+            checkpoint.objects[path] = {"apiVersion": resource.api_version, "kind": resource.kind, **item}
 
     resources: dict[str, Resource] = {}
     for resource in build_rest_mapper(await fetch_discovery_documents(client)).types:
         if {"list", "delete"} <= set(resource.verbs) and resource.group_resource not in _DERIVED:
             resources.setdefault(resource.group_resource, resource)
     await for_each_concurrently(list(resources.values()), read, CONCURRENT_REQUESTS)
-    return objects
+    return checkpoint
 
 
 def differences(saved: Objects, current: Objects) -> dict[str, Obj | None]:
@@ -120,13 +143,14 @@ def _content(obj: Obj) -> Obj:
     return {key: value for key, value in obj.items() if key != "status"} | {"metadata": metadata}
 
 
-async def roll_back(client: RestClient, saved: Objects) -> None:
+async def roll_back(client: RestClient, saved: Checkpoint) -> None:
     """Deletes new objects and waits until they are gone, and restores changed and deleted ones.
 
-    Raises TimeoutError, which names the objects that remain.
+    Kinds that `saved` could not list are left alone. Raises TimeoutError, which names what remains.
     """
     pending: dict[str, Obj | None] = {}
     others: list[str] = []
+    unlisted: list[str] = []
     errors: dict[str, str] = {}
     #: Each is written once: controllers may change it again, as they do a Deployment's revision.
     restored: set[str] = set()
@@ -144,16 +168,23 @@ async def roll_back(client: RestClient, saved: Objects) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(TIMEOUT_SECONDS):
             while True:
-                current = await read_objects(client)
-                pending = {path: obj for path, obj in differences(saved, current).items() if path not in restored}
+                now = await read_checkpoint(client)
+                unlisted = [
+                    f"cannot list {kind}: {message}"
+                    for (version, kind), message in now.unreadable.items()
+                    if (version, kind) not in saved.unreadable
+                ]
+                current = now.objects_known_to(saved)
+                changes = differences(saved.objects_known_to(now), current)
+                pending = {path: obj for path, obj in changes.items() if path not in restored}
                 # Events go last, and only once: objects that stay may cause more of them.
                 others = [path for path in pending if current.get(path, {}).get("kind") != "Event"]
                 others.sort(key=lambda path: not path.startswith("/apis/admissionregistration.k8s.io/"))
                 await for_each_concurrently(others or list(pending), undo, CONCURRENT_REQUESTS)
-                if not others:
+                if not others and not unlisted:
                     return
                 await asyncio.sleep(POLL_SECONDS)
-    remaining = "; ".join(f"{path} {errors.get(path, '')}".strip() for path in others[:10])
+    remaining = "; ".join([*unlisted, *(f"{path} {errors.get(path, '')}".strip() for path in others)][:10])
     raise TimeoutError(f"the cluster was not reset within {TIMEOUT_SECONDS:g} s: {remaining}")
 
 

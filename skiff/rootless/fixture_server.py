@@ -39,9 +39,9 @@ class FixtureApi(ObjectClient):
         super().__init__(client, "skiff-testing")
         self._node = node
         self._numbers = itertools.count()
-        self._checkpoints: dict[int, checkpoints.Objects] = {}
+        self._checkpoints: dict[int, checkpoints.Checkpoint] = {}
         #: The state to which a rollback has failed to return.
-        self._unfinished: checkpoints.Objects | None = None
+        self._unfinished: checkpoints.Checkpoint | None = None
 
     def _new_reader(self) -> Reader:
         return streaming_reader(self._client)
@@ -58,7 +58,7 @@ class FixtureApi(ObjectClient):
         """Records all objects, and returns a number for `roll_back`. Fails if an earlier test's objects remain."""
         await self._finish_rollback()
         number = next(self._numbers)
-        self._checkpoints[number] = await checkpoints.read_objects(self._client)
+        self._checkpoints[number] = await checkpoints.read_checkpoint(self._client)
         return number
 
     async def roll_back(self, checkpoint: int) -> None:

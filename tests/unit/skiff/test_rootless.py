@@ -1,6 +1,7 @@
 """The decisions of rootless clusters. tests/e2e/rootless runs real ones."""
 
 import asyncio
+import json
 import os
 from contextlib import nullcontext
 from pathlib import Path
@@ -10,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery import Obj
+from apimachinery.errors import StatusError
 from component_base import id_maps
 from component_base.processes import boot_id
 from cri_shim.images.image_catalog import ImageInfo
@@ -97,6 +99,43 @@ def test_a_rollback_undoes_a_tests_changes_but_not_the_controllers() -> None:
     current |= stored("new", "Job") | stored("child", "Pod", "new") | stored("cycle", "Secret", "cycle")
     restored = {name: saved[name] for name in ("edited", "deleted")}
     assert checkpoints.differences(saved, current) == restored | dict.fromkeys(("new", "child", "cycle"))
+
+
+class SecretsApi:
+    """An API with only Secrets, whose next `failures` lists fail."""
+
+    def __init__(self, *names: str, failures: int = 0) -> None:
+        self.names = set(names)
+        self.failures = failures
+
+    async def get_bytes(self, root: str, accept: str) -> bytes:
+        resource = {"resource": "secrets", "responseKind": {"kind": "Secret"}, "verbs": ["list", "delete"]}
+        groups = [{"versions": [{"version": "v1", "resources": [resource]}]}] if root == "/api" else []
+        return json.dumps({"items": groups}).encode()
+
+    async def get(self, path: str) -> Obj:
+        if self.failures:
+            self.failures -= 1
+            raise StatusError(503, "ServiceUnavailable", "not now")
+        return {"items": [{"metadata": {"name": name, "uid": name}} for name in self.names]}
+
+    async def delete(self, path: str, options: Obj) -> None:
+        self.names.remove(path.rpartition("/")[2])
+
+
+async def test_a_rollback_deletes_nothing_that_the_checkpoint_could_not_list() -> None:
+    api: Any = SecretsApi("earlier", failures=1)
+    await checkpoints.roll_back(api, await checkpoints.read_checkpoint(api))
+    assert api.names == {"earlier"}
+
+
+async def test_a_rollback_is_not_finished_while_a_list_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(checkpoints, "POLL_SECONDS", 0)
+    api: Any = SecretsApi()
+    saved = await checkpoints.read_checkpoint(api)
+    api.names, api.failures = {"new"}, 2
+    await checkpoints.roll_back(api, saved)
+    assert not api.names
 
 
 def test_outdated_workloads_are_named_without_a_tenants_text() -> None:

@@ -40,7 +40,7 @@ from skiff.backup.node_backup import BackupRun
 from skiff.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
 from skiff.backup.retention import RetentionPolicy
 from skiff.backup.schedules import RepositorySchedule, backup_lock
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail, single_option
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
@@ -91,7 +91,7 @@ def _keep_option(name: str, periods: str) -> Callable[[Callable[..., None]], Cal
 @click.option(
     "--verify", is_flag=True, help="Restore a backup to scratch space as a test; FILE names a directory for it."
 )
-@click.option("--snapshot", default="", metavar="ID", help="The backup to --verify. Default: the newest.")
+@single_option("--snapshot", default="", metavar="ID", help="The backup to --verify. Default: the newest.")
 @click.option("--list", "lists", is_flag=True, help="List the scheduled backup files, or the backups in --repository.")
 @click.option("--now", is_flag=True, help="Run the scheduled backup to the repository immediately.")
 @click.option("--this-node", is_flag=True, help="With --every: a schedule of this node's own. Implied on workers.")

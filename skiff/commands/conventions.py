@@ -2,8 +2,9 @@
 
 import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import click
 
@@ -41,6 +42,20 @@ def confirm_deletion(question: str) -> None:
         fail("nothing was deleted, since this needs confirmation; pass --yes to skip the prompt")
     if not confirmed:
         fail("nothing was deleted")
+
+
+def single_option(*names: str, default: str | None = None, **settings: Any) -> Callable[[Any], Any]:
+    """Returns a `click.option` that rejects a second value. Use it for options that name what a command acts on.
+
+    Click would keep the last value, so that the command succeeds although it has skipped the others.
+    """
+
+    def only_value(context: click.Context, option: click.Parameter, values: tuple[str, ...]) -> str | None:
+        if len(set(values)) > 1 and not context.resilient_parsing:
+            fail(f"{max(option.opts, key=len)} takes one value; run the command once for each", 2)
+        return values[0] if values else default
+
+    return click.option(*names, multiple=True, callback=only_value, **settings)
 
 
 def _check_state_dir(context: click.Context, _option: click.Parameter, directory: Path) -> Path:

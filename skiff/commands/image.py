@@ -31,7 +31,7 @@ from kubeclient.rest import RestClient
 from kubelet.entry import docker_logins
 from skiff.commands import image_targets, outdated_workloads
 from skiff.commands.cluster import ENGINE, complete_cluster
-from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail
+from skiff.commands.conventions import STATE_DIR, YES, confirm_deletion, fail, single_option
 from skiff.commands.image_targets import Target
 from skiff.container_cluster.engine import TRANSFER_SECONDS, EngineError, find_engine
 from skiff.ctl.printing.columns import print_table
@@ -205,7 +205,7 @@ def _load_archive(target: Target, archive: Path, name: str) -> None:
     context_settings={"ignore_unknown_options": True},
 )
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED, metavar="[BUILDAH OPTIONS]... [CONTEXT]")
-@click.option("-t", "--tag", default="", help=f"Image name. Default without CONTEXT: {TOOLBOX_IMAGE}.")
+@single_option("-t", "--tag", default="", help=f"Image name. Default without CONTEXT: {TOOLBOX_IMAGE}.")
 @click.option(
     "-f",
     "--file",

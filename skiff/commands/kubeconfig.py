@@ -13,7 +13,7 @@ from component_base.pki import CA_DAYS
 from component_base.processes import read_text_or_empty
 from contracts.revocations import ADMIN, SUPER_ADMIN
 from kubeclient.rest import RestClient
-from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
+from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail, single_option
 from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
@@ -26,9 +26,11 @@ from skiff.pki import certificates, revocation, user_credentials
 @click.group(short_help="Print, issue, list and revoke kubeconfigs.", invoke_without_command=True)
 @STATE_DIR
 @EXTERNAL_SERVER
-@click.option("--user", metavar="NAME", help="Issue a new kubeconfig for this user; requires --role.")
-@click.option("--role", metavar="NAME", help="A ClusterRole such as view, edit or admin, or a Role in --namespace.")
-@click.option("--namespace", "-n", metavar="NAME", help="Limit the role to this namespace. Default: the whole cluster.")
+@single_option("--user", metavar="NAME", help="Issue a new kubeconfig for this user; requires --role.")
+@single_option("--role", metavar="NAME", help="A ClusterRole such as view, edit or admin, or a Role in --namespace.")
+@single_option(
+    "--namespace", "-n", metavar="NAME", help="Limit the role to this namespace. Default: the whole cluster."
+)
 @click.option("--ttl", metavar="DURATION", help="How long the new kubeconfig is valid. Default: 8760h, one year.")
 @click.pass_context
 def kubeconfig(
@@ -95,7 +97,7 @@ def kubeconfig_list(state_dir: Path) -> None:
 @kubeconfig.command("revoke")
 @STATE_DIR
 @click.argument("identifier", metavar="[ID]", required=False)
-@click.option("--user", metavar="NAME", help=f"Revoke all certificates of this user; the administrator is {ADMIN}.")
+@single_option("--user", metavar="NAME", help=f"Revoke all certificates of this user; the administrator is {ADMIN}.")
 @click.option("--force", is_flag=True, help="Accept a --user whose certificates were not issued by this command.")
 def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None, force: bool) -> None:
     """Revoke one kubeconfig by its ID, or all of a user. Open watches and sessions are terminated.

@@ -16,7 +16,7 @@ from skiff.backup.restic import RepositoryAccess
 from skiff.backup.restore_context import RestoreOptions
 from skiff.backup.schedules import backup_lock
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
-from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
+from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail, single_option
 from skiff.commands.token import call_api, require_control_plane
 from skiff.node import workflow
 from skiff.node.config import settings
@@ -84,8 +84,8 @@ def _parse_names(namespace: str | None, flags: dict[str, Any]) -> str | None:
 @REPOSITORY
 @PASSWORD_FILE
 @click.option("--snapshot", default="", metavar="ID", help="Repository backup to restore. Default: the newest.")
-@click.option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
-@click.option("--pvc", metavar="NAMESPACE/PVC", help="Restore only this PVC into the running cluster.")
+@single_option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
+@single_option("--pvc", metavar="NAMESPACE/PVC", help="Restore only this PVC into the running cluster.")
 @click.option("--as", "new_name", metavar="NAME", help="Restore the namespace, or the NAMESPACE/PVC, under this name.")
 @click.option("--to", "destination", default="", metavar="NODE", help="Restore their volumes onto this node.")
 @click.option(

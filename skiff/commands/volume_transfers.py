@@ -14,7 +14,7 @@ from contracts.volume_records import LIVE, Copy
 from kinds.parts import ages
 from skiff.backup.restic import RepositoryAccess
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
-from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
 from skiff.commands.node_options import parse_seconds
 from skiff.commands.restore import confirm_or_exit
 from skiff.commands.token import require_control_plane
@@ -158,7 +158,7 @@ def _members(group: Sequence[Volume]) -> tuple[TransferVolume, ...]:
 
 @click.command(short_help="Move volumes and their pods to another node.")
 @click.argument("claim", metavar="[NAMESPACE/PVC]", required=False)
-@click.option("--from", "source", default="", metavar="NODE", help="Move all volumes of this node.")
+@single_option("--from", "source", default="", metavar="NODE", help="Move all volumes of this node.")
 @click.option("--to", "destination", default="", metavar="NODE", help="Default: a node on which the pods can run.")
 @click.option("--disable-eviction", is_flag=True, help="Stop pods even if a PodDisruptionBudget forbids it.")
 @WAIT

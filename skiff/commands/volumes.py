@@ -33,7 +33,7 @@ from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, inventory, volume_data
 from skiff.backup.schedules import backup_lock
 from skiff.commands import volume_transfers
-from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail
+from skiff.commands.conventions import STATE_DIR, YES, ProgressPrinter, fail, single_option
 from skiff.commands.restore import confirm_or_exit
 from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.yaml_json import to_yaml
@@ -120,7 +120,7 @@ def _describe_size(local: LocalPathVolumeStore, path: Path) -> str:
 
 @volumes.command()
 @STATE_DIR
-@click.option("--snapshot", metavar="PATH", help="Instead, remove this snapshot, as one whose VolumeSnapshot is gone.")
+@single_option("--snapshot", metavar="PATH", help="Instead, remove this snapshot, as one whose VolumeSnapshot is gone.")
 @YES
 def purge(state_dir: Path, snapshot: str | None, yes: bool) -> None:
     """Permanently remove deleted, replaced, migrated, imported and diverged volumes now."""

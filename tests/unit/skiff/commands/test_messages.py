@@ -38,6 +38,15 @@ def test_a_missing_dockerfile(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.parametrize(
+    "command",
+    ["image build --tag", "restore --pvc", "restore --namespace", "kubeconfig revoke --user", "volumes migrate --from"],
+)
+def test_a_second_value_is_not_silently_dropped(command: str, tmp_path: Path) -> None:
+    *words, option = command.split()
+    assert f"{option} takes one value" in said(*words, f"{option}=a", f"{option}=b", f"--state-dir={tmp_path}")
+
+
 def test_ordinary_users_learn_whether_there_is_a_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "access", lambda _path, mode: mode == os.X_OK)  # as /var/lib does for them
     missing = tmp_path / "skiff"

@@ -84,14 +84,17 @@ def object_name(name: str) -> str:
 
 @functools.cache
 def _compose_command() -> list[str]:
+    found = ""
     for command in (["docker-compose"], ["docker", "compose"]):
-        if shutil.which(command[0]):
+        if path := shutil.which(command[0]):
             result = subprocesses.run([*command, "version", "--short"], capture_output=True, text=True, check=False)
-            if not result.returncode and not result.stdout.startswith("1."):
+            if result.stdout.startswith("1."):
+                found = f" earlier in PATH than {path}, which is version {result.stdout.strip()}"
+            elif not result.returncode:
                 return command
     raise CommandError(
-        "reading Compose files needs Docker Compose 2 or newer, but no Docker daemon; install the package "
-        "docker-compose (Debian 13, conda-forge) or docker-compose-v2 (Ubuntu)"
+        f"reading Compose files needs Docker Compose 2 or newer{found}; install the package docker-compose (Debian 13, "
+        "conda-forge) or docker-compose-v2 (Ubuntu). No Docker daemon is needed"
     )
 
 

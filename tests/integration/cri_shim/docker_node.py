@@ -22,6 +22,10 @@ class DockerNode(Node):
     def start_containerd(self) -> None:
         """Starts Docker, which starts a containerd of its own."""
         command = [
+            # With --bridge=none it deletes docker0, which belongs to the host's own Docker
+            # (findings/docker/bridge-none-deletes-the-bridge-of-another-daemon.sh).
+            "unshare",
+            "--net",
             "dockerd",
             f"--data-root={self.directory / 'root'}",
             f"--exec-root={self.directory / 'run'}",

@@ -310,8 +310,10 @@ class LocalPathProvisioner(Controller):
         # A request can be lowered while the node carries out the earlier one.
         allocated = volumes.storage_bytes(claim.status.allocatedResources)
         capacity = max(claim.sized_capacity, sized_volumes.capacity_for(allocated))
-        if capacity <= volume.sized_capacity or sized_volumes.parse_expanded(state) >= capacity:
-            return _record_size(volume, claim, sized_volumes.format_size(max(capacity, volume.sized_capacity)))
+        # It can also be raised. What the node has done is recorded first, since the next expansion may fail.
+        reached = max(volume.sized_capacity, min(capacity, sized_volumes.parse_expanded(state)))
+        if capacity <= reached or reached > volume.sized_capacity:
+            return _record_size(volume, claim, sized_volumes.format_size(reached))
         if reason:
             event = Event(claim_reference(claim), "Warning", "VolumeResizeFailed", f'node "{volume.node}": {reason}')
             release = _allocate(claim, volume.sized_capacity, event.reason)

@@ -133,7 +133,7 @@ def test_only_what_the_node_has_expanded_is_recorded() -> None:
     assert not isinstance(world.request(), ExpandVolume), "it is not repeated at once"
     world.run(later=20)
     world.respond(VOLUME, sized_volumes.format_expanded(2 * GIB))  # to an earlier request
-    assert (world.request(), world.status(CLAIMS, "data")["capacity"]) == (ExpandVolume(3 * GIB), {"storage": "1Gi"})
+    assert (world.request(), world.status(CLAIMS, "data")["capacity"]) == (ExpandVolume(3 * GIB), {"storage": "2Gi"})
     world.respond(VOLUME, sized_volumes.format_expanded(9 * GIB))
     assert (world.bound(), world.request()) == (VOLUME, "")
     assert world.status(CLAIMS, "data")["capacity"] == {"storage": "3Gi"}
@@ -182,6 +182,19 @@ def test_a_request_that_is_lowered_after_a_failure_takes_its_place() -> None:
     world.change(CLAIMS, "data", resources={"requests": {"storage": "2Gi"}})
     world.run(later=20)
     assert world.request() == ExpandVolume(2 * GIB)
+
+
+def test_an_expansion_is_recorded_although_the_next_one_fails() -> None:
+    world = World()
+    for request in ("5Gi", "9Gi"):
+        world.change(CLAIMS, "data", resources={"requests": {"storage": request}})
+        world.run()
+    world.respond(VOLUME, sized_volumes.format_expanded(5 * GIB))
+    assert world.request() == ExpandVolume(9 * GIB)
+    world.respond(VOLUME, format_failure("the pool is full"))
+    capacities = world.objects[VOLUMES, VOLUME]["spec"]["capacity"], world.status(CLAIMS, "data")["capacity"]
+    assert capacities == ({"storage": "5Gi"},) * 2
+    assert world.status(CLAIMS, "data")["allocatedResources"] == {"storage": "5Gi"}
 
 
 def test_a_snapshot_is_ready_only_when_its_own_node_reports_it() -> None:

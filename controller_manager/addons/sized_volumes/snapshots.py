@@ -30,8 +30,6 @@ CLAIM_FINALIZER = "snapshot.storage.kubernetes.io/pvc-as-source-protection"
 RETRY_SECONDS = 15.0
 #: After this long, a Ready node without a pool is taken to have none. Else `skiff volumes list` shows the snapshot.
 NO_POOL_SECONDS = 600.0
-#: The cache of VolumeSnapshots may lag behind that of their contents.
-ORPHAN_SECONDS = 60.0
 #: Requests share the space for a Node's annotations, and each one freezes a volume.
 MAX_REQUESTS_PER_NODE = 10
 
@@ -227,9 +225,9 @@ class SnapshotController(Controller):
             return Plan([actions])
         if self._is_orphan(content):
             meta = content.metadata
-            delay = timestamps.parse_or(meta.creationTimestamp, now) + ORPHAN_SECONDS - now
-            deletion = Delete(content.path, meta.uid, meta.resourceVersion)
-            return Plan(requeue_after=delay) if delay > 0 else Plan([[deletion]])
+            if self._snapshots.is_behind(meta.resourceVersion):
+                return Plan(requeue_after=RETRY_SECONDS)
+            return Plan([[Delete(content.path, meta.uid, meta.resourceVersion)]])
         pool = PoolReport.parse(node.metadata.annotations) if node else None
         if pool and (found := pool.snapshots.get(name)):
             if content.status.readyToUse:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from apimachinery import Obj, timestamps
+from apimachinery import Obj
 from contracts import sized_volumes
 from contracts.local_path_volumes import GONE, PREFIX, format_created, format_failure
 from contracts.sized_volumes import (
@@ -283,13 +283,21 @@ def test_a_retained_snapshot_outlives_its_objects_and_can_be_bound_again() -> No
 def test_a_tenant_who_removes_the_finalizer_leaves_no_snapshot_behind(snapshot_class: str, expected: object) -> None:
     world = World()
     world.ready_snapshot(volumeSnapshotClassName=snapshot_class)
-    world.now = timestamps.parse(world.objects[CONTENTS, CONTENT]["metadata"]["creationTimestamp"])
     world.drop(SNAPSHOTS, "s")
-    world.run()
-    assert world.request(NAME) == "", "the cache may only be behind"
     world.snapshot(uid="2")
-    world.run(later=1000)
     assert world.request(NAME) == expected
+
+
+def test_a_snapshot_that_the_cache_does_not_show_yet_is_not_deleted() -> None:
+    earlier, world = World(), World()
+    earlier.ready_snapshot()
+    world.report(NAME)
+    world.put(CONTENTS, earlier.objects[CONTENTS, CONTENT])
+    world.run(later=1000)
+    assert world.request(NAME) == ""
+    world.caches.catch_up(SNAPSHOTS)
+    world.run()
+    assert world.request(NAME) == DeleteSnapshot()
 
 
 def test_a_pending_snapshot_is_not_taken_once_its_volume_belongs_to_another_namespace() -> None:

@@ -96,6 +96,11 @@ class ClaimRecord(msgspec.Struct, frozen=True):
         """The capacity of a `sized` volume, in bytes."""
         return sized_volumes.capacity_for(storage_bytes({"storage": self.size}))
 
+    @property
+    def shows_use(self) -> bool:
+        """Whether a pod has mounted the volume, or a restore has provided it."""
+        return bool(self.name) and not self.is_unused
+
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}" if self.name else "<unknown>"
 

@@ -244,7 +244,7 @@ class LocalProvisioner:
             if claim.is_unused:  # the copy has failed
                 (self._volumes.claims / path.name).unlink()
             path.rmdir()
-        elif claim.is_unused or not claim.name:
+        elif not claim.shows_use:
             self._delete(path)
 
     def _delete(self, path: Path) -> None:

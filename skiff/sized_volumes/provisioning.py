@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from component_base.safe_paths import walk_tree
-from kubelet.volumes.local_path_store import pod_mount_points
+from kubelet.volumes.local_path_store import DELETED, pod_mount_points
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.sized_volumes.pool import Pool
 
@@ -29,6 +29,9 @@ def create_volume(pool: Pool, kubelet_root: Path, name: str, capacity: int, snap
             if _digest_unused(directory, kubelet_root) != before:
                 raise OSError(_IN_USE)
         pool.install(draft, name)
+    # A tenant can have its volume discarded any number of times, and the pool would keep each as if it were restored.
+    if not pool.store.claim(name).shows_use:
+        pool.store.purge(lambda entry: (entry.volume, entry.reason) == (name, DELETED))
     return capacity
 
 

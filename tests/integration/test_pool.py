@@ -14,7 +14,7 @@ from msgspec import structs
 
 from component_base.clock import SystemClock
 from contracts.sized_volumes import MIB, MIN_CAPACITY
-from kubelet.volumes.local_path_store import DELETED, DIVERGED, IMPORTED, REPLACED
+from kubelet.volumes.local_path_store import DELETED, DIVERGED, IMPORTED, REPLACED, ClaimRecord
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.backup.volume_backup import VolumeUploader
@@ -253,6 +253,17 @@ def test_an_import_never_purges_what_the_restore_of_another_volume_has_replaced(
         pool.import_files(A, MIN_CAPACITY)
     assert [entry.volume for entry in pool.store.recoverable()] == [A, B]
     assert pool.available() < MIN_CAPACITY
+
+
+@pytest.mark.parametrize("is_used", [False, True])
+def test_a_volume_that_is_discarded_and_created_again_takes_its_space_once(pool: Pool, is_used: bool) -> None:
+    create(pool, A)
+    available = pool.available()
+    if is_used:
+        pool.store.record_claim(A, ClaimRecord("shop", "data"))
+    pool.store.delete(A, 1)
+    create(pool, A)
+    assert (pool.available() < available, len(pool.store.recoverable())) == (is_used, is_used)
 
 
 def test_a_clone_does_not_get_the_size_to_which_its_source_grows_meanwhile(

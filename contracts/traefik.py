@@ -37,15 +37,29 @@ def router_priority(annotations: Mapping[str, str], host: str, path: str, is_exa
     return len(f"Host(`{host}`) && {rule}" if host else rule)
 
 
+def is_plain_only(annotations: Mapping[str, str]) -> bool:
+    """Returns whether a router gets only the requests to port 80."""
+    return entry_points(annotations.get(_ENTRY_POINTS, "")) == {"web"}
+
+
+def is_secure_only(annotations: Mapping[str, str]) -> bool:
+    """Returns whether Traefik serves a router only with TLS."""
+    return (
+        entry_points(annotations.get(_ENTRY_POINTS, "")) == {"websecure"}
+        or annotations.get(_TLS, "").strip().lower() in ("true", "t", "1")
+        or any(key.startswith(_IMPLY_TLS) for key in annotations)
+    )
+
+
 def translate_annotations(class_name: str, annotations: Mapping[str, str]) -> dict[str, str]:
     """Replaces the annotations of Traefik that have an equivalent among those of ingress-nginx."""
     result = dict(annotations)
     if not is_for_traefik(class_name, annotations) or restricts_access(_ENTRY_POINTS, result.get(_ENTRY_POINTS, "")):
         return result
-    is_secure_only = entry_points(result.pop(_ENTRY_POINTS, "")) == {"websecure"}
-    is_secure_only |= any(key.startswith(_IMPLY_TLS) for key in result)
-    if result.pop(_TLS, "").strip().lower() in ("true", "t", "1") or is_secure_only:
-        result[f"{nginx.PREFIX}force-ssl-redirect"] = "true"  # Traefik does not serve it without TLS
+    result.pop(_ENTRY_POINTS, None)
+    result.pop(_TLS, None)
+    if is_secure_only(annotations):
+        result[f"{nginx.PREFIX}force-ssl-redirect"] = "true"
     # Often copied from examples. Traefik ignores it, whereas here every path would become `/`.
     rewrite = f"{nginx.PREFIX}rewrite-target"
     if (

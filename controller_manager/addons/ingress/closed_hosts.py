@@ -15,8 +15,8 @@ class ClosedHosts:
         self._traefik: dict[tuple[str, str], str] = {}
         #: The highest priority of a closed router, and its Ingress, by namespace and host.
         self._priorities: dict[tuple[str, str], tuple[float, str]] = {}
-        #: The same for each path prefix.
-        self._prefixes: dict[tuple[str, str], dict[str, tuple[float, str]]] = {}
+        #: The same by namespace, host and whether it is only for plain HTTP; then by path and whether that is exact.
+        self._paths: dict[tuple[str, str, bool], dict[tuple[str, bool], tuple[float, str]]] = {}
 
     def add(self, ingress: Ingress, options: nginx.NginxAnnotations) -> None:
         """Records what an Ingress closes."""
@@ -34,9 +34,9 @@ class ClosedHosts:
                 is_exact = entry.pathType == "Exact"
                 router = traefik.router_priority(meta.annotations, rule.host, entry.path, is_exact), meta.key
                 self._priorities[key] = max(router, self._priorities.get(key, router))
-                if not is_exact:
-                    prefixes, path = self._prefixes.setdefault(key, {}), entry.path or "/"
-                    prefixes[path] = max(router, prefixes.get(path, router))
+                paths = self._paths.setdefault((*key, traefik.is_plain_only(meta.annotations)), {})
+                path = entry.path or "/", is_exact
+                paths[path] = max(router, paths.get(path, router))
 
     def reason(self, ingress: Ingress, host: str, rule: RouteRule) -> str:
         """Returns why one of an Ingress's rules must be closed, or ""."""
@@ -51,11 +51,15 @@ class ClosedHosts:
         return ""
 
     def _traefik_cause(self, ingress: Ingress, host: str, rule: RouteRule) -> str:
-        meta, path = ingress.metadata, rule.path or "/"
+        meta, path, is_exact = ingress.metadata, rule.path or "/", rule.kind == "exact"
         routers = [self._priorities.get((meta.namespace, wider)) for wider in {wildcard_for(host), ""} - {host}]
-        if prefixes := self._prefixes.get((meta.namespace, host)):
-            routers += [prefixes.get(path[:end]) for end in range(1, len(path) + 1)]
+        covered = f"{rule.path}/" if rule.kind == "prefix" else path  # its last slash has been removed
+        # A middleware that redirects to HTTPS is often on a twin of the Ingress, and gets none of its requests.
+        for is_plain_only in (False,) if traefik.is_secure_only(meta.annotations) else (False, True):
+            if paths := self._paths.get((meta.namespace, host, is_plain_only)):
+                routers += [paths.get((covered[:end], False)) for end in range(1, len(covered) + 1)]
+                routers += [paths.get((path, True))] if is_exact else []
         priority, cause = max(filter(None, routers), default=(0, ""))
-        if cause and priority >= traefik.router_priority(meta.annotations, host, path, rule.kind == "exact"):
+        if cause and priority >= traefik.router_priority(meta.annotations, host, path, is_exact):
             return cause
         return self._traefik.get((meta.namespace, host), "")

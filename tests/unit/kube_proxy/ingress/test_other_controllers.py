@@ -181,6 +181,30 @@ async def test_a_restricted_prefix_closes_the_paths_that_it_outranks(tenants: Te
     assert await tenants.who(*expected) == list(expected.values())
 
 
+async def test_a_restricted_path_outranks_other_spellings_of_it(tenants: Tenants) -> None:
+    def exact(key: str, host: str, annotations: dict[str, str]) -> None:
+        path = {"path": "/admin", "pathType": "Exact", "backend": {"service": {"name": "a", "port": {"number": 80}}}}
+        tenants.ingress(key, "", annotations, rules=[{"host": host, "http": {"paths": [path]}}])
+
+    login = router(middlewares="login@file")
+    tenants.ingress("a/open", "a.com/admin")
+    tenants.ingress("a/slash", "a.com/admin/", login)
+    exact("a/low-exact", "c.com", router(priority="1"))
+    exact("a/exact", "c.com", login)
+    tenants.ingress("a/rest", "c.com/admin", router(priority="1"))
+    expected = {"a.com/admin/x": "503", "c.com/admin": "503", "c.com/admin/x": "a"}
+    assert await tenants.who(*expected) == list(expected.values())
+
+
+async def test_a_middleware_for_plain_http_does_not_close_its_twin_for_https(tenants: Tenants) -> None:
+    for host, entry_points in (("a.com", "web"), ("b.com", "web,websecure")):
+        tenants.ingress(f"a/secure-{host}", host, router(entrypoints="websecure"))
+        tenants.ingress(f"a/redirect-{host}", host, router(entrypoints=entry_points, middlewares="redirect@file"))
+    tenants.ingress("a/both", "c.com")
+    tenants.ingress("a/plain", "c.com", router(entrypoints="web", middlewares="login@file"))
+    assert await tenants.who("a.com", "b.com", "c.com") == ["308", "503", "503"]
+
+
 async def test_client_certificates_of_ingress_nginx_also_cover_a_host_in_the_default_class(tenants: Tenants) -> None:
     tenants.ingress("a/open", "a.com/")
     tenants.ingress("a/mtls", "a.com/mtls", nginx(auth_tls_secret="a/ca"))

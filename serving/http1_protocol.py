@@ -231,6 +231,7 @@ class Http1Protocol(HttpToolsProtocol):
         self._is_between_requests = True
         self._head_timer: asyncio.TimerHandle | None = None
         self._idle_timer: asyncio.TimerHandle | None = None
+        self._linger_timer: asyncio.TimerHandle | None = None
         self._idle_since = 0.0
         self._upgrading = False
         self._early_data = bytearray()
@@ -261,6 +262,7 @@ class Http1Protocol(HttpToolsProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._cancel_head_timer()
         self._unset_keepalive_if_required()
+        self._cancel_linger_timer()
         self.connections.discard(self)
         self._cancel_requests()
         # A cycle refers to its protocol. With a reference back, both would wait for the garbage collector.
@@ -368,7 +370,7 @@ class Http1Protocol(HttpToolsProtocol):
         self._cancel_requests()
         self.transport.write_eof()
         self.flow.resume_reading()
-        self.loop.call_later(LINGER_SECONDS, self.transport.close)
+        self._start_linger_timer(self.transport.close)
 
     def _cancel_requests(self) -> None:
         for cycle in (self._running, *self.pipeline):
@@ -482,7 +484,7 @@ class Http1Protocol(HttpToolsProtocol):
             return
         self.flow.resume_reading()
         if self.cycle is not None and self.cycle.more_body:
-            self.loop.call_later(LINGER_SECONDS, self._close_if_body_pending, self.cycle)
+            self._start_linger_timer(partial(self._close_if_body_pending, self.cycle))
         self._idle_since = self.loop.time()
         if self._idle_timer is None:
             self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._close_if_idle)
@@ -507,6 +509,15 @@ class Http1Protocol(HttpToolsProtocol):
         if self._idle_timer is not None:
             self._idle_timer.cancel()
             self._idle_timer = None
+
+    def _start_linger_timer(self, close: Callable[[], None]) -> None:
+        self._cancel_linger_timer()
+        self._linger_timer = self.loop.call_later(LINGER_SECONDS, close)
+
+    def _cancel_linger_timer(self) -> None:
+        if self._linger_timer is not None:
+            self._linger_timer.cancel()
+            self._linger_timer = None
 
     def _start_head_timer(self) -> None:
         self._head_timer = self.loop.call_later(HEAD_SECONDS, self.transport.close)

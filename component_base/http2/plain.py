@@ -158,6 +158,7 @@ class Http1ConnectionHandler:
         self._head_bytes = 0
         self._is_in_head = True
         self._is_rejected = False
+        self._linger_timer: asyncio.TimerHandle | None = None
         self._requests: asyncio.Queue[tuple[NonGrpcRequest, bool]] = asyncio.Queue()
         self._task: asyncio.Task[None] | None = spawn(self._serve_requests(), "HTTP/1 requests")
 
@@ -189,7 +190,9 @@ class Http1ConnectionHandler:
         """
         if self._task is not None:
             self._task.cancel()
-        self._parser = self._task = None
+        if self._linger_timer is not None:
+            self._linger_timer.cancel()
+        self._parser = self._task = self._linger_timer = None
 
     # -- Called by the parser
 
@@ -245,7 +248,7 @@ class Http1ConnectionHandler:
         if transport.can_write_eof():
             # Closing a socket with unread bytes resets the connection, and the client might lose the response.
             transport.write_eof()
-            asyncio.get_running_loop().call_later(_LINGER_SECONDS, self._connection.close)
+            self._linger_timer = asyncio.get_running_loop().call_later(_LINGER_SECONDS, self._connection.close)
         else:
             self._connection.close()
 

@@ -1,7 +1,7 @@
-"""Hostile clients leave no reference cycles behind.
+"""The connections of hostile clients are freed as soon as they close.
 
-The memory budget forgets a connection when it closes. Memory that then waits for the garbage collector has no limit:
-servers collect rarely, and by the number of objects, not by their size.
+The memory budget forgets them then. Memory that waits for a timer or for the garbage collector has no limit: servers
+collect rarely, and by the number of objects, not by their size.
 """
 
 import asyncio
@@ -15,9 +15,11 @@ from typing import Any
 import pytest
 
 from component_base.http2.plain import TEXT, NonGrpcRequest, NonGrpcResponse
-from component_base.http2.server import GrpcServer
+from component_base.http2.server import GrpcServer, ServerConnection
 from component_base.listening.budget import current_budget
 from component_base.pki import CertificateAuthority, CertificateUsage
+from serving.http1_protocol import Http1Protocol
+from serving.http2 import Http2Protocol
 from serving.http_server import HttpsServer
 from tests.hostile.attacks import HTTP2_START, Attack, Flood, attacks_on, http2_request
 from tests.hostile.inventory import Endpoint
@@ -31,7 +33,8 @@ RESPONSE = bytes(300_000)
 async def serve_asgi(scope: Any, receive: Any, _: Any) -> None:
     if scope["path"] == "/wait":
         await asyncio.Event().wait()
-    await receive()
+    if scope["method"] == "GET":  # others get their response before their body has arrived
+        await receive()
     scope["extensions"]["skiff.response"].respond(200, [], RESPONSE)
 
 
@@ -68,6 +71,11 @@ def without_collections() -> Iterator[None]:
     gc.enable()
 
 
+def connections() -> int:
+    """Counts the objects of the servers' connections, reachable or not."""
+    return sum(type(item) in (Http1Protocol, Http2Protocol, ServerConnection) for item in gc.get_objects())
+
+
 def garbage() -> Counter[str]:
     """Counts the unreachable objects of the servers' classes, by class."""
     gc.set_debug(gc.DEBUG_SAVEALL)
@@ -83,9 +91,12 @@ def garbage() -> Counter[str]:
 @pytest.mark.usefixtures("without_collections")
 @pytest.mark.parametrize("path", ["/large", "/wait"])
 @pytest.mark.parametrize("has_tls", [True, False], ids=["https", "grpc"])
-async def test_closed_connections_are_freed_without_the_garbage_collector(
-    https_port: int, grpc_port: int, has_tls: bool, path: str
+async def test_closed_connections_are_freed_at_once(
+    https_port: int, grpc_port: int, has_tls: bool, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("serving.http1_protocol.LINGER_SECONDS", 3600)
+    monkeypatch.setattr("component_base.http2.plain._LINGER_SECONDS", 3600)
+    earlier = connections()
     speaks = ("tcp", *["tls"] * has_tls, "http1", "http2")
     missing_body = Attack("missing-body", HTTP2_START + http2_request(0, path, ("content-length", "1")), "h2")
     attacks = [*attacks_on(Endpoint("test", "test", 0, speaks, target=path)), missing_body]
@@ -94,8 +105,11 @@ async def test_closed_connections_are_freed_without_the_garbage_collector(
         await asyncio.to_thread(clients.run, 0.5)
         assert clients.sending == len(attacks)
         await until(lambda: not budget.has_waiting_jobs)
-        for connection in list(budget._held):
-            connection.evict("test")
-        for _ in range(20):
-            await asyncio.sleep(0)
+
+        def are_freed() -> bool:
+            for connection in list(budget._held):
+                connection.evict("test")
+            return connections() <= earlier
+
+        await until(are_freed, "the connections are freed", 10)
     assert not garbage()

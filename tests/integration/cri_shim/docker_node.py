@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 from pathlib import Path
 
@@ -21,11 +22,9 @@ class DockerNode(Node):
 
     def start_containerd(self) -> None:
         """Starts Docker, which starts a containerd of its own."""
+        # --bridge=none would delete it: findings/docker/bridge-none-deletes-the-bridge-of-another-daemon.sh.
+        assert "docker0" not in dict(socket.if_nameindex()).values(), "run `make test SUITE=docker`, which isolates it"
         command = [
-            # With --bridge=none it deletes docker0, which belongs to the host's own Docker
-            # (findings/docker/bridge-none-deletes-the-bridge-of-another-daemon.sh).
-            "unshare",
-            "--net",
             "dockerd",
             f"--data-root={self.directory / 'root'}",
             f"--exec-root={self.directory / 'run'}",

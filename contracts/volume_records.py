@@ -13,7 +13,8 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from apimachinery import Obj
+from apimachinery import Obj, timestamps
+from contracts import stored_volumes
 
 RECORD_ANNOTATION = "skiff.dev/volume-record"
 #: On a Node: a `DiskReport` by volume name, as JSON. Kubelets of earlier versions write none.
@@ -179,9 +180,13 @@ def known_generations(
             yield node, report.successor if report.supersededBy else node, report.supersededBy or report.generation
 
 
-def lacks_current_copy(volume: str, record: VolumeRecord, node: Obj, now: float) -> bool:
-    """Returns whether a volume's Node reports no copy, or another generation. Covers only transferred volumes."""
-    report = _settled_report(volume, record, node, now)
+def lacks_current_copy(volume: Obj, record: VolumeRecord, node: Obj, now: float) -> bool:
+    """Returns whether a PersistentVolume's Node reports no copy, or another generation. Only for telling the owner."""
+    name, created = volume["metadata"]["name"], timestamps.parse_or(volume["metadata"].get("creationTimestamp"), now)
+    is_settled = max(created, record.switchTime) < now - REPORT_DELAY_SECONDS and not record.transfer
+    if is_settled and stored_volumes.is_absent(name, node["metadata"].get("annotations") or {}):
+        return True
+    report = _settled_report(name, record, node, now)
     return report is not None and not (report.isLive and report.generation == record.generation)
 
 
@@ -203,6 +208,13 @@ def _settled_report(volume: str, record: VolumeRecord, node: Obj, now: float) ->
 
 def how_to_choose(claim: str) -> str:
     return f"`skiff volumes copies {claim}` shows the copies, and `skiff volumes use {claim} --node NODE` chooses one"
+
+
+def how_to_restore(record: VolumeRecord, claim: str) -> str:
+    """Returns the commands that bring back a volume which its node has lost."""
+    if record.replica:  # it is usually newer than the last backup
+        return how_to_choose(claim)
+    return f"`skiff restore --pvc {claim}` restores it from a backup; or {how_to_choose(claim)}"
 
 
 def describe_hold(record: VolumeRecord, claim: str) -> str:

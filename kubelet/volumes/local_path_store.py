@@ -147,11 +147,12 @@ class LocalPathVolumeStore:
         except (FileNotFoundError, msgspec.DecodeError):
             return ClaimRecord()
 
-    def newest_claims(self, limit: int) -> dict[str, str]:
-        """Returns NAMESPACE/PVC by volume, for the newest `limit` volumes that were used and not deleted."""
-        claims = {volume: str(claim) for volume in self.names() if (claim := self.claim(volume)).name}
-        newest = sorted(claims, key=lambda volume: (self.claims / volume).stat().st_mtime)[-limit:]
-        return {volume: claims[volume] for volume in newest}
+    def stored_claims(self) -> dict[str, str]:
+        """Returns NAMESPACE/PVC for each volume that has its data, oldest first. Unused ones come first, with ""."""
+        present = (volume for volume in self.names() if self.has_data(self.directory / volume))
+        claims = {volume: str(claim) if (claim := self.claim(volume)).name else "" for volume in present}
+        ordered = sorted(claims, key=lambda volume: (self.claims / volume).stat().st_mtime if claims[volume] else 0)
+        return {volume: claims[volume] for volume in ordered}
 
     def record_claim(self, volume: str, claim: ClaimRecord) -> None:
         with suppress(OSError):  # pods must also start on a full disk; the next mount writes it again

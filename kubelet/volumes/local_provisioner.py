@@ -106,7 +106,7 @@ class LocalProvisioner:
     async def _list_volumes(self) -> dict[str, str | None]:
         """Returns the annotations with the volumes, their copies and the pool; none if the disk is unreadable."""
         try:
-            claims = await run_isolated(self.volumes_dir, self._volumes.newest_claims, stored_volumes.MAX_VOLUMES)
+            claims = await run_isolated(self.volumes_dir, self._volumes.stored_claims)
             reports = await run_isolated(self.volumes_dir, volume_copies.encode_reports, self._volumes)
         except OSError as error:
             log.warning("cannot list the volumes: %s", error)

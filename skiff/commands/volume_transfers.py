@@ -52,21 +52,27 @@ def status(state_dir: Path) -> None:
     """Show the volumes of all nodes, with the age of their replica, last good backup and last verification."""
 
     async def read(cluster: Cluster) -> None:
-        nodes, rows = await cluster.nodes(), []
+        nodes, rows, hints = await cluster.nodes(), [], []
+        now = cluster.clock.now()
         for volume in await cluster.volumes():
             record, state = volume.record, volume.body["status"].get("phase", "Pending")
             state = "Transferring" if record.transfer else state if is_ready(nodes.get(volume.node)) else "Stranded"
-            node = nodes.get(volume.node)
-            if node and volume_records.lacks_current_copy(volume.name, record, node, cluster.clock.now()):
+            is_usable = state == "Bound" and not record.hold
+            if is_usable and volume_records.lacks_current_copy(volume.body, record, nodes[volume.node], now):
                 state = "Missing"
+                hints.append(
+                    f"PVC {volume.claim} is missing: {volume_records.how_to_restore(record, str(volume.claim))}"
+                )
             replica = (record.replica.node, _age(record.replica.time)) if record.replica else ("-", "-")
             holder = nodes.get(replica[0])
-            if holder and volume_records.lacks_replica(volume.name, record, holder, cluster.clock.now()):
+            if holder and volume_records.lacks_replica(volume.name, record, holder, now):
                 replica = replica[0], "Missing"
             backup = (record.backup.goodTime, record.backup.verifiedTime) if record.backup else (0, 0)
             title = str(volume.claim) if volume.is_bound else volume.name
             rows.append((title, record.hold or state, volume.node, *replica, *map(_age, backup)))
         print_table([("PVC", "STATE", "NODE", "REPLICA", "REPLICATED", "BACKED-UP", "VERIFIED"), *sorted(rows)])
+        for hint in sorted(hints):
+            click.echo(hint, err=True)
 
     _run(state_dir, read)
 

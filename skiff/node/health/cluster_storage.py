@@ -83,9 +83,9 @@ def evaluate_volumes(
         elif node is None or not is_condition_true(node, "Ready"):
             detail = f"PVC {claim} is stranded on node {name}, which is {'not Ready' if node else 'not in the cluster'}"
             yield Finding(subject, False, detail, volume_records.how_to_rescue(claim, name, False))
-        elif volume_records.lacks_current_copy(volume["metadata"]["name"], record, node, now):
+        elif volume_records.lacks_current_copy(volume, record, node, now):
             detail = f"node {name} lacks the current data of PVC {claim}"
-            yield Finding(subject, False, detail, volume_records.how_to_choose(claim))
+            yield Finding(subject, False, detail, volume_records.how_to_restore(record, claim))
         elif record.stopped:
             yield Finding(subject, False, f"PVC {claim} is being transferred", "`kubectl get volumetransfers`", False)
         elif node["spec"].get("unschedulable") and claim in waiting:

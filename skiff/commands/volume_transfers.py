@@ -261,12 +261,14 @@ def failover(
         await _groups_on(cluster, node)
         if not dry_run:
             await node_loss.check_not_renewing(cluster, node)
-        recoveries, repositories = [], Repositories(cluster, access)
-        for group in await cluster.groups_on(node):
+        recoveries, repositories = list[node_loss.Recovery](), Repositories(cluster, access)
+        # Replicas get their room first, since a backup can go to any node.
+        for group in sorted(await cluster.groups_on(node), key=lambda group: not any(v.record.replica for v in group)):
             try:
                 if any(volume.is_bound for volume in group):
-                    recoveries.append(await node_loss.plan_recovery(cluster, group, repositories, destination))
-                    click.echo(recoveries[-1].description)
+                    recovery = await node_loss.plan_recovery(cluster, group, repositories, destination, recoveries)
+                    recoveries.append(recovery)
+                    click.echo(recovery.description)
                 else:
                     name = group[0].name
                     click.echo(f"{name} has no PVC, and stays on node {node}; {volume_records.how_to_choose(name)}")

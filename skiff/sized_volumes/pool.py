@@ -295,7 +295,7 @@ class Pool:
     def import_files(self, volume: str, capacity: int, prepared: Draft | None = None) -> None:
         """Turns the plain files that a restore or a transfer has provided into an image, unless that is done.
 
-        `prepared` already has those files. Its owner must hold `lock_import`.
+        `prepared` is empty, or already has those files. Its owner must hold `lock_import`.
         """
         if self.image(volume):
             return
@@ -306,8 +306,10 @@ class Pool:
             if self.image(volume):
                 return
             files = copies.live.lstat()
-            if prepared is None:
-                prepared = stack.enter_context(self.draft(capacity))
+            prepared = prepared or stack.enter_context(self.draft(capacity))
+            with os.scandir(prepared.root) as entries:
+                is_empty = not any(entries)
+            if is_empty:
                 self.fill(prepared, copies.live, capacity)
             with copies.lock("state"):
                 self.install(prepared, volume, files)

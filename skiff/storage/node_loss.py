@@ -91,18 +91,25 @@ def choose_replicas(volumes: Sequence[Volume], inventories: Mapping[str, Invento
 
 
 async def plan_recovery(
-    cluster: Cluster, volumes: Sequence[Volume], repositories: Repositories, requested: str
+    cluster: Cluster,
+    volumes: Sequence[Volume],
+    repositories: Repositories,
+    requested: str,
+    earlier: Sequence[Recovery] = (),
 ) -> Recovery:
     """Chooses the newer of a group's replica and its last good backup. Raises CommandError if it has neither.
 
-    `requested` is the destination for a backup, or "".
+    `requested` is the destination for a backup, or "". The `earlier` recoveries take their room in the pools first.
     """
     title, first = describe_claims(volumes), volumes[0]
     choice = volume_records.how_to_choose(str(first.claim))
     for volume in volumes:
         if volume.record.hold not in (Hold.NONE, Hold.UNVERIFIED):
             raise CommandError(f"{title} is on hold: {volume_records.describe_hold(volume.record, str(volume.claim))}")
-    placement = await Placement.read(cluster, volumes)
+    planned: dict[str, list[Volume]] = {}
+    for other in earlier:
+        planned.setdefault(other.spec.destination, []).extend(other.volumes)
+    placement = await Placement.read(cluster, volumes, planned)
 
     def recovery(sources: Sequence[TransferVolume], node: str, kind: str, time: float, note: str = "") -> Recovery:
         age = ages.human_duration(max(0, cluster.clock.now() - time))

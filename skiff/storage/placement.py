@@ -1,7 +1,7 @@
 """Checks that a volume's pods could run on another node, and chooses one."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 
@@ -44,9 +44,13 @@ class Placement:
     idle_templates: Mapping[str, Obj]
     #: False once the destination's pool has reserved the space, which its report then lacks.
     needs_pool_space: bool = True
+    #: By node, the other volumes that are about to go there, and have reserved nothing yet.
+    planned: Mapping[str, Sequence[Volume]] = field(default_factory=dict)
 
     @classmethod
-    async def read(cls, cluster: Cluster, group: Sequence[Volume]) -> "Placement":
+    async def read(
+        cls, cluster: Cluster, group: Sequence[Volume], planned: Mapping[str, Sequence[Volume]] | None = None
+    ) -> "Placement":
         pods = await cluster.pods()
         users = pods_using(group, pods)
         uids = {pod["metadata"]["uid"] for pod in users}
@@ -64,6 +68,7 @@ class Placement:
             all_volumes=await cluster.items(VOLUMES),
             pinned=frozenset([await _template_node(cluster, pod) for pod in moving]) - {""},
             idle_templates={} if moving else await templates_using(cluster, group),
+            planned=planned or {},
         )
 
     def unavailability(self, name: str) -> str:
@@ -99,14 +104,14 @@ class Placement:
         return rejection_on_node(self.moving, name, list(self.nodes.values()), self.others, self.namespaces)
 
     def _pool_rejection(self, name: str) -> str:
-        claims = [volume.claim for volume in self.group if volume.node != name]
-        needed = sum(claim.capacity + sized_volumes.LOG_BYTES for claim in claims if claim.is_sized)
+        needed = _pool_bytes([volume for volume in self.group if volume.node != name])
         if not (needed and self.needs_pool_space):
             return ""
         if (pool := PoolReport.parse(self.nodes[name]["metadata"].get("annotations"))) is None:
             return "it has no working pool; run `skiff up --pool-size SIZE` there"
-        if needed > pool.available:
-            sizes = f"{sized_volumes.format_size(pool.available)} left, not {sized_volumes.format_size(needed)}"
+        if needed > (available := max(0, pool.available - _pool_bytes(self.planned.get(name, ())))):
+            after = f" after {describe_claims(self.planned[name])}" if available < pool.available else ""
+            sizes = f"{sized_volumes.format_size(available)} left{after}, not {sized_volumes.format_size(needed)}"
             return f"its pool has only {sizes}; {sized_volumes.HOW_TO_GET_ROOM}"
         return ""
 
@@ -129,6 +134,10 @@ class Placement:
         volumes = map(Volume, filter(is_local_path_volume, self.all_volumes))
         load = sum(volume.node == name or has_replica(volume) for volume in volumes)
         return not any(map(has_replica, self.group)), load, name
+
+
+def _pool_bytes(volumes: Sequence[Volume]) -> int:
+    return sum(volume.claim.capacity + sized_volumes.LOG_BYTES for volume in volumes if volume.claim.is_sized)
 
 
 def _selects(spec: Obj, node: str, labels: Mapping[str, str]) -> bool:

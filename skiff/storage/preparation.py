@@ -113,8 +113,8 @@ class Preparation:
         ]
 
     async def _migrate(self) -> list[VolumeStatus]:
+        await self._check_movable(self._spec.destination)  # first, since a reservation may empty a pool's trash
         copy = await self._begin_copy(self._spec.destination)
-        await self._check_movable(copy.destination.node)
         await copy.copy_live()
         await copy.update_images()  # so that the pods wait only for the last changes, and never for a full pool
         await self._check_movable(copy.destination.node)  # again, since that may have taken hours
@@ -160,10 +160,21 @@ class Preparation:
                 size = await (await self._agents.get(self._source)).call(Sender.size, list(self._requests))
             try:
                 await (await self._agents.get(node)).call(Receiver.check_space, size)
+                if self._spec.type == "Migrate":
+                    await self._reserve(await self._agents.get(node))
                 return await self._agents.get(node)
             except AgentError as error:
                 errors.append(str(error))
         raise CommandError("; ".join(errors))
+
+    async def _reserve(self, destination: Agent) -> None:
+        """Takes the room in its pool. The Node's report is behind, so it lacks what other transfers have just taken."""
+        if claims := {volume.name: volume.claim for volume in self._volumes if volume.claim.is_sized}:
+            try:
+                await destination.call(NodeVolumes.reserve, claims)
+            except AgentError as error:
+                if f"lacks {NodeVolumes.reserve.__qualname__}" not in str(error):  # earlier versions reserve it later
+                    raise
 
     async def _lock_destination(self, destination: Agent) -> None:
         for name in self._requests:
@@ -193,6 +204,8 @@ class Preparation:
             await volume_pods.check_stoppable(self._cluster, self._volumes, not self._spec.disableEviction)
         requests = self._requests if self._spec.destination or self._is_owners_choice else self._newest_replicas()
         results = [await self._provide(volume, requests[volume.name], destination) for volume in self._volumes]
+        if node != self._source and self._spec.type != "Select":
+            await self._reserve(destination)  # only now, since it may displace an earlier copy from the trash
         if await self._check_source() != is_running:
             raise CommandError(f"node {self._source} has come up or gone down meanwhile; run this again")
         if needs_stop:

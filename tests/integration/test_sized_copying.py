@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from contracts.sized_volumes import MIN_CAPACITY
+from contracts.sized_volumes import LOG_BYTES, MIN_CAPACITY
 from contracts.volume_records import VolumeRecord
 from kubelet.volumes.local_path_store import ClaimRecord
 from skiff.backup.capture.scan import SETTLE_NS
 from skiff.node.config import settings
 from skiff.sized_volumes import pool_file, provisioning
 from skiff.storage.agent.volumes import NodeVolumes
-from skiff.storage.agent_client import start_local
+from skiff.storage.agent_client import AgentError, start_local
 from skiff.storage.copying import GroupCopy
 from tests.integration.test_pool import start
 from tests.integration.test_volume_copying import VOLUME, fill
@@ -94,3 +94,22 @@ async def test_a_migration_has_the_last_changes_in_its_image_even_if_they_leave_
     assert pool.image(VOLUME)
     with pool.files(VOLUME) as root:
         assert describe_tree(root) == describe_tree(live)
+
+
+async def test_a_reservation_keeps_other_transfers_out_and_takes_the_promoted_files(hosts: Hosts) -> None:
+    host, large = hosts[1], replace(CLAIM, size="400Mi")
+    pool, replica = pool_file.pool_of(host.layout), host.copies(VOLUME).directory / "replica.0.1"
+    replica.mkdir(parents=True)
+    (replica / "file").write_text("replicated")
+    expected = describe_tree(replica)
+    async with start_local(host.layout, "b", print) as first, start_local(host.layout, "b", print) as second:
+        await first.call(NodeVolumes.reserve, {VOLUME: large})
+        available = pool.available()
+        with pytest.raises(AgentError, match="the pool has only"):
+            await second.call(NodeVolumes.reserve, {"pvc-a": CLAIM, "pvc-b": CLAIM})
+        assert pool.available() == available > MIN_CAPACITY + LOG_BYTES
+        await first.call(NodeVolumes.promote, VOLUME, VolumeRecord(1, origin=replica.name), "", large)
+        await first.call(NodeVolumes.import_files, VOLUME, large)
+    assert pool.image(VOLUME)
+    with pool.files(VOLUME) as root:
+        assert describe_tree(root) == expected

@@ -102,9 +102,7 @@ class Receiver:
     def update_image(self, volume: str, claim: ClaimRecord) -> None:
         """Makes the image that a `sized` volume is to get equal to its new copy."""
         session, tree = self._session, self._current(volume)
-        if volume not in session.drafts:
-            session.cleanup.enter_context(session.pool.lock_import(volume))
-            session.drafts[volume] = session.cleanup.enter_context(session.pool.draft(claim.capacity))
+        session.reserve({volume: claim})
         draft, before = session.drafts[volume], self._imported.get(volume, {})
         inodes = self._imported[volume] = {path: info.st_ino for path, info in islice(walk(tree), MAX_FILES)}
         # Size and mtime may be unchanged, but a round creates each changed file before it removes the old one.

@@ -3,6 +3,7 @@
 import os
 import shutil
 import time
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -53,7 +54,7 @@ class Session:
     layout: Layout
     connection: Connection
     cleanup: ExitStack
-    #: By volume, the image that has the files of a migration's new copy. This session has its import lock.
+    #: By volume, the image that is reserved for its new copy. This session has its import lock.
     drafts: dict[str, Draft] = field(default_factory=dict)
     _locked: set[str] = field(default_factory=set)
 
@@ -90,6 +91,17 @@ class Session:
                     time.sleep(POLL_SECONDS)
         return copies
 
+    def reserve(self, claims: Mapping[str, ClaimRecord]) -> None:
+        """Gives this session a draft for each of these `sized` volumes; for none, if the pool lacks room for one."""
+        drafts = {}
+        with ExitStack() as attempt:
+            for volume in sorted(claims.keys() - self.drafts.keys()):
+                self.lock(volume)
+                attempt.enter_context(self.pool.lock_import(volume))
+                drafts[volume] = attempt.enter_context(self.pool.draft(claims[volume].capacity))
+            self.cleanup.push(attempt.pop_all())
+        self.drafts |= drafts
+
     def spare_bytes(self) -> int:
         """Returns the space that can be used before the kubelet would evict pods. It may be negative."""
         usage, inodes = shutil.disk_usage(self.store.directory), os.statvfs(self.store.directory)
@@ -114,6 +126,10 @@ class NodeVolumes:
         """Keeps the kubelet from dropping the volume's copies during this session. The live one must be movable."""
         volume_data.reject_mount_points([self._session.lock(volume).live])
         return self.inspect(volume)
+
+    def reserve(self, claims: dict[str, ClaimRecord]) -> None:
+        """Keeps room in the pool for `sized` volumes during this session."""
+        self._session.reserve(claims)
 
     def wait_until_unused(self, volume: str) -> None:
         """Waits until no pod has the volume. One that was force-deleted is gone from the API before that."""

@@ -1,0 +1,118 @@
+"""No pool gets more `sized` volumes than it holds, whatever its Node has reported last."""
+
+import asyncio
+import re
+from contextlib import nullcontext
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from click.testing import CliRunner
+
+from apimachinery import Obj
+from contracts import sized_volumes
+from contracts.storage_operations import TransferSpec, TransferVolume, VolumeTransfer
+from contracts.volume_records import REPORTS_ANNOTATION, DiskReport, Replica, VolumeRecord
+from contracts.volumes import PROVISIONED_BY
+from kubeclient.views import Meta
+from skiff.backup.catalog import NodeBackup
+from skiff.backup.inventory import HOSTNAME
+from skiff.commands import volume_transfers
+from skiff.errors import CommandError
+from skiff.storage import node_loss
+from skiff.storage.agent.volumes import Inventory, NodeVolumes
+from skiff.storage.agent_client import AgentError
+from skiff.storage.cluster import Volume
+from skiff.storage.copying import GroupCopy
+from skiff.storage.preparation import Preparation
+from skiff.storage.volume_backups import FoundBackup
+from tests.unit.skiff.backup.fakes import persistent_volume
+from tests.unit.skiff.storage.test_workload_groups import READY
+
+REPLICA = "replica.0.100000"
+FOUND = Inventory(DiskReport(copies=(REPLICA,)), "/volumes", ())
+FULL, OLD = "the pool has only 0Mi left", "its version of skiff lacks NodeVolumes.reserve"
+
+
+def sized(name: str, replica: Replica | None = None) -> Volume:
+    """Returns a volume of 1Gi on node a."""
+    body = persistent_volume(name, f"shop/{name}", "a")
+    body["metadata"]["uid"] = name
+    body["metadata"]["annotations"] = {PROVISIONED_BY: sized_volumes.DRIVER} | VolumeRecord(
+        replica=replica
+    ).annotations()
+    body["spec"] |= sized_volumes.volume_source(name)
+    return Volume(body)
+
+
+def cluster_with(*volumes: Volume) -> Mock:
+    """Returns a cluster whose nodes each report room for one volume."""
+
+    def node(name: str) -> Obj:
+        pool = sized_volumes.encode(sized_volumes.PoolReport(2 << 30))
+        annotations = {REPORTS_ANNOTATION: "{}", sized_volumes.POOL_ANNOTATION: pool}
+        metadata = {"name": name, "labels": {HOSTNAME: name}, "annotations": annotations}
+        return {"metadata": metadata, "spec": {}, "status": READY}
+
+    return Mock(
+        pods=AsyncMock(return_value=[]),
+        items=AsyncMock(return_value=[]),
+        nodes=AsyncMock(return_value={name: node(name) for name in "abc"}),
+        groups_on=AsyncMock(return_value=[[volume] for volume in volumes]),
+        agent=lambda *_: nullcontext(Mock(call=AsyncMock(return_value=FOUND))),
+        clock=Mock(now=lambda: 200),
+    )
+
+
+@pytest.mark.parametrize(
+    ("replica", "expected"),
+    [(None, {"pvc-1": "b", "pvc-2": "c"}), (Replica("b", 100), {"pvc-3": "b", "pvc-1": "c"})],
+)
+def test_a_failover_counts_what_it_has_planned(
+    monkeypatch: pytest.MonkeyPatch, replica: Replica | None, expected: dict[str, str]
+) -> None:
+    cluster = cluster_with(sized("pvc-1"), sized("pvc-2"), sized("pvc-3", replica))
+    backup = FoundBackup(NodeBackup(id="1", node="a", cluster_id="", time=50, volumes_snapshot="2"), "")
+    monkeypatch.setattr(volume_transfers, "Repositories", lambda *_: Mock(find=AsyncMock(return_value=[backup])))
+    monkeypatch.setattr(volume_transfers, "_run", lambda _, work: asyncio.run(work(cluster)))
+    result = CliRunner().invoke(volume_transfers.failover, ["a", "--dry-run"], catch_exceptions=False)
+    assert dict(re.findall(r"PVC shop/(\S+): on node (\w)", result.output)) == expected
+    assert (result.exit_code, "only 960Mi left after PVC shop/" in result.output) == (3, True)
+
+
+def preparation(spec: TransferSpec, errors: dict[str, str]) -> Preparation:
+    """Returns a transfer of one volume. The agents in `errors` fail to reserve room for it."""
+
+    async def agent(node: str) -> Mock:
+        async def call(method: object, *_: object) -> object:
+            if method is NodeVolumes.reserve and node in errors:
+                raise AgentError(errors[node])
+            return FOUND if method is NodeVolumes.lock else 0
+
+        return Mock(node=node, call=call)
+
+    volume = sized("pvc-1", Replica("b", 100))
+    operation = Mock(cluster=cluster_with(volume), object=VolumeTransfer(metadata=Meta(), spec=spec))
+    return Preparation(operation, [volume], Mock(set=AsyncMock(return_value=[])), Mock(get=agent), Mock())
+
+
+@pytest.mark.parametrize(("errors", "expected"), [({}, "b"), ({"b": FULL}, "c"), ({"b": OLD}, "b")])
+async def test_a_migration_passes_over_a_pool_that_another_has_just_filled(
+    monkeypatch: pytest.MonkeyPatch, errors: dict[str, str], expected: str
+) -> None:
+    for method in ("copy_live", "update_images", "finish_stopped"):
+        monkeypatch.setattr(GroupCopy, method, AsyncMock())
+    monkeypatch.setattr(GroupCopy, "seal", AsyncMock(return_value={"pvc-1": REPLICA}))
+    monkeypatch.setattr(Preparation, "_stop_pods", AsyncMock())
+    [result] = await preparation(TransferSpec("Migrate", (TransferVolume("pvc-1"),)), errors).run()
+    assert result.node == expected
+
+
+async def test_a_failover_does_not_switch_to_a_pool_that_another_has_just_filled(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(node_loss, "check_not_renewing", AsyncMock())
+    monkeypatch.setattr("skiff.storage.preparation.is_declared_off", lambda _: True)
+    spec = TransferSpec("Failover", (TransferVolume("pvc-1"),))
+    assert [result.node for result in await preparation(spec, {}).run()] == ["b"]
+    with pytest.raises(CommandError, match=FULL):
+        await preparation(spec, {"b": FULL}).run()

@@ -22,6 +22,7 @@ from skiff.backup import (
 from skiff.backup.archive import STORE
 from skiff.backup.capture.changes import SpaceBudget
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
+from skiff.backup.disk_reserve import DiskReserve, NoSpaceError
 from skiff.backup.node_backup import cluster_id_of
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.errors import CommandError
@@ -46,7 +47,7 @@ def verify(
         parent = next(filter(Path.is_dir, (storage_checks.volumes_directory(layout), layout.state)))
     with schedules.backup_lock(layout, report):
         # Without a cache, which would hide damage.
-        restic = Restic(access, None, report, may_rebuild_index=False)
+        restic = Restic(access, None, report, may_rebuild_index=False, reserve=DiskReserve())
         backups = catalog.parse(restic.snapshots())
         worker_passwords.check_contents(access.password, backups)
         own = [b for b in backups if (b.node, b.cluster_id) == (config.node_name, cluster_id_of(layout))]
@@ -83,7 +84,7 @@ def rehearse(
         scratch.mkdir(mode=0o700)
         try:
             yield
-        except volume_data.NoSpaceError as error:
+        except NoSpaceError as error:
             skipped.append(f"{title} was not verified: {error}; pass another directory")
         except (CommandError, OSError) as error:
             problems.append(f"{title}: {error}")

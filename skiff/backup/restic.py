@@ -20,10 +20,12 @@ from typing import Any
 import msgspec
 import orjson
 
+from component_base import subprocesses
 from component_base.durability import make_directories, write_private
 from component_base.logs import escape_control_chars
 from component_base.safe_paths import remove_tree
 from skiff.backup import restic_output, worker_passwords
+from skiff.backup.disk_reserve import DiskReserve, NoSpaceError
 from skiff.backup.restic_output import Damage
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
@@ -38,6 +40,7 @@ _NEEDS_HOST_FILES = ("sftp:", "rclone:", "azure:", "gs:", "rest:http+unix:")
 _FILE_VARIABLE = re.compile(r"(AWS|MINIO)_\w+_FILE|SSL_CERT_(FILE|DIR)|RESTIC_(CACERT|TLS_CLIENT_CERT)")
 _NO_DATA = Confinement()
 PROGRESS_SECONDS = 5.0
+SPACE_CHECK_SECONDS = 0.1
 #: restic itself retries an unreachable server for up to 15 minutes.
 CONNECT_SECONDS = 120.0
 MAX_SECONDS = 7 * 86_400.0
@@ -113,6 +116,7 @@ class Restic:
 
     Only one instance at a time may use a `cache` directory.
     Without `may_rebuild_index`, a restore never writes to the repository.
+    With a `reserve`, methods also raise NoSpaceError, and leave what they have restored to the caller.
     """
 
     def __init__(
@@ -121,6 +125,7 @@ class Restic:
         cache: Path | None,
         report: Callable[[str], None],
         may_rebuild_index: bool = True,
+        reserve: DiskReserve | None = None,
     ) -> None:
         if shutil.which("restic") is None:
             raise ResticError("--repository needs restic; install it, for example with `apt install restic`")
@@ -129,6 +134,7 @@ class Restic:
         self.unreadable_snapshots: list[str] = []
         self._report = report
         self._may_rebuild_index = may_rebuild_index
+        self._reserve = reserve
         self._cache = cache.resolve() if cache else None
         self._directory = None if _BACKEND.match(access.location) else Path(os.path.realpath(access.location))
         overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
@@ -403,10 +409,13 @@ class Restic:
         command = ["restic", f"--cache-dir={self._cache}" if self._cache else "--no-cache", *arguments]
         pipe = subprocess.PIPE
         confinement = self._confinement(data, read_only="--no-lock" in arguments)
+        written = [*data.targets, *([self._cache] if self._cache else [])]
+        self._check_space(written)
         with volume_access.start(command, confinement, env=self._environment, stdout=pipe, stderr=pipe) as process:
             for _ in range(int(timeout / PROGRESS_SECONDS)):
                 try:
-                    output, errors = process.communicate(timeout=PROGRESS_SECONDS)
+                    output, errors = self._communicate(process, written)
+                    self._check_space(written)
                     return subprocess.CompletedProcess(command, process.returncode, output, errors)
                 except subprocess.TimeoutExpired as expired:
                     if abort_on and re.search(abort_on.encode(), expired.stderr or b""):
@@ -418,6 +427,25 @@ class Restic:
                     self._report(f"restic {arguments[0]}: {progress}")
             process.kill()
         raise ResticError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
+
+    def _check_space(self, written: Sequence[Path]) -> None:
+        if self._reserve:
+            self._reserve.check(written)
+
+    def _communicate(self, process: subprocesses.Process, written: Sequence[Path]) -> tuple[bytes, bytes]:
+        """Returns restic's output and errors. Raises TimeoutExpired after PROGRESS_SECONDS."""
+        if not (self._reserve and written):
+            return process.communicate(timeout=PROGRESS_SECONDS)
+        try:
+            for _ in range(int(PROGRESS_SECONDS / SPACE_CHECK_SECONDS)):
+                with suppress(subprocess.TimeoutExpired):
+                    return process.communicate(timeout=SPACE_CHECK_SECONDS)
+                self._check_space(written)
+            return process.communicate(timeout=0)
+        except (NoSpaceError, OSError):
+            process.kill()
+            process.communicate()  # the pipes close with the last confined process, so nothing writes afterwards
+            raise
 
 
 def _error_message(result: subprocess.CompletedProcess[bytes]) -> str:

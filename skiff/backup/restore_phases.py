@@ -44,6 +44,7 @@ from skiff.backup import (
     worker_passwords,
 )
 from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
+from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.file_move_journal import FileMoveJournal, Move
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.backup.restic import Restic, ResticError
@@ -112,7 +113,13 @@ def _fetch(context: RestoreContext) -> None:
     options = context.options
     staging = context.layout.restore_staging
     if options.repository is not None:
-        restic = context.restic = Restic(options.repository, staging / "cache", context.report)
+        owner = worker_passwords.worker_name_from_password(options.repository.password)
+        current = restore.current_settings(context.layout)
+        if owner and (current is None or (current.role, current.node_name) != ("worker", owner)):
+            context.other_worker = owner
+        # A node's own volumes may have taken the reserve before, and must be able to come back.
+        reserve = DiskReserve() if context.other_worker else None
+        restic = context.restic = Restic(options.repository, staging / "cache", context.report, reserve=reserve)
         context.backups = catalog.parse(restic.snapshots())
         worker_passwords.check_contents(options.repository.password, context.backups)
         for snapshot in restic.unreadable_snapshots:
@@ -122,11 +129,8 @@ def _fetch(context: RestoreContext) -> None:
         context.report(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
         if defects := source.defects - {"no-volumes"}:
             context.report(f"warning: this backup is marked {', '.join(sorted(defects))}")
-        owner = worker_passwords.worker_name_from_password(options.repository.password)
-        current = restore.current_settings(context.layout)
-        if owner and (current is None or (current.role, current.node_name) != ("worker", owner)):
+        if context.other_worker:
             # A loaded image takes the place of the registry's, for the pods of every namespace.
-            context.other_worker = owner
             context.report(f"the images of worker {owner} are not restored on another node; build or load them again")
         else:
             _fetch_node_files(context, restic)

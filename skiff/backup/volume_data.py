@@ -20,6 +20,7 @@ from skiff.backup import file_move_journal
 from skiff.backup.capture import changes
 from skiff.backup.capture.scan import CaptureError
 from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.file_move_journal import Move
 from skiff.backup.restic import Restic, ResticError
 from skiff.errors import CommandError
@@ -36,10 +37,6 @@ SCRATCH = ".skiff-scratch"
 MAX_NAMED_FILES = 20
 MIN_SPARSE_BYTES = 1 << 20
 _IGNORED = "lost+found", STAGING, SCRATCH, POOL, storage_checks.VOLUMES_MARKER
-
-
-class NoSpaceError(CommandError):
-    """A volume does not fit on the disk that it is restored to."""
 
 
 def make_private(directory: Path) -> None:

@@ -17,6 +17,7 @@ from skiff.backup import file_move_journal, volume_data
 from skiff.backup.capture.changes import FILES, PATHS, merge
 from skiff.backup.capture.scan import CaptureError, walk
 from skiff.backup.catalog import VolumeBackup
+from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.restic import RepositoryAccess, Restic
 from skiff.errors import CommandError
 from skiff.node.sandbox import volume_access
@@ -114,9 +115,15 @@ class Receiver:
     def extract(self, volume: str, access: RepositoryAccess, saved_name: str, saved: VolumeBackup) -> str:
         """Restores a backup as the new copy. Returns what it lacks, or ""."""
         work = self._session.lock(volume).work
-        restic = Restic(access, work / "cache", self._session.connection.report)
+        self.check_space()
+        restic = Restic(access, work / "cache", self._session.connection.report, reserve=DiskReserve())
         staging = work / "download"
-        unreadable = volume_data.extract(restic, saved, saved_name, staging, max(0, self._session.spare_bytes()))
+        try:
+            unreadable = volume_data.extract(restic, saved, saved_name, staging, self._session.spare_bytes())
+        except (CommandError, OSError):
+            # Not only when the session ends: the coordinator first writes to the datastore, which may share this disk.
+            file_move_journal.remove(staging)
+            raise
         if not (staging / saved_name).is_dir():
             raise CommandError("the backup of this volume is not a directory")
         rename(staging / saved_name, work / volume)

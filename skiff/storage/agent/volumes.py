@@ -17,6 +17,7 @@ from contracts.volume_records import LIVE, DiskReport, VolumeRecord, how_to_choo
 from kubelet.volumes.local_path_store import MIN_FREE_FRACTION, ClaimRecord, LocalPathVolumeStore, pod_mount_points
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal, volume_data
+from skiff.backup.disk_reserve import MIN_FREE_INODES_FRACTION
 from skiff.errors import CommandError
 from skiff.node.config import settings
 from skiff.node.config.settings import Layout
@@ -28,7 +29,6 @@ from skiff.storage.agent.connection import Connection
 LOCK_SECONDS = 120.0
 UNMOUNT_SECONDS = 60.0
 POLL_SECONDS = 0.1
-_MIN_FREE_INODES_FRACTION = 0.05
 _TrashName = Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{1,11}\.[a-z]{1,20}\.[-a-z0-9]{1,63}\Z")]
 
 
@@ -105,7 +105,7 @@ class Session:
     def spare_bytes(self) -> int:
         """Returns the space that can be used before the kubelet would evict pods. It may be negative."""
         usage, inodes = shutil.disk_usage(self.store.directory), os.statvfs(self.store.directory)
-        if inodes.f_favail < _MIN_FREE_INODES_FRACTION * inodes.f_files:
+        if inodes.f_favail < MIN_FREE_INODES_FRACTION * inodes.f_files:
             return -1
         return int(usage.free - MIN_FREE_FRACTION * usage.total)
 

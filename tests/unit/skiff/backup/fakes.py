@@ -121,7 +121,7 @@ class FakeNode:
         monkeypatch.setattr(file_move_journal, "sync_filesystem", lambda _: None)
         monkeypatch.setattr(inventory, "call_api", lambda _config, _layout, request: asyncio.run(request(self)))
         monkeypatch.setattr(datastore, "save", self._save_datastore)
-        monkeypatch.setattr(restore_phases, "Restic", lambda *_: self.restic)
+        monkeypatch.setattr(restore_phases, "Restic", lambda *_, **__: self.restic)
         monkeypatch.setattr(RepositoryAccess, "for_worker", Mock(side_effect=ResticError("it has no repository")))
         settings.save(self.layout.settings, self.config)
         node_state.update(self.layout, cluster_id="ours")

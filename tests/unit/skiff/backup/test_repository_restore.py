@@ -22,6 +22,7 @@ from skiff.backup import (
 )
 from skiff.backup.archive import BackupSummary
 from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
 from skiff.backup.restic import ResticError
 from skiff.backup.restore_context import RestoreOptions
@@ -169,7 +170,7 @@ def test_a_lost_volume_returns_in_part_unless_the_disk_is_full(node: FakeNode, e
 def test_a_volume_that_does_not_fit_is_not_downloaded(tmp_path: Path, restores_holes: bool, needed: int) -> None:
     restic = Mock(restores_holes=restores_holes, restore_readable=Mock(return_value={}))
     volume = VolumeBackup(snapshot="d", allocated_bytes=10, apparent_bytes=100)
-    with pytest.raises(volume_data.NoSpaceError):
+    with pytest.raises(NoSpaceError):
         volume_data.extract(restic, volume, "pvc-1", tmp_path, needed - 1)
     restic.restore_readable.assert_not_called()
     assert volume_data.extract(restic, volume, "pvc-1", tmp_path, needed) == {}

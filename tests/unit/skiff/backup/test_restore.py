@@ -174,7 +174,7 @@ def from_worker(node: Layout, monkeypatch: pytest.MonkeyPatch, owner: str, volum
         restore_readable=extract,
         unreadable_snapshots=[],
     )
-    monkeypatch.setattr("skiff.backup.restore_phases.Restic", lambda *_: restic)
+    monkeypatch.setattr("skiff.backup.restore_phases.Restic", lambda *_, **__: restic)
     monkeypatch.setattr(inventory, "call_api", lambda *_: [])
     write_private(node.state / "password", f"skiff-worker:{owner}:{'0' * 64}".encode())
     return ["restore", "--volumes-only", "--repository=/unused", f"--password-file={node.state}/password"]

@@ -10,7 +10,7 @@ import asyncio
 import importlib
 import logging
 import os
-import select
+import selectors
 import signal
 import socket
 import sys
@@ -24,7 +24,7 @@ from apimachinery import features, schema
 from apimachinery.schema import definitions
 from apimachinery.schema.nodes import ObjectNode
 from component_base import logs
-from component_base.portability import exit_with_parent
+from component_base.portability import IS_LINUX, exit_with_parent
 from kubeclient.rest import RestClient
 from simcluster.bootstrap_cache import BootstrapCache
 from simcluster.clock import ClusterClock
@@ -75,8 +75,7 @@ class TemplateCluster:
         is_first = True
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps exited forks
         while True:
-            ready, _, _ = select.select([listener, sys.stdin, *owners], [], [])
-            if ready != [listener]:
+            if not _wait_for_client(listener, *owners):
                 return
             connection, _ = listener.accept()
             if os.fork() == 0:
@@ -136,7 +135,7 @@ class TemplateCluster:
         self.loop.after_fork(disconnect=True, keep=listener)
         self.loop.run_until_complete(self.control_api.reset_clients())
         self.loop.before_fork()
-        if select.select([listener, sys.stdin], [], [])[0] == [listener]:
+        if _wait_for_client(listener):
             self.serve(listener, listener.accept()[0])
 
     async def _serve_connection(self, connection: socket.socket) -> None:
@@ -149,6 +148,15 @@ class TemplateCluster:
         await serve_calls(
             connection, greeting, lambda name: self._snapshot if name == "snapshot" else getattr(self.control_api, name)
         )
+
+
+def _wait_for_client(listener: socket.socket, *owners: socket.socket) -> bool:
+    """Waits until a client connects. Returns False if stdin or one of `owners` has closed instead."""
+    # select(2) fails for descriptors from 1024, which a test run with many open files passes on.
+    with selectors.PollSelector() if IS_LINUX else selectors.SelectSelector() as selector:
+        for file in (listener, sys.stdin, *owners):
+            selector.register(file, selectors.EVENT_READ)
+        return [key.fileobj for key, _ in selector.select()] == [listener]
 
 
 def _run_and_exit(work: Callable[[], None]) -> NoReturn:

@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import sys
-import tempfile
 import time
 from pathlib import Path
 from typing import Any
@@ -26,8 +25,7 @@ from skiff.learn.cluster import KubeconfigCluster
 from skiff.learn.environment import LessonEnvironment
 from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, course
 from skiff.node.config.user_kubeconfig import CONTEXT
-from skiff.testing.cluster import Cluster
-from skiff.testing.fork_server import ForkServer
+from skiff.testing.cluster import Cluster, ClusterError
 
 #: `check` retries, since the learner's last change, such as starting a pod, may take a moment.
 CHECK_SECONDS, CHECK_INTERVAL_SECONDS = 4.0, 0.5
@@ -307,9 +305,10 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
             cluster = None
             kubeconfig = learner.kubeconfig
         else:
-            directory = stack.enter_context(tempfile.TemporaryDirectory())
-            host = stack.enter_context(contextlib.closing(ForkServer()))
-            cluster = stack.enter_context(contextlib.closing(Cluster(host.connect(), Path(directory))))
+            try:
+                cluster = stack.enter_context(Cluster())
+            except ClusterError as error:
+                raise CommandError(str(error)) from None
             cluster.simulate_pods(cpu="1m", memory="1Mi")  # without it, there would be no metrics
             kubeconfig = json.loads(cluster.kubeconfig.read_text())
         environment = LessonEnvironment(lesson, kubeconfig, lesson.is_builtin or whole_cluster)

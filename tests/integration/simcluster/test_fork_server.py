@@ -32,6 +32,17 @@ def test_no_keys_stay_if_the_process_must_be_killed(tmp_path: Path, monkeypatch:
     assert not host._directory.exists()
 
 
+def test_a_cluster_starts_from_a_process_with_many_open_files() -> None:
+    program = """
+import os, resource
+from skiff.testing import Cluster
+resource.setrlimit(resource.RLIMIT_NOFILE, (2000, 2000))
+files = [os.open(os.devnull, os.O_RDONLY) for _ in range(1100)]
+Cluster().close()
+"""
+    subprocess.run([sys.executable, "-c", program], timeout=300, check=True)
+
+
 def test_hung_startup_does_not_outlive_test(tmp_path: Path) -> None:
     program = """
 import sys, pathlib, simcluster.fork_server

@@ -46,6 +46,16 @@ def source_checksum(source: str) -> int:
         return 0
 
 
+def checked_paths() -> set[str]:
+    """Returns the packages and other files that `install_finder` reads, relative to the project root."""
+    try:
+        with open(MANIFEST, encoding="utf-8") as file:
+            packages = {source: source.partition("/")[0] for source in json.load(file)["sources"]}
+    except FileNotFoundError:
+        return set()
+    return {name if source_checksum(f"{name}/__init__.py") else source for source, name in packages.items()}
+
+
 def install_finder() -> str:
     """Installs the import finder if the compiled modules are up to date; returns a human-readable status."""
     if os.environ.get(_ENV_VAR) == "no":

@@ -6,8 +6,11 @@ import json
 import os
 import shutil
 import signal
+import sys
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from skiff.node.config import settings
 from tests.e2e.cluster import Cluster, Kubectl, eventually
@@ -63,7 +66,7 @@ def lines(path: Path) -> list[str]:
 
 def test_a_second_cluster_is_rejected_and_deleting_it_leaves_the_first_alone(cluster: Cluster) -> None:
     second = cluster.directory.with_name("b")
-    before = cluster.run("ip", "-brief", "link", "show", "type", "bridge").stdout.split()[:1]
+    before = set(cluster.run("ip", "-brief", "link", "show", "type", "bridge").stdout.split()[:1])
     rejected = cluster.run(SKIFF, "up", f"--state-dir={second}", "--apiserver-port=7443", check=False)
     assert "one cluster per host" in rejected.stderr
     assert not second.exists()
@@ -71,5 +74,14 @@ def test_a_second_cluster_is_rejected_and_deleting_it_leaves_the_first_alone(clu
     (second / "kubelet" / "pods").mkdir(parents=True)  # as if it had run before the first
     cluster.run(SKIFF, "delete", "--yes", f"--state-dir={second}")
     assert not second.exists()
-    assert cluster.run("ip", "-brief", "link", "show", "type", "bridge").stdout.split()[:1] == before
+    # The bridge appears with the cluster's first pod, which may be now.
+    assert before <= set(cluster.run("ip", "-brief", "link", "show", "type", "bridge").stdout.split()[:1])
     assert "kube-proxy" in cluster.run("nft", "list", "tables").stdout
+
+
+@pytest.mark.parametrize("component", ["etcd", "apiserver"])
+def test_unprivileged_components_use_the_compiled_modules(cluster: Cluster, component: str) -> None:
+    """They check the modules' sources, of which their sandboxes must show all."""
+    is_compiled = "/build/compiled/" in Path(f"/proc/{cluster.pids()[component]}/maps").read_text()
+    outside = cluster.run(sys.executable, "-c", "import component_base; print(component_base.COMPILED)").stdout
+    assert is_compiled == ("in use" in outside)

@@ -27,7 +27,9 @@ def mount_code(filesystem: RootFilesystem, package: str, cache: Path, reserved: 
     packages = [Path(compiled.ROOT, name) for name in (*LIBRARIES, package)]
     searched = {Path(entry) for name in SEARCH_PATHS for entry in os.environ.get(name, "").split(os.pathsep)}
     # A search path may be any directory, so its private files stay private.
-    code = _existing({*packages, Path(compiled.DIRECTORY), *(_python_paths() - searched)})
+    # Compiled modules are used only if all their sources can be checked, including those of other components.
+    compiled_paths = {Path(compiled.DIRECTORY), *(Path(compiled.ROOT, path) for path in compiled.checked_paths())}
+    code = _existing({*packages, *compiled_paths, *(_python_paths() - searched)})
     filesystem.share(code | _existing({*map(Path, SYSTEM_TREES), *searched}), reserved)
     executable = Path(sys.executable)
     while executable.is_symlink():

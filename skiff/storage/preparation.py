@@ -113,7 +113,6 @@ class Preparation:
         ]
 
     async def _migrate(self) -> list[VolumeStatus]:
-        await self._check_movable(self._spec.destination)  # first, since a reservation may empty a pool's trash
         copy = await self._begin_copy(self._spec.destination)
         await copy.copy_live()
         await copy.update_images()  # so that the pods wait only for the last changes, and never for a full pool
@@ -139,7 +138,10 @@ class Preparation:
             raise CommandError(
                 f"node {self._source} is not Ready; {volume_records.how_to_rescue('', self._source, False)}"
             )
-        destination = await self._choose_destination(self._placement.candidates(requested))
+        candidates = self._placement.candidates(requested)
+        if self._spec.type == "Migrate":
+            await self._check_movable(requested)  # before the reservation, which may empty a pool's trash
+        destination = await self._choose_destination(candidates)
         source = await self._agents.get(self._source)
         for volume in self._volumes:
             proof = volume_records.generation_proof(volume.uid, self._source, volume.record.generation)

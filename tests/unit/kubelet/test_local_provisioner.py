@@ -11,8 +11,8 @@ from unittest.mock import Mock
 import pytest
 
 from contracts import local_path_volumes, stored_volumes
-from contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
-from kubelet.volumes.local_path_store import REPLACED, ClaimRecord, LocalPathVolumeStore
+from contracts.local_path_volumes import ALL_COPIES, DISCARD, DROP, GONE, MAKE, PREFIX, REMOVE, RETIRE
+from kubelet.volumes.local_path_store import DIVERGED, REPLACED, ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
 from kubelet.volumes.persistent_volumes import _with_current_path
 from kubelet.volumes.projected_files import VolumeError
@@ -244,3 +244,21 @@ async def test_a_diverged_copy_outlasts_disk_pressure(bench: ProvisionerHarness,
     assert not await bench.directories.reclaim(tmp_path)
     assert [entry.reason for entry in bench.volumes.trashed()] == ["diverged"]
     assert bench.volumes.locate(bench.path.name) is None
+
+
+async def test_a_superseded_copy_is_retired_only_when_no_pod_uses_it(bench: ProvisionerHarness) -> None:
+    await bench.ask(MAKE)
+    bench.used.add(str(bench.path))
+    asking = asyncio.create_task(bench.ask(f"{RETIRE} 2 other"))
+    await until(lambda: asking.done() or bench.clock.now() >= 3 * RETRY)
+    assert bench.path.exists()
+    bench.used.clear()
+    assert await asking == ""
+    assert not bench.path.exists()
+    assert [entry.reason for entry in bench.volumes.trashed()] == [DIVERGED]
+
+
+async def test_dropping_replicas_leaves_the_live_copy(bench: ProvisionerHarness) -> None:
+    await bench.ask(MAKE)
+    assert await bench.ask(f"{DROP} {ALL_COPIES}") == ""
+    assert bench.path.exists()

@@ -21,7 +21,7 @@ from component_base.pki import CertificateAuthority
 from cri_shim.images.builtin_images import GO_ARCHITECTURES, toolbox_entries
 from cri_shim.images.image_build import LayerFileEntry, build_image, oci_archive
 from kubeclient import certificate_files
-from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, eventually, fetch_responses, is_ready, kubectls
+from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, eventually, fetch_responses, is_ready, kubectls, need
 from tests.e2e.worker import Worker, second_host
 from tests.networks.checks import Checks
 from tests.networks.topology import Topology
@@ -35,6 +35,7 @@ MIRROR = "registry.example=http://10.89.77.1:5000"
 @pytest.fixture(scope="module")
 def outsider(cluster: Cluster) -> Iterator[Worker]:
     """Another host in the cluster's network, which has not joined."""
+    need(bool(kubectls()), "there is no kubectl on this machine")
     try:
         with second_host(cluster) as host:
             yield host

@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from tests.e2e.cluster import kubectls, need
 from tests.e2e.sized_site import SizedSite
 from tests.e2e.test_disaster_recovery import skiff
 from tests.support.hosts.network import lan_hosts
@@ -13,6 +14,7 @@ pytestmark = pytest.mark.root
 
 
 def test_a_volume_is_limited_expanded_and_restored_from_a_snapshot() -> None:
+    need(bool(kubectls()), "there is no kubectl on this machine")
     with lan_hosts("10.89.88", "a") as [host]:
         skiff(host, "up", "--no-kubeconfig", host.cgroup_flag, "--pool-size=1Gi")
         site = SizedSite(host)

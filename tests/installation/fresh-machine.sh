@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Run a command in a clone of what is committed, on a Debian that was installed a minute ago: with that release's Python,
-# containerd, runc and etcd, and with nothing that happens to be on this machine but its kernel and network.
+# containerd, runc and etcd, and with nothing that happens to be on this machine but its kernel, network and kubectl.
 # Usage: fresh-machine.sh [RELEASE] [COMMAND]     such as: fresh-machine.sh trixie "make test SUITE=unit"
 # KEEP=DIRECTORY keeps the installation for reuse; MORE=PACKAGE,… adds packages; ARCH=arm64 needs qemu-user-static.
 set -euo pipefail
@@ -12,8 +12,9 @@ if [[ $(id -u) -ne 0 ]] || ! command -v debootstrap >/dev/null; then
   exit 1
 fi
 if [[ -z $root ]]; then
-  root=$(mktemp -d /var/tmp/skiff-fresh.XXXXXX)
-  trap 'rm -rf --one-file-system "$root"' EXIT
+  private=$(mktemp -d /var/tmp/skiff-fresh.XXXXXX)
+  trap 'rm -rf --one-file-system "$private"' EXIT
+  root=$private/root # its own users must be able to enter it
 fi
 if [[ ! -e $root/skiff ]]; then
   echo "fresh-machine: installing Debian $release into $root"
@@ -28,6 +29,8 @@ if [[ ! -e $root/skiff ]]; then
 fi
 git -C "$root/skiff" fetch -q "$PWD" HEAD
 git -C "$root/skiff" reset -q --hard FETCH_HEAD
+# README asks for kubectl, which Debian may not be able to download here.
+if [[ -x .venv/kubectl/kubectl ]]; then cp .venv/kubectl/kubectl "$root/usr/local/bin/"; fi
 cp -L /etc/resolv.conf /etc/hosts "$root/etc/"
 cp -L /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/host.crt" # The network may use private CAs.
 

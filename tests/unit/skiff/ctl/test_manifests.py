@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,7 @@ def test_invalid_file_does_not_block_others(tmp_path: Path, capsys: pytest.Captu
     assert "error parsing" in output
 
 
+@pytest.mark.skipif(not any(map(shutil.which, ("kustomize", "kubectl"))), reason="there is no kubectl on this machine")
 def test_kustomize_directory_is_built(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "web.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}")
     (tmp_path / "kustomization.yaml").write_text("{namePrefix: test-, resources: [web.yaml]}")

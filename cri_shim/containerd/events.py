@@ -11,6 +11,7 @@ from component_base.backoff import Backoff
 from component_base.rpc import RpcError
 from cri_shim import linux_syscalls
 from cri_shim.cgroups import CgroupReader
+from cri_shim.containerd import task_shim
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd_client import MARK_TOPIC, ContainerdClient
 from cri_shim.records import ContainerRecord
@@ -28,12 +29,20 @@ LATE_EVENT_SECONDS = 6.0
 
 class ContainerdEvents:
     def __init__(
-        self, shim: ShimContext, containerd: ContainerdClient, containers: ContainerdContainers, cgroups: CgroupReader
+        self,
+        shim: ShimContext,
+        containerd: ContainerdClient,
+        containers: ContainerdContainers,
+        cgroups: CgroupReader,
+        containerd_socket: str = "",
     ) -> None:
         self._shim = shim
         self._containerd = containerd
         self._containers = containers
         self._cgroups = cgroups
+        self._containerd_socket = containerd_socket
+        #: The containers whose exit is awaited at their containerd-shim.
+        self._watched_directly: set[str] = set()
         self.connected = asyncio.Event()
 
     async def watch(self) -> None:
@@ -52,7 +61,18 @@ class ContainerdEvents:
                         self._dispatch(envelope)
             except RpcError as error:
                 logger.warning("containerd event stream failed (%s); retrying in %.1f s", error.message, backoff.delay)
+            for record in self._shim.store.containers.values():
+                if record.started_at and not record.finished_at and record.id not in self._watched_directly:
+                    self._watched_directly.add(record.id)
+                    background.spawn(self._keep_exit_code(record), f"exit code of {record.id[:12]}")
             await self._shim.clock.sleep(backoff.step())
+
+    async def _keep_exit_code(self, record: ContainerRecord) -> None:
+        """Notes a container's exit code without containerd, for `container_lost`. Else a Job would run again."""
+        result = await task_shim.wait_for_exit(self._containerd_socket, self._containerd.namespace, record.id)
+        self._watched_directly.discard(record.id)
+        if result is not None and not record.exited_at and not record.finished_at:
+            record.exit_code, record.exited_at = result.exit_status, result.exited_at.ToNanoseconds()
 
     async def _subscribe(self) -> AsyncIterator[pb.Envelope]:
         """Yields containerd's events, including our own marker event once. After the marker, none can be missed."""
@@ -219,7 +239,8 @@ class ContainerdEvents:
     async def _wait_for_exit(self, record: ContainerRecord) -> None:
         """Waits for a late exit event, then marks the container as lost.
 
-        Since 1.7, containerd drops tasks that exited while it was down, and reports their exits later.
+        Since 1.7, containerd drops tasks that exited while it was down, and reports their exits later if the
+        pod has a pause container. For other pods, see `_keep_exit_code`.
         """
         await self._shim.clock.sleep(LATE_EVENT_SECONDS)
         await self._shim.container_lost(record)

@@ -91,7 +91,7 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
         load_command="skiff image load FILE",
         image_root=image_root,
         cgroups=cgroups,
-        events=ContainerdEvents(shim, containerd, containers, cgroups),
+        events=ContainerdEvents(shim, containerd, containers, cgroups, values["containerd"].removeprefix("unix://")),
         shared_images=SharedImages(images, content, puller, values),
         pull_progress=puller.progress,
     )

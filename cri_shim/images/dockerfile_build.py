@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import re
+import resource
 import shutil
 import subprocess
 import sys
@@ -174,6 +175,10 @@ class BuildahImageBuilder:
         (work_dir / "registries.conf").write_text(registries_conf(hosts))
         # On the host's network: a bridge with rules of its own would stay on the node.
         base_flags = ["--layers", "--force-rm", "--format=docker", "--network=host"]
+        # As root, buildah 1.39 asks for higher limits than its own, which fails without CAP_SYS_RESOURCE.
+        for limit, kind in (("nofile", resource.RLIMIT_NOFILE), ("nproc", resource.RLIMIT_NPROC)):
+            hard = resource.getrlimit(kind)[1]
+            base_flags.append(f"--ulimit={limit}={hard}:{hard}")
         if not any(flag.startswith("--pull") for flag in flags):
             base_flags.append("--pull=missing")  # older versions would query the registry about a local base
         self._buildah("build", *base_flags, f"--registries-conf={work_dir}/registries.conf", f"--tag={name}", *flags)

@@ -223,6 +223,29 @@ class WaitResponse(_message.Message):
     exited_at: _timestamp_pb2.Timestamp
     def __init__(self, exit_status: _Optional[int] = ..., exited_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
+class TtrpcRequest(_message.Message):
+    __slots__ = ("service", "method", "payload")
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    METHOD_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    service: str
+    method: str
+    payload: bytes
+    def __init__(self, service: _Optional[str] = ..., method: _Optional[str] = ..., payload: _Optional[bytes] = ...) -> None: ...
+
+class TtrpcResponse(_message.Message):
+    __slots__ = ("status", "payload")
+    class Result(_message.Message):
+        __slots__ = ("code",)
+        CODE_FIELD_NUMBER: _ClassVar[int]
+        code: int
+        def __init__(self, code: _Optional[int] = ...) -> None: ...
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    status: TtrpcResponse.Result
+    payload: bytes
+    def __init__(self, status: _Optional[_Union[TtrpcResponse.Result, _Mapping]] = ..., payload: _Optional[bytes] = ...) -> None: ...
+
 class Process(_message.Message):
     __slots__ = ("container_id", "id", "pid", "status", "exit_status", "exited_at")
     CONTAINER_ID_FIELD_NUMBER: _ClassVar[int]

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from component_base.rpc import RpcError
+from cri_shim.containerd import task_shim
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.docker_node import DockerNode
 from tests.integration.cri_shim.node import ROOT, Node
@@ -258,6 +259,22 @@ async def test_a_restart_of_containerd_is_survived(shim: Node) -> None:
 
 
 #: It holds still once, before or after one of runc's commands.
+@pytest.mark.not_on_docker("Docker has runtimes of its own")
+async def test_a_containerd_shim_tells_the_exit_code_while_containerd_is_down(shim: Node) -> None:
+    pod = shim.pod_config()
+    sandbox = await shim.sandbox(pod)
+    container = await shim.run(sandbox, pod, shim.container_config(["sh", "-c", "sleep 2; exit 4"]))
+    assert shim.containerd is not None
+    shim.containerd.kill()
+    await asyncio.to_thread(shim.containerd.wait)
+    result = await task_shim.wait_for_exit(str(shim.containerd_socket), "k8s.io", container)
+    assert await task_shim.wait_for_exit(str(shim.containerd_socket), "k8s.io", "unknown") is None
+    shim.start_containerd()
+    assert result is not None
+    assert result.exit_status == (await shim.exited(container)).exit_code == 4
+    await shim.remove(sandbox)
+
+
 SLOW_STEP = """#!/bin/sh
 hold() {{ case " $* " in " {when} "*" {step} "*) mkdir {mark} 2>/dev/null && sleep 1; esac; }}
 hold before "$@"
@@ -283,7 +300,8 @@ async def test_a_start_that_containerd_dies_in_fails_only_if_nothing_ran(shim: N
     shim.containerd.kill()
     await asyncio.to_thread(shim.containerd.wait)
     shim.start_containerd()
-    if step == "create":
+    await asyncio.wait([starting])
+    if step == "create" and starting.exception():  # since 1.7, containerd removes the partial task, so a retry succeeds
         with pytest.raises(RpcError, match="which has not run"):
             await starting
         assert not shim.log(pod)

@@ -38,6 +38,8 @@ from etcd_raft.wal.filesystem import DiskFileSystem
 from etcd_raft.wal.records import DAMAGED, CorruptionError
 
 GRPC_OVERHEAD_BYTES = 512 * 1024
+#: Requests for health and metrics need no body, and anyone may send them.
+_MAX_METRICS_REQUEST_BYTES = 16 * 1024
 
 
 class MemberStartError(Exception):
@@ -91,7 +93,7 @@ class EtcdServer:
         is_client_allowed = settings.client_cert_policy.allows
         self._peer_server = GrpcServer([], is_peer_allowed=settings.peer_cert_policy.allows)
         self._client_server = GrpcServer([], limit, settings.client_keepalive, is_peer_allowed=is_client_allowed)
-        self._metrics_server = GrpcServer([], is_peer_allowed=is_client_allowed)
+        self._metrics_server = GrpcServer([], _MAX_METRICS_REQUEST_BYTES, is_peer_allowed=is_client_allowed)
 
     async def bind(self) -> None:
         """Opens all listening sockets. Raises MemberStartError.

@@ -244,7 +244,10 @@ def _attack(node: Node, endpoint: Endpoint, chosen: Sequence[Attack]) -> tuple[i
 @pytest.mark.parametrize("endpoint", ENDPOINTS, ids=str)
 def test_anonymous_clients_get_little_memory_and_others_are_served(node: Node, endpoint: Endpoint) -> None:
     component, all_attacks = endpoint.component, attacks.attacks_on(endpoint)
-    node.normal_request(endpoint)
+    # Code that the first normal request loads, such as the dashboard's, is part of the baseline.
+    for listener in ENDPOINTS:
+        if listener.component == component:
+            node.normal_request(listener)
     # One baseline for all listeners of a component, so that what earlier attacks left behind counts, too.
     baseline = node.baseline_mb.setdefault(component, node.memory_mb(component, "VmRSS"))
     log = node.cluster.directory / "log" / f"{component}.log"

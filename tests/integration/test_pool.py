@@ -5,6 +5,7 @@ import random
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -42,6 +43,13 @@ def start(node: ClusterSettings, layout: Layout) -> Pool:
     if node.pool_bytes:
         pool_file.mount(node.pool_path(layout), pool_file.pool_of(layout))
     return pool_file.pool_of(layout)
+
+
+@pytest.fixture(name="tmp_path")
+def directory_on_disk() -> Iterator[Path]:
+    """A pool cannot be on a tmpfs, which /tmp is since Debian 13."""
+    with tempfile.TemporaryDirectory(prefix="skiff-pool-", dir="/var/tmp") as directory:
+        yield Path(directory)
 
 
 @pytest.fixture

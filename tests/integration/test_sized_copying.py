@@ -19,7 +19,10 @@ from skiff.sized_volumes import pool_file, provisioning
 from skiff.storage.agent.volumes import NodeVolumes
 from skiff.storage.agent_client import AgentError, start_local
 from skiff.storage.copying import GroupCopy
-from tests.integration.test_pool import start
+from tests.integration.test_pool import (
+    directory_on_disk,  # noqa: F401 - a fixture
+    start,
+)
 from tests.integration.test_volume_copying import VOLUME, fill
 from tests.support.storage_agents import StorageHost, describe_tree
 

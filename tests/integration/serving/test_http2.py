@@ -239,7 +239,8 @@ async def test_early_response_frees_stream(raw_client: RawClient) -> None:
 async def test_curl_gets_response_during_upload(site: Site) -> None:
     requested = "-sk", "--noproxy", "*", "-m20", "--data-binary", "@-", f"https://127.0.0.1:{site.server.port}/early"
     curl = await asyncio.create_subprocess_exec("curl", "--http2", *requested, stdin=PIPE, stdout=PIPE)
-    assert ((await curl.communicate(PIECE * 10))[0], curl.returncode) == (b"ok", 0)
+    assert (await curl.communicate(PIECE * 10))[0] == b"ok"
+    assert curl.returncode in (0, 55)  # curl 8.14 reports a send error when its own last frame closes the stream
 
 
 async def test_small_response_overtakes_large(raw_client: RawClient) -> None:

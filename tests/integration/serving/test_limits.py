@@ -69,9 +69,13 @@ class Rig:
             tls.load_cert_chain(*self.certificate)
         reader, writer = await asyncio.open_connection("127.0.0.1", self.server.port, ssl=tls, local_addr=(source, 0))
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 256 * 1024)
-        self.stack.callback(writer.transport.abort)
+        self.keep_open(writer)
         writer.write(data)
         return reader, writer
+
+    def keep_open(self, writer: asyncio.StreamWriter) -> None:
+        """Keeps a writer until the test ends: newer Pythons close the connection when it is freed."""
+        self.stack.callback(lambda: writer.transport.abort())
 
     async def settle(self) -> None:
         """Lets the event loop run, and shows that another client is served."""
@@ -259,7 +263,7 @@ async def test_requests_that_waited_for_a_lazy_application_do_not_all_run_at_onc
     await server.start()
     for _ in range(50):
         _, writer = await asyncio.open_connection("127.0.0.1", server.port)
-        rig.stack.callback(writer.transport.abort)
+        rig.keep_open(writer)
         writer.write(http1_request("/0"))
     await until(lambda: len(server.state.tasks) == 50)
     may_finish.set()

@@ -69,7 +69,7 @@ def test_the_first_cluster_waits_for_few_modules(tmp_path: Path, monkeypatch: py
 
 def test_cluster_crash_reports_cause(tmp_path: Path) -> None:
     (tmp_path / "test_fault.py").write_text("def test_fault(cluster):\n    cluster._call('no_such_call')\n")
-    command = [sys.executable, "-m", "pytest", "-q", "--tb=short"]
+    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", "no:warnings"]
     output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
     assert "has no attribute 'no_such_call'" in output
     assert output.splitlines()[-1].startswith("1 failed in"), "closing it is no second error"

@@ -1,6 +1,7 @@
 """Simulated nodes report what real ones do, and say so where they cannot. tests/e2e/rootless compares both."""
 
 import json
+import shutil
 import subprocess
 
 import pytest
@@ -24,6 +25,7 @@ def test_the_life_of_a_pod(cluster: Cluster) -> None:
     assert (last["type"], last["object"]["status"]["phase"]) == ("DELETED", "Succeeded")
 
 
+@pytest.mark.skipif(not shutil.which("kubectl"), reason="there is no kubectl on this machine")
 def test_an_interactive_pod_fails_instead_of_hanging(cluster: Cluster) -> None:
     command = ["kubectl", "run", "b", "--image=busybox", "--restart=Never", "--rm", "-i", "--", "echo", "hi"]
     result = subprocess.run(command, input="", capture_output=True, text=True, timeout=100)

@@ -12,7 +12,7 @@ from contextlib import closing
 from component_base.rpc import Code
 from skiff_pb.containerd import containerd_pb2 as pb
 
-#: Fixed in containerd; see `SocketAddress` in its package `shim`.
+#: Fixed in containerd, as are the names in it (its runtime/v2/shim/util_unix.go).
 SOCKET_DIRECTORY = "/run/containerd/s"
 #: The task service of containerd 1 and 2.
 _SERVICES = ("containerd.task.v2.Task", "containerd.task.v3.Task")

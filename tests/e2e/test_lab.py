@@ -70,8 +70,8 @@ def lab() -> Iterator[Lab]:
         engine = subprocess.run(["docker", "info"], capture_output=True, check=False)
         need(engine.returncode == 0, "the docker engine does not answer")
     need(bool(kubectls()), "there is no kubectl on this machine")
-    subprocess.run([*SCRIPT, "up", LAB], check=True, timeout=1200, cwd=ROOT)
     try:
+        subprocess.run([*SCRIPT, "up", LAB], check=True, timeout=1200, cwd=ROOT)
         yield Lab(ROOT / "build" / "lab" / "kubeconfig")
     finally:
         subprocess.run([*SCRIPT, "down", LAB], check=True, timeout=300, cwd=ROOT)

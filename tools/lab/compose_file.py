@@ -7,12 +7,13 @@ What it prints is JSON, and so YAML, with keys that docker-compose 1.29 and comp
 import json
 import os
 import sys
+from pathlib import Path
 from typing import Any
 
 from skiff.container_cluster.nodes import STOP_SECONDS, UNPRIVILEGED_OPTIONS
 from tools.lab.installations import Installation, get_installation, host_octets, network_prefix
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+ROOT = Path(__file__).resolve().parents[2]
 WORK = f"{ROOT}/build/lab"
 CGROUPS = "/sys/fs/cgroup:/sys/fs/cgroup:rw"
 

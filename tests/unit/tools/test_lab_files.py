@@ -55,6 +55,11 @@ def test_lab_members(lab: str, workers: str, names: list[str]) -> None:
     assert list(compose_file(lab, workers)["services"]) == names
 
 
+def test_external_etcd_gets_the_certificates_that_the_script_writes() -> None:
+    volumes = compose_file("full", "")["services"]["store-1"]["volumes"]
+    assert f"{ROOT}/build/lab/certificates:/certificates:ro" in volumes
+
+
 def test_a_lab_has_no_more_workers_than_addresses() -> None:
     assert max(host_octets(get_installation("workers", str(MAX_WORKERS))).values()) < 254
     with pytest.raises(ValueError, match="addresses for"):

@@ -176,9 +176,11 @@ class BuildahImageBuilder:
         # On the host's network: a bridge with rules of its own would stay on the node.
         base_flags = ["--layers", "--force-rm", "--format=docker", "--network=host"]
         # As root, buildah 1.39 asks for higher limits than its own, which fails without CAP_SYS_RESOURCE.
-        for limit, kind in (("nofile", resource.RLIMIT_NOFILE), ("nproc", resource.RLIMIT_NPROC)):
+        # Version 1.28 may lower its own to these values.
+        for limit, kind, most in (("nofile", resource.RLIMIT_NOFILE, 1 << 20), ("nproc", resource.RLIMIT_NPROC, 32768)):
             hard = resource.getrlimit(kind)[1]
-            base_flags.append(f"--ulimit={limit}={hard}:{hard}")
+            value = most if hard == resource.RLIM_INFINITY else min(hard, most)
+            base_flags.append(f"--ulimit={limit}={value}:{value}")
         if not any(flag.startswith("--pull") for flag in flags):
             base_flags.append("--pull=missing")  # older versions would query the registry about a local base
         self._buildah("build", *base_flags, f"--registries-conf={work_dir}/registries.conf", f"--tag={name}", *flags)

@@ -63,7 +63,14 @@ class ControlPlane(ExitStack):
             proxies := self._certificates.directory / "front-proxy-ca.crt"
         ).exists():  # planes may share the directory
             proxies.write_bytes(CertificateAuthority.create("front-proxy-ca").certificate_pem)
-        self._flags = f"--requestheader-client-ca-file={proxies}", *flags  # as under `skiff up`
+        self._flags = (
+            # As under `skiff up`. Upstream has no defaults for the headers.
+            f"--requestheader-client-ca-file={proxies}",
+            "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+            "--requestheader-group-headers=X-Remote-Group",
+            "--requestheader-username-headers=X-Remote-User",
+            *flags,
+        )
         program = str(upstream / "etcd") if upstream else "ours"
         port = free_port()
         self.store = self.enter_context(start_store(directory, port, program, *self._reach_store(port), python=python))

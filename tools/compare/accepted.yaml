@@ -449,7 +449,26 @@
 - reason: upstream's server panics, and ends the connection
   where:
   - fields: [status]
-    upstream: '0 no answer: RemoteDisconnected'
+    upstream: '0 no response: RemoteDisconnected'
+- reason: errors name the fields hostPID and hostIPC as manifests spell them; upstream capitalizes these two
+  where:
+  - fields: ['body.details.causes, items']
+    ours: '.hostPID'', ''message'': ''Forbidden: when `hostUsers` is false'
+    theirs: '.HostPID'', ''message'': ''Forbidden: when `hostUsers` is false'
+  - fields: ['body.details.causes, items']
+    ours: '.hostIPC'', ''message'': ''Forbidden: when `hostUsers` is false'
+    theirs: '.HostIPC'', ''message'': ''Forbidden: when `hostUsers` is false'
+- reason: a warning that quotes a control character is sent with a space in its place; upstream drops the warning
+  where:
+  - fields: [headers.warning]
+    upstream: <absent>
+    ours: 'duplicate UID(s) observed: '
+    sent: '"uid":"[^"]*\\(n|t|u00[01])'
+- reason: upstream's repair controller can see a Service before its IPAddress, and reports that in an event
+  where:
+  - fields: ['body.items, items', 'body.rows, items']
+    theirs: is not allocated; repairing
+    sent: /events\b
 - reason: an apply that creates an object drops what only a deletion sets, as any create does
   where:
   - fields: [body.metadata.deletionGracePeriodSeconds]

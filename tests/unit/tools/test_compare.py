@@ -4,6 +4,7 @@ seed.
 
 from __future__ import annotations
 
+import http.client
 import random
 import signal
 import ssl
@@ -230,3 +231,21 @@ def test_sigterm_stops_servers() -> None:
     program.terminate()
     assert "started" not in program.stdout.read()
     assert program.wait() == 128 + signal.SIGTERM
+
+
+@pytest.mark.parametrize(("closes", "differences"), [("upstream", 0), ("ours", 1)])
+def test_a_closed_connection_is_accepted_only_from_upstream(
+    closes: str, differences: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def close(*_: object) -> None:
+        raise http.client.RemoteDisconnected
+
+    class Rejecting(Peer):
+        def send(self, request: ComparedRequest) -> ComparedResponse:
+            return super().send(request) if self.name == closes else ComparedResponse(422, {}, {"message": "invalid"})
+
+    monkeypatch.setattr(http.client.HTTPSConnection, "request", close)
+    report = Report()
+    ours, upstream = (Rejecting(name, 0, ssl.create_default_context()) for name in ("ours", "upstream"))
+    Comparison(ours, upstream, report).run("x", Case("Lease", [ComparedRequest("POST", "/")]))
+    assert len(report.groups) == differences

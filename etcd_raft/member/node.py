@@ -123,23 +123,23 @@ class RaftNode:
 
     async def run(self) -> None:
         self._on_membership_change()
-        fatal_error: Exception | None = None
         try:
             async with self._tasks as group:
                 group.create_task(self._tick_loop(), name="raft-ticks")
-                group.create_task(self._ready_loop(), name="raft-work")
+                group.create_task(self._ready_loop(), name="raft-work").add_done_callback(self._fail_requests)
         except ExceptionGroup as errors:
             if errors.split(MemberStoppedError)[1] is not None:
                 raise
-            self._failure = self._failure or "the write-ahead log failed"
-            fatal_error = errors.exceptions[0]
+            raise errors.exceptions[0] from errors.exceptions[0].__cause__
         finally:
-            self._failure = self._failure or "server stopped"
-            self._proposals.fail_all(lambda: unavailable_error(self._failure))
-            self._reads.fail_all(lambda: unavailable_error(self._failure))
             self._wal_writer.close()
-        if fatal_error is not None:
-            raise fatal_error
+
+    def _fail_requests(self, ready_loop: asyncio.Task[None]) -> None:
+        """Fails pending and future requests at once, since `run` may wait long for a snapshot on a failing disk."""
+        has_disk_error = not ready_loop.cancelled() and isinstance(ready_loop.exception(), MemberStoppedError)
+        self._failure = self._failure or ("the write-ahead log failed" if has_disk_error else "server stopped")
+        self._proposals.fail_all(lambda: unavailable_error(self._failure))
+        self._reads.fail_all(lambda: unavailable_error(self._failure))
 
     async def _tick_loop(self) -> None:
         while True:

@@ -102,12 +102,18 @@ class Storm:
         self.clients.append(client)
         self.stack.client(first_log_in())
 
+    async def _wait_for_failed_members(self) -> None:
+        """Waits until they have exited, which takes as long as a write that began while the disk was slow."""
+        while any(life.node.has_failed for life in self.stack.lives()):  # noqa: ASYNC110 - simulated time
+            await asyncio.sleep(0.5)
+
     async def _settle(self) -> None:
         """After the repair, writes must succeed, leases must end and all members must agree within the time of a few
         elections.
         """
         stack = self.stack
         await asyncio.sleep(3.0)
+        await self._within_reach(self._wait_for_failed_members(), "a member that has failed does not exit")
         self.nemesis.start_everybody()
         for client in self.clients:
             client.is_over = True

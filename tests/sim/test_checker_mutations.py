@@ -149,7 +149,7 @@ def notices_progress_at_once(patch: pytest.MonkeyPatch) -> None:
         async def overtaken() -> AsyncIterator[Any]:
             async for request in requests:
                 if request.WhichOneof("request_union") == "progress_request":
-                    self._answer(-1)
+                    self._queue_control_response(-1)
                     self._wake.set()
                 else:
                     yield request

@@ -16,6 +16,7 @@ from etcd_raft.member.proposal_batching import pack_entries
 from etcd_raft.member.snapshotting import SnapshotPolicy
 from etcd_raft.member.wal_writer import MemberStoppedError
 from etcd_raft.raft.messages import LogEntry, Message, MessageType
+from etcd_raft.wal.snapshots import SnapshotWriter
 from tests.unit.etcd_raft.members import MemberGroup, Wire
 
 
@@ -513,6 +514,37 @@ async def test_a_disk_that_fails_stops_the_member() -> None:
         assert node.has_failed
         with pytest.raises(EtcdError):
             await node.propose(b"y")
+
+
+async def test_requests_fail_at_once_when_the_log_fails_during_a_slow_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The member exits only when the snapshot's thread has ended. Until then it must not count as healthy."""
+    async with MemberGroup(1) as crew:
+        node, writing, may_go_on = crew.leader, threading.Event(), threading.Event()
+
+        def write_slowly(*_: object) -> None:
+            writing.set()
+            may_go_on.wait(30)
+
+        def fail(kind: str) -> None:
+            raise OSError(errno.EIO, "Input/output error")
+
+        monkeypatch.setattr(SnapshotWriter, "write", write_slowly)
+        await node.propose(b"a")
+        snapshot = asyncio.ensure_future(node.write_snapshot())
+        assert await asyncio.to_thread(writing.wait, 10)
+        crew.disks[1].before = fail
+        try:
+            with pytest.raises(EtcdError, match="write-ahead log failed"):
+                await asyncio.wait_for(node.propose(b"b"), 10)
+            with pytest.raises(EtcdError, match="write-ahead log failed"):
+                await node.read_index()
+            assert node.has_failed
+            assert not crew.tasks[1].done()
+        finally:
+            crew.disks[1].before = None
+            may_go_on.set()
+            stopped, _ = await asyncio.gather(crew.tasks[1], snapshot, return_exceptions=True)
+        assert isinstance(stopped, MemberStoppedError)
 
 
 async def test_the_lead_is_handed_over_before_a_planned_stop() -> None:

@@ -28,14 +28,11 @@ NOT_HERE = "public image with digest should be pulled|runtime should support Mas
 class PluginNode(Node):
     def prepare(self) -> None:
         super().prepare()
-        hosts = self.directory / "hosts"
         for name in REGISTRIES:
-            (hosts / name).mkdir(parents=True)
-            (hosts / name / "hosts.toml").write_text(
+            (self.registry_hosts / name).mkdir(parents=True)
+            (self.registry_hosts / name / "hosts.toml").write_text(
                 '[host."http://127.0.0.1"]\n  capabilities = ["pull", "resolve"]\n'
             )
-        with (self.directory / "containerd.toml").open("a") as file:
-            file.write(f'  [plugins."io.containerd.grpc.v1.cri".registry]\n    config_path = "{hosts}"\n')
 
 
 class ShimNode(Node):
@@ -113,6 +110,15 @@ def table(found: dict[str, dict[str, str]]) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
+def failed_runtimes(found: dict[str, dict[str, str]]) -> list[str]:
+    """Returns the runtimes that passed no test, or are ours and failed one. containerd's plugin is only the peer."""
+    return [
+        name
+        for name, states in found.items()
+        if "passed" not in states.values() or (name != "containerd" and set(states.values()) - {"passed", "skipped"})
+    ]
+
+
 async def main() -> None:
     parser = argparse.ArgumentParser(prog="make test SUITE=critest CRITEST=PROGRAM", description=__doc__)
     parser.add_argument("program")
@@ -131,6 +137,8 @@ async def main() -> None:
                 found[name] = await asyncio.to_thread(results, node, given.program, log, options)
             sys.stderr.write(f"{name}: done, see {log}\n")
     sys.stdout.write(table(found))
+    if failed := failed_runtimes(found):
+        sys.exit(f"critest failed on: {', '.join(failed)}")
 
 
 if __name__ == "__main__":

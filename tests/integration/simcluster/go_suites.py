@@ -57,8 +57,9 @@ def suites(sources: Path, only: str, builds: Path) -> Iterator[Suite]:
                 continue
             program = builds / f"{name.replace(' ', '/')}.test"
             build = ["go", "test", "-c", "-vet=off", "-o", str(program), package.removesuffix(".test")]
-            if subprocess.run(build, cwd=project, check=False).returncode == 0:
-                yield Suite(name, Path(directory), program, GINKGO in found)
+            if subprocess.run(build, cwd=project, check=False).returncode:
+                sys.exit(f"cannot build the tests of {name}; prepare the project, or select other suites with ONLY")
+            yield Suite(name, Path(directory), program, GINKGO in found)
 
 
 def run(suite: Suite, programs: Path, log: Path) -> Run:
@@ -79,7 +80,7 @@ def run(suite: Suite, programs: Path, log: Path) -> Run:
 
 
 def compare(suite: Suite, sides: dict[str, Path], rounds: int) -> bool:
-    """Prints the suite's row, and what has not passed everywhere. Returns whether the sides differ."""
+    """Prints the suite's row, and what has not passed everywhere. Returns whether the suite has failed."""
     runs: dict[str, list[Run]] = {side: [] for side in sides}
     for _ in range(rounds):  # in alternation, so that a busy moment of the machine meets both
         for side, programs in sides.items():
@@ -94,7 +95,14 @@ def compare(suite: Suite, sides: dict[str, Path], rounds: int) -> bool:
     for name, counts in times.items():
         if min(counts) < rounds:
             print(f"  passed {' and '.join(map(str, counts))} of {rounds} times: {name}", file=sys.stderr)
-    return any(len(set(counts)) > 1 for counts in times.values())
+    return has_failed(list(times.values()), rounds)
+
+
+def has_failed(passes: list[list[int]], rounds: int) -> bool:
+    """Judges how often each test passed on each side. Only a failure that upstream shares is excused."""
+    if not any(counts[0] for counts in passes):
+        return True
+    return any(len(set(counts)) > 1 if len(counts) > 1 else counts[0] < rounds for counts in passes)
 
 
 def main() -> int:
@@ -109,7 +117,10 @@ def main() -> int:
     print("| suite | tests |", " | ".join(f"{side}: passed | seconds" for side in sides), "|")
     print("|---|---|" + "---|---|" * len(sides))
     selected_suites = suites(args.sources.resolve(), args.only, Path("build", "envtest").resolve())
-    return int(any([compare(suite, sides, args.rounds) for suite in selected_suites]))
+    failures = [compare(suite, sides, args.rounds) for suite in selected_suites]
+    if not failures:
+        sys.exit(f"{args.sources} has no suite that uses envtest{' and matches ONLY' if args.only else ''}")
+    return int(any(failures))
 
 
 if __name__ == "__main__":

@@ -75,7 +75,7 @@ def lose_quorum(writing: Writing) -> None:
             host.lose_power()
         left.skiff("node", "reset-quorum", "--yes")
 
-    writing.measure("two of three are lost; `skiff node reset-quorum`", lost[0], recover, [left])
+    writing.measure("two of three are lost; `skiff node reset-quorum`", lost[0], recover, [left], loses_quorum=True)
 
 
 def _partition(host: Host, others: Sequence[Host]) -> None:

@@ -33,11 +33,20 @@ class Writing:
         print(f"\n| {where} | its clients wait | others | kubectl | acknowledged writes lost |")
         print("|---|---|---|---|---|", flush=True)
 
-    def measure(self, what: str, struck: Host | None, event: Event, after: Sequence[Host] | None = None) -> None:
+    def measure(
+        self,
+        what: str,
+        struck: Host | None,
+        event: Event,
+        after: Sequence[Host] | None = None,
+        *,
+        loses_quorum: bool = False,
+    ) -> None:
         """Prints a line of the table. `struck` is the node that the event concerns, if it is one. `after` are the
         control plane nodes that still respond; by default all.
 
         A client whose control plane node is lost goes on at another one.
+        Raises AssertionError if an acknowledged write is lost, unless the event `loses_quorum`: a minority may lag.
         """
         control_planes = self.lab.control_planes
         self._runs += 1
@@ -70,6 +79,7 @@ class Writing:
         others = f"{max(waits.values()):.1f} s" if waits else "–"
         lost = max(len(self.acknowledged - _names_served_by(host)) for host in (after or control_planes))
         print(f"| {what} | {own} | {others} | {kubectl_waits:.1f} s | {lost} |", flush=True)
+        assert loses_quorum or not lost, f"{lost} acknowledged writes were lost when {what}"
 
     def settle(self) -> None:
         """Returns when all services of all control plane nodes are ready."""

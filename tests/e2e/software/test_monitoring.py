@@ -246,7 +246,7 @@ def test_k9s(trial: Trial) -> None:
     press("l")
     shows("still here")
     press("Escape")
-    shows(first)
+    shows("RESTARTS")  # the title of the log has the pod's name too
     press("C-d")
     shows("Delete")
     press("Tab", "Enter")

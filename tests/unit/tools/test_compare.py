@@ -238,7 +238,7 @@ def test_a_closed_connection_is_accepted_only_from_upstream(
     closes: str, differences: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def close(*_: object) -> None:
-        raise http.client.RemoteDisconnected
+        raise http.client.RemoteDisconnected("closed")
 
     class Rejecting(Peer):
         def send(self, request: ComparedRequest) -> ComparedResponse:

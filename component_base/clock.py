@@ -28,3 +28,8 @@ class SystemClock:
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(max(0.0, seconds))
+
+
+def boot_seconds() -> float:
+    """Returns the seconds since the host's boot, including suspension. Linux only; see clock_gettime(2)."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)

@@ -9,6 +9,7 @@ from typing import Any
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
+from component_base.clock_steps import ClockMonitor
 from component_base.grpcio.channel import GrpcioChannel
 from component_base.hosts import default_route_ip
 from component_base.rng import system_rng
@@ -176,6 +177,7 @@ class KubeletService:
             await self._client.set_config(config)
             log.info("the client certificate was renewed")
 
+        clock_monitor = ClockMonitor(settings.root / "clock-history.json", settings.clock_step_delay)
         tasks: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._events.run,
             self._node_status.run,
@@ -188,7 +190,7 @@ class KubeletService:
             agent.pod_workers.run_housekeeping,
             agent.local_provisioner.run,
             agent.local_provisioner.publish_volumes,
-            lambda: agent.local_provisioner.expire_trash(settings.deleted_volume_retention),
+            lambda: agent.local_provisioner.expire_trash(settings.deleted_volume_retention, clock_monitor),
             self._host_port_checker.run,
             agent.csi.unstager.run,
             agent.volume_limits.run,

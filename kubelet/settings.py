@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from apimachinery.quantity import Quantity
+from component_base.clock_steps import DEFAULT_DELAY
 from component_base.flags import Flag, FlagSet, FlagValues
 from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
 from kinds.podspec.resources import add_resources, parse_resource_list
@@ -81,6 +82,7 @@ class KubeletSettings:
     volumes_dir: Path | None = flag_field(None, "directory of `standard` volumes (default: node-folders in --root-dir)")
     storage_agent_command: str = flag_field("", "command that serves each connection to /storage on its standard input")
     deleted_volume_retention: float = flag_field(86_400.0, "how long the data of deleted `standard` volumes are kept")
+    clock_step_delay: float = flag_field(DEFAULT_DELAY, "running time until a clock step ages deleted volumes")
     cluster_dns: tuple[str, ...] = flag_field((), "DNS servers of the pods")
     cluster_domain: str = flag_field("cluster.local", "domain of the cluster's services")
     cluster_cidr: str = flag_field("", "pod CIDR of the cluster; forwarding is allowed for it")

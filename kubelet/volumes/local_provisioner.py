@@ -9,10 +9,12 @@ import errno
 import logging
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from apimachinery import Obj
 from component_base.clock import Clock
+from component_base.clock_steps import ClockMonitor
 from component_base.durability import sync_directory
 from component_base.isolated_io import run_isolated, run_isolated_with_timeout
 from component_base.tasks import wait_for_first
@@ -132,19 +134,21 @@ class LocalProvisioner:
                         self._in_progress.add(name)
                         group.create_task(self._handle_request(name, request))
 
-    async def expire_trash(self, retention: float) -> None:
+    async def expire_trash(self, retention: float, monitor: ClockMonitor) -> None:
         """Periodically erases the data of deleted local volumes from the trash directory, until cancelled.
 
-        Data is erased after `retention` seconds, or earlier if disk space is low.
+        Data is erased after `retention` seconds, or earlier if disk space is low. A recent clock step does not count.
         """
 
-        def is_due(entry: TrashedVolume) -> bool:
-            is_expired = self._clock.now() - entry.time >= retention
+        def is_due(now: float, entry: TrashedVolume) -> bool:
+            is_expired = now - entry.time >= retention
             return is_expired or (self._takes_disk_space(entry) and self._volumes.is_disk_low())
 
+        await run_isolated(monitor, monitor.observe)  # a new node has no earlier reading
         while True:
             await self._clock.sleep(PURGE_PERIOD)
-            await self._purge(is_due)
+            history = await run_isolated(monitor, monitor.observe)
+            await self._purge(partial(is_due, history.accepted_time))
 
     def _takes_disk_space(self, entry: TrashedVolume) -> bool:
         """An image takes only space in the pool, whose driver purges it when that is needed."""

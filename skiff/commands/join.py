@@ -19,6 +19,7 @@ from skiff.commands.conventions import STATE_DIR, ProgressPrinter, fail
 from skiff.commands.findings import print_findings
 from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.node_options import (
+    CLOCK_STEP_DELAY,
     MANIFESTS_DIR,
     NODE_LABEL,
     NODE_TAINT,
@@ -74,6 +75,7 @@ from skiff.sized_volumes import pool_file
 @PODS
 @STANDARD_PATHS
 @STANDARD_CONTAINERD_SOCKET
+@CLOCK_STEP_DELAY
 @POOL_SIZE
 @POOL_FILE
 @REGISTRY_MIRROR

@@ -7,6 +7,7 @@ import click
 
 from apimachinery.names import label_value, qualified_name
 from apimachinery.quantity import Quantity
+from component_base.durations import parse_duration
 from contracts.node_labels import is_forbidden_for_kubelet
 from skiff.errors import CommandError
 from skiff.node.config.settings import parse_taint
@@ -65,6 +66,16 @@ def _pool_size(_context: click.Context, _option: click.Parameter, value: str | N
     return value
 
 
+def _duration(_context: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    try:
+        seconds = parse_duration(value or "0s")
+    except ValueError:
+        raise click.BadParameter(f"{value!r} must look like 48h or 30m") from None
+    if seconds < 0:
+        raise click.BadParameter(f"{value!r} must not be negative")
+    return value
+
+
 def read_token(token: str, file: Path | None) -> str:
     """Returns the token of --token or --token-file, or "" without either. Raises CommandError."""
     if file is None:
@@ -111,6 +122,13 @@ MANIFESTS_DIR = click.option(
     callback=lambda _context, _option, value: value and os.path.abspath(value),
     help="Directory of manifests and HelmCharts that this control-plane node keeps applied. "
     "Default: /etc/skiff/manifests, or `manifests` in another --state-dir.",
+)
+CLOCK_STEP_DELAY = click.option(
+    "--clock-step-delay",
+    metavar="DURATION",
+    callback=_duration,
+    help="How long this node must run after a step of its clock before that lets backups and deleted volumes expire. "
+    "Default: 24h; 0s does not wait.",
 )
 POOL_SIZE = click.option(
     "--pool-size",

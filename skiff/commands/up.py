@@ -29,6 +29,7 @@ from skiff.commands.ingress_options import ACME_CA_FILE, ACME_EMAIL, ACME_SERVER
 from skiff.commands.network_options import BEHIND_NAT, NETWORK_BACKEND, NODE_EXTERNAL_IP, POD_ACCESS_FROM, POD_MTU
 from skiff.commands.node_options import (
     BACKUP,
+    CLOCK_STEP_DELAY,
     MANIFESTS_DIR,
     NODE_LABEL,
     NODE_TAINT,
@@ -164,6 +165,7 @@ PODS = click.option(
     type=click.Path(file_okay=False, resolve_path=True),
     help="Directory for `standard` volumes of a new cluster. `skiff volumes move` changes it later, on any node.",
 )
+@CLOCK_STEP_DELAY
 @POOL_SIZE
 @POOL_FILE
 @REGISTRY_MIRROR

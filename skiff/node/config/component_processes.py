@@ -339,6 +339,8 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> ComponentProcess:
     flags.append(f"--storage-agent-command={shlex.join(storage_agent_command(layout))}")
     if settings.volumes_dir or layout.kubelet_root != layout.kubelet:
         flags.append(f"--volumes-dir={settings.volumes_dir or layout.default_volumes}")
+    if settings.clock_step_delay:
+        flags.append(f"--clock-step-delay={settings.clock_step_delay}")
     if _uses_standard_static_pods(settings, layout):
         flags.append(f"--pod-manifest-path={standard_paths.STATIC_PODS}")
     if settings.behind_nat:

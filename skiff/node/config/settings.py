@@ -149,6 +149,7 @@ class Layout:
             self.helm_scratch,
             self.protections,
             self.alerts,
+            self.clock_history,
             self.network_backend,
             self.restore_staging,
             self.run,
@@ -216,6 +217,10 @@ class Layout:
     def alerts(self) -> Path:
         """A copy of the notification settings, for when the API is unavailable."""
         return self.state / "alerts.json"
+
+    @property
+    def clock_history(self) -> Path:
+        return self.state / "clock-history.json"
 
     @property
     def helm_scratch(self) -> Path:
@@ -324,6 +329,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     import_pending: bool = False  # only etcd and the apiserver run until `skiff import --source-stopped`
     default_backups: bool = True  # whether the default schedule applies without `backups`
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
+    clock_step_delay: str = ""  # the running time for which expiry waits after a clock step; empty: 24h
     pool_size: str = ""  # a quantity: the size of the pool for `sized` volumes; empty or 0: none
     pool_file: str = ""  # the file that holds the pool; empty: `Layout.default_pool`
     #: A switch that is requested but not yet published. The current backend is in ConfigMap skiff-settings.

@@ -26,6 +26,7 @@ from skiff.node import workflow
 from skiff.node.config import backup_schedule, node_state, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 from skiff.node.host import fallback_address, interfaces, service_routes
+from skiff.node.host.clock import record_running_time
 from skiff.node.supervisor import addon_watch, credential_watch, launch, status
 from skiff.node.supervisor.control_plane_discovery import ControlPlaneDiscovery
 from skiff.node.supervisor.storage_watch import StorageWatch
@@ -50,6 +51,7 @@ def create_background_tasks(
     tasks = [
         renew_daily(layout, clock),
         check_health(layout, clock),
+        restart_on_failure(partial(record_running_time, layout, clock), "clock history", clock),
         credential_watch.run(node, layout, clock),
         addon_watch.run(node, layout, clock, partial(_run_skiff, layout, "up", "--no-kubeconfig", "--no-wait")),
         ControlPlaneDiscovery(node, layout, clock).run(),

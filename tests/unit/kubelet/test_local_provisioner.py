@@ -10,6 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from component_base.clock_steps import ClockMonitor, Reading
 from contracts import local_path_volumes, stored_volumes
 from contracts.local_path_volumes import ALL_COPIES, DISCARD, DROP, GONE, MAKE, PREFIX, REMOVE, RETIRE
 from kubelet.volumes.local_path_store import DIVERGED, REPLACED, ClaimRecord, LocalPathVolumeStore
@@ -38,6 +39,16 @@ class ProvisionerHarness:
             self.volumes, "n", self.api, self.clock, self.mounter, self.used.__contains__, sized
         )
         self.path = self.directories.volumes_dir / NAME
+        self.clock_error, self.readings = 0.0, 0
+        self.monitor = ClockMonitor(root.with_name("clock.json"), 1e7, self._read_clocks)
+
+    def _read_clocks(self) -> Reading:
+        self.readings += 1
+        return Reading("boot", self.clock.now() - self.clock_error, self.clock.now())
+
+    async def wait_for_expiry_round(self) -> None:
+        target = self.readings + 3
+        await until(lambda: self.readings >= target)
 
     def note(self, name: str = NAME) -> str:
         return str((self.api.objects[NODE]["metadata"].get("annotations") or {}).get(PREFIX + name, ""))
@@ -105,10 +116,26 @@ async def test_deleted_volumes_are_kept_unless_the_disk_is_low(
     bench.clock.advance(year)
     await delete_with_data(bench)
     expired.mkdir()
-    expiring = asyncio.create_task(bench.directories.expire_trash(year))
+    expiring = asyncio.create_task(bench.directories.expire_trash(year, bench.monitor))
     await until(lambda: len(list(bench.volumes.trash.iterdir())) == (0 if is_disk_low else 1))
     expiring.cancel()
     assert [entry.volume for entry in bench.volumes.trashed()] == ([] if is_disk_low else [NAME])
+
+
+async def test_a_clock_step_does_not_empty_the_trash(
+    bench: ProvisionerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kubelet.volumes.local_path_store.MIN_FREE_FRACTION", 0)
+    await delete_with_data(bench)
+    bench.monitor.observe()
+    bench.clock_error = 1e9
+    bench.clock.advance(1e9)
+    expiring = asyncio.create_task(bench.directories.expire_trash(1e8, bench.monitor))
+    await bench.wait_for_expiry_round()
+    assert bench.volumes.trashed()
+    bench.clock.advance(1e7)
+    await until(lambda: not bench.volumes.trashed())
+    expiring.cancel()
 
 
 async def test_disk_pressure_empties_the_trash_only_on_the_same_filesystem(

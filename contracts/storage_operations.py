@@ -69,9 +69,13 @@ class VolumeStatus(JsonStruct, frozen=True):
 class NodeStatus(JsonStruct, frozen=True):
     """One node's part of a backup. Without a snapshot, it has failed."""
 
+    #: The name of the Node.
     name: str
+    #: The ID of its backup in the repository.
     snapshot: str = ""
+    #: What its backup lacks.
     problems: tuple[str, ...] = ()
+    #: Flaws that do not make the backup incomplete.
     warnings: tuple[str, ...] = ()
 
 
@@ -106,15 +110,23 @@ class Operation(JsonStruct, frozen=True, kw_only=True):
 class ScheduleSpec(JsonStruct, frozen=True):
     """Where and how often all nodes are backed up. The password and the storage credentials stay on the nodes."""
 
+    #: The location of the restic repository.
     repository: str
+    #: The time between two backups.
     intervalSeconds: Annotated[int, msgspec.Meta(ge=MIN_BACKUP_INTERVAL_SECONDS)]
+    #: How many of the last backups are kept.
     keep: Annotated[int, msgspec.Meta(ge=1)]
+    #: For how many days one more backup each is kept.
     keepDaily: _Count = 0
+    #: For how many weeks one more backup each is kept.
     keepWeekly: _Count = 0
+    #: For how many months one more backup each is kept.
     keepMonthly: _Count = 0
     #: When the credentials were set, in milliseconds since the epoch. Later ones replace earlier ones.
     credentialsRevision: _Count = 0
+    #: Whether workers get the credentials of the storage.
     shareStorageCredentials: bool = False
+    #: Whether no scheduled backup starts.
     suspend: bool = False
 
 
@@ -123,13 +135,16 @@ class ClusterBackupSchedule(JsonStruct, frozen=True):
 
     collection: ClassVar[str] = SCHEDULES
     metadata: Meta
+    #: Where and how often all nodes are backed up.
     spec: ScheduleSpec
 
 
 class BackupSpec(JsonStruct, frozen=True):
     """The nodes to back up; all by default. With verify, each instead restores its last backup to scratch space."""
 
+    #: The nodes to back up; all by default.
     nodes: tuple[str, ...] = ()
+    #: Whether each node instead restores its last backup to scratch space.
     verify: bool = False
 
 
@@ -137,6 +152,7 @@ class ClusterBackup(Operation, frozen=True, kw_only=True):
     """One backup to the schedule's repository. Deleting this object deletes no data."""
 
     collection: ClassVar[str] = BACKUPS
+    #: What to back up. It is immutable.
     spec: BackupSpec = BackupSpec()
 
 

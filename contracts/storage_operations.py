@@ -1,7 +1,7 @@
 """The API group storage.skiff.dev: the cluster's backup schedule, its backups, and transfers of volumes.
 
 A controller or a command creates an operation, and one control-plane node claims and coordinates it.
-Only administrators have access. The CRDs are generated from these types.
+Only administrators have access. The CRDs are generated from these types, and `kubectl explain` shows the `#:` comments.
 """
 
 from collections.abc import Iterable, Sequence
@@ -54,15 +54,25 @@ class Phase(StrEnum):
 class VolumeStatus(JsonStruct, frozen=True):
     """The result for one volume: its node, the time of its data, and the copy or backup that has them."""
 
+    #: The name of the PersistentVolume.
     name: str
+    #: Its PVC, as NAMESPACE/NAME.
     claim: str = ""
+    #: The node that has the data; for a transfer, the new copy.
     node: str = ""
+    #: The node that had the volume before the transfer.
     previousNode: str = ""
+    #: The volume's generation, which increases with each migration, failover and restore.
     generation: int = 0
+    #: The copy or backup that has the data. `skiff volumes copies` shows a volume's copies.
     copy: str = ""
+    #: The volume's path on that node.
     path: str = ""
+    #: The time of the data, in RFC 3339 format.
     time: str = ""
+    #: The consistency of the backup, or how it is incomplete.
     mark: str = ""
+    #: What is wrong with this volume, if anything.
     problem: str = ""
 
 
@@ -82,20 +92,29 @@ class NodeStatus(JsonStruct, frozen=True):
 class OperationStatus(JsonStruct, frozen=True):
     """The progress and the result of an operation."""
 
+    #: Succeeded, Incomplete and Failed are final. Incomplete means that a node or volume has a problem.
+    #: A transfer that has reached Switching has complete copies, and is never rolled back.
     phase: Phase = Phase.PENDING
+    #: The current step, or the result.
     message: str = ""
-    #: NODE/RANDOM, which identifies one process.
+    #: The process that runs the operation, as NODE/RANDOM.
     coordinator: str = ""
+    #: How many coordinators have claimed the operation.
     attempts: int = 0
+    #: When the coordinator last reported, in RFC 3339 format. If it stops, another one takes over.
     heartbeatTime: str = ""
+    #: When the phase became final, in RFC 3339 format.
     completionTime: str = ""
+    #: The result for each volume.
     volumes: tuple[VolumeStatus, ...] = ()
+    #: For a backup: the result for each node.
     nodes: tuple[NodeStatus, ...] = ()
 
 
 class Operation(JsonStruct, frozen=True, kw_only=True):
     collection: ClassVar[str]
     metadata: Meta
+    #: The progress and the result, which the coordinator writes.
     status: OperationStatus = OperationStatus()
 
     @property
@@ -162,14 +181,19 @@ class TransferVolume(JsonStruct, frozen=True):
     The transfer fails unless the volume has this uid, and its annotation skiff.dev/volume-record this generation.
     """
 
+    #: The name of the PersistentVolume.
     name: _VolumeName
+    #: The copy on the destination that it is to get, from `skiff volumes copies`.
     copy: str = ""
+    #: The ID of the backup that it is to get, from `skiff backup list`.
     snapshot: str = ""
     #: The worker whose repository has the snapshot; "" for the main repository.
     worker: str = ""
     #: The volume's name in the backup, if that differs.
     savedName: str = ""
+    #: The UID of the PersistentVolume. The transfer fails if it has another one.
     uid: str = ""
+    #: The generation in its annotation skiff.dev/volume-record. The transfer fails if it has another one.
     generation: _Count = 0
 
 
@@ -179,13 +203,18 @@ TransferType = Literal["Migrate", "Replicate", "Failover", "Restore", "Select"]
 class TransferSpec(JsonStruct, frozen=True):
     """Volumes that are transferred together. Without a destination node, one is chosen."""
 
+    #: Migrate moves the volumes and their pods. Replicate updates their replicas. Failover replaces those of a lost
+    #: node by replicas or backups. Restore takes a backup's data. Select makes an existing copy the current one.
     type: TransferType
+    #: The volumes, which must be on one node.
     volumes: Annotated[tuple[TransferVolume, ...], msgspec.Meta(min_length=1, max_length=100)]
+    #: The node that gets the data. By default, one is chosen.
     destination: str = ""
     #: If set, the transfer fails unless the volumes are still on this node.
     source: str = ""
     #: For a failover: only replicas up to this age are promoted.
     maxAgeSeconds: _Count = 0
+    #: Whether pods are stopped even if a PodDisruptionBudget forbids it.
     disableEviction: bool = False
 
 
@@ -193,6 +222,7 @@ class VolumeTransfer(Operation, frozen=True, kw_only=True):
     """One migration, replication, failover or restore of volumes, or a choice of their copy. Deleting it cancels it."""
 
     collection: ClassVar[str] = TRANSFERS
+    #: What to transfer. It is immutable.
     spec: TransferSpec
 
 

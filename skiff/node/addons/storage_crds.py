@@ -1,12 +1,14 @@
 """Generates the CRDs of storage.skiff.dev from the types in `contracts/storage_operations.py`."""
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
+from typing import Any, get_args
 
 import msgspec
 
 from apimachinery import Obj
+from component_base.field_comments import field_comments
 from contracts import storage_operations as api
+from kubeclient.views import Meta
 from skiff.node.addons.bootstrap_manifests import LABELS
 from skiff.node.addons.gateway_api import CRDS_PATH
 
@@ -30,8 +32,8 @@ def objects() -> list[tuple[str, Obj]]:
 
 
 def _crd(kind: Any) -> Obj:
-    [reference], definitions = msgspec.json.schema_components([kind], ref_template="{name}")
-    schema = _structural(reference, definitions | {"Meta": {"type": "object"}})
+    schema = structural_schema(kind)
+    schema["properties"]["metadata"] = {"type": "object"}
     if kind is api.ClusterBackupSchedule:
         schema["properties"]["metadata"]["properties"] = {"name": {"type": "string", "enum": [api.SCHEDULE_NAME]}}
     else:
@@ -54,13 +56,38 @@ def _crd(kind: Any) -> Obj:
     }
 
 
+def structural_schema(kind: type[msgspec.Struct]) -> Obj:
+    """Returns the schema of a type for a CRD. The description of each field is its `#:` comment."""
+    [reference], definitions = msgspec.json.schema_components([kind], ref_template="{name}")
+    for struct in set(_structs(kind)):
+        comments, properties = field_comments(struct), definitions[struct.__name__]["properties"]
+        for field in msgspec.structs.fields(struct):
+            properties[field.encode_name]["description"] = comments.get(field.name, "")
+    return _structural(reference, definitions | {"Meta": {"type": "object"}})
+
+
+def _structs(annotation: Any) -> Iterator[type[msgspec.Struct]]:
+    """Yields the Structs in a type and in their fields, except for an object's metadata."""
+    for argument in get_args(annotation):
+        yield from _structs(argument)
+    if hasattr(annotation, "__struct_fields__") and not get_args(annotation) and annotation is not Meta:
+        yield annotation
+        for field in msgspec.structs.fields(annotation):
+            yield from _structs(field.type)
+
+
 def _structural(schema: Obj, definitions: Mapping[str, Obj]) -> Obj:
     """Converts a JSON Schema to a structural one, which has no references and a type for each field."""
-    schema = definitions[schema["$ref"]] if "$ref" in schema else schema
-    result = {key: value for key, value in schema.items() if key not in ("title", "default") and value != []}
+    if "anyOf" in schema:  # an optional field, whose null the apiserver drops
+        [present] = (option for option in schema["anyOf"] if option != {"type": "null"})
+        schema = present | schema
+    if "$ref" in schema:
+        schema = definitions[schema["$ref"]] | schema
+    omitted = "title", "default", "anyOf", "$ref"
+    result = {key: value for key, value in schema.items() if key not in omitted and value != []}
     result.setdefault("type", "string")
-    if "items" in result:
-        result["items"] = _structural(result["items"], definitions)
+    for key in result.keys() & {"items", "additionalProperties"}:
+        result[key] = _structural(result[key], definitions)
     if "properties" in result:
         result["properties"] = {name: _structural(field, definitions) for name, field in result["properties"].items()}
     return result

@@ -30,13 +30,6 @@ def has_pre_hook(pods: Sequence[Obj]) -> bool:
 
 def max_pause(pods: Sequence[Obj]) -> float:
     """Returns the seconds for which all the pods may be paused; 0 if one must not be. Raises ValueError."""
-    if any(hooks.applies(pod, hook) for pod in pods for hook in (hooks.PRE, hooks.POST)):
-        return 0.0
-    return annotated_max_pause(pods)
-
-
-def annotated_max_pause(pods: Sequence[Obj]) -> float:
-    """Like `max_pause`, whether or not the pods have hooks."""
     return min(map(_max_pause_of, pods), default=MAX_SECONDS)
 
 

@@ -258,6 +258,8 @@ class VolumeUploader:
         consistency = Consistency.CONSISTENT
         if reason or not (is_snapshot or all(copy.is_unchanged for copy in copies)):
             consistency = Consistency.HOOKS if pause_policy.has_pre_hook(pods) else Consistency.INCONSISTENT
+        if copies and reason and consistency == Consistency.HOOKS:
+            self.report(f"{self._title(names)} is marked {consistency}, so trust only what its hook wrote: {reason}")
         if copies and consistency == Consistency.INCONSISTENT:
             (self.problems if reason else self.warnings).append(
                 f"{self._title(names)} is not crash-consistent, so a database in it may be corrupt: "

@@ -142,7 +142,7 @@ class Site:
             shell(self.a, "ls /tmp/ready", node.name)
 
     def annotate(self, node: Host, annotation: str) -> None:
-        kubectl(self.a, "annotate", "-n", node.name, "pod/app-0", f"backup.skiff.dev/{annotation}")
+        kubectl(self.a, "annotate", "-n", node.name, "pod/app-0", "--overwrite", f"backup.skiff.dev/{annotation}")
 
     def round_trip(self, node: Host, location: str, after_restore: str = "") -> tuple[str, str]:
         """Backs up a node and restores its volume on the spare host. Returns its mark, and how it is corrupt."""
@@ -207,5 +207,6 @@ def test_the_hooks_of_the_manual(site: Site) -> None:
     manual = (Path(__file__).parents[2] / "docs/backup.md").read_text()
     recipes = re.findall(r"# pre-hook\n(.*)\n# after a restore\n(.*)", manual)
     for node, (hook, after_restore) in zip((site.b, site.a), recipes, strict=True):
+        site.annotate(node, "max-pause=0s")
         site.annotate(node, f"pre-hook={hook}")
         assert site.round_trip(node, site.directory, after_restore) == ("hooks", "")

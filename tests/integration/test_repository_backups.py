@@ -3,12 +3,13 @@
 `make test SUITE=backup-consistency` repeats this with the newest restic.
 """
 
+import fcntl
 import mmap
 import os
 import shutil
 import time
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -138,6 +139,39 @@ def test_a_volume_that_changes_is_restored_as_at_the_pause(worker: Worker, monke
     worker.lose_and_restore()
     assert describe(worker.a) == expected
     assert (worker.a / "sparse").stat().st_blocks < 100
+
+
+@pytest.mark.parametrize(
+    ("limit", "can_stop", "between", "mark"),
+    [("1m", True, ["pause", "resume"], "consistent"), ("1ns", True, [], "hooks"), ("1m", False, [], "hooks")],
+)
+def test_a_pod_with_hooks_is_paused_between_them_if_that_fits(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch, limit: str, can_stop: bool, between: list[str], mark: str
+) -> None:
+    calls: list[str] = []
+
+    def run_hooks(hook: str, *_: object) -> list[str]:
+        fcntl.flock(locked, fcntl.LOCK_EX if hook == hooks.PRE else fcntl.LOCK_UN)
+        calls.append(hook)
+        return []
+
+    @contextmanager
+    def paused(*_: object) -> Iterator[frozenset[int]]:
+        if not can_stop:  # as when it waits for a frozen filesystem
+            raise scan.CaptureError("a process did not stop")
+        calls.append("pause")
+        yield frozenset()
+        calls.append("resume")
+
+    remove_tree(worker.b)
+    monkeypatch.setattr(hooks, "run_backup_hooks", run_hooks)
+    monkeypatch.setattr(Writers, "paused", paused)
+    worker.pods = [pod("data", namespace="a", pre_hook="lock", post_hook="unlock", max_pause=limit)]
+    while_read(monkeypatch, list, (worker.a / "d/small").touch)
+    with (worker.a / "d/small").open() as locked:
+        worker.back_up()
+    assert calls == [hooks.PRE, *between, hooks.POST]
+    assert worker.backups()[0].volume("pvc-a").consistency == mark
 
 
 def test_writes_through_a_mapping_are_not_lost(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -238,7 +238,7 @@ class Sender:
         pods = inventory.call_api(config, layout, partial(inventory.list_active_node_pods, config.node_name))
         pods = pause_policy.writers(claims, pods)
         try:
-            limit = pause_policy.annotated_max_pause(pods)  # hooks only run for backups
+            limit = pause_policy.max_pause(pods)
         except ValueError as error:
             raise CaptureError(str(error)) from None
         return pause.Writers(layout.kubelet_root / pod_pause.SOCKET, [pod["metadata"]["uid"] for pod in pods]), limit

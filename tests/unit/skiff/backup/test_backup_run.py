@@ -115,9 +115,10 @@ def test_a_failed_hook_marks_only_its_namespace(node: FakeNode, monkeypatch: pyt
     assert node.flaws() == ["hook-failed", "hook-failed", ""]
 
 
-def test_one_pod_with_a_hook_prevents_the_pause(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_hook_marks_a_group_that_may_not_be_paused(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hooks, "run_backup_hooks", lambda *_: [])
-    node.pods = [shop_pod("data", "log"), shop_pod("log", annotations={hooks.PREFIX + hooks.PRE: "dump"})]
+    annotations = {hooks.PREFIX + hooks.PRE: "dump", f"{hooks.PREFIX}max-pause": "0s"}
+    node.pods = [shop_pod("data", "log"), shop_pod("log", annotations=annotations)]
     keep_writing(node, "pvc-2")
     run = node.back_up()
     assert run.problems == run.warnings == []

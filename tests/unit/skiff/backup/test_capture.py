@@ -185,7 +185,7 @@ def test_a_leftover_directory_of_the_same_pvc_name_does_not_split_a_group() -> N
 
 def test_the_strictest_pod_limits_the_pause() -> None:
     others = pod(), pod(max_pause="30s"), pod(max_pause="0"), pod(pre_hook="true")
-    assert [pause_policy.max_pause([pod(max_pause="1m"), other]) for other in others] == [5, 30, 0, 0]
+    assert [pause_policy.max_pause([pod(max_pause="1m"), other]) for other in others] == [5, 30, 0, 5]
     with pytest.raises(ValueError, match="between 0s and 1m"):
         pause_policy.max_pause([pod(max_pause="2m")])
 
@@ -256,11 +256,11 @@ def test_the_volumes_of_a_pod_share_one_limit_of_memory(volume: Path, monkeypatc
     assert (first.is_too_large, scan.scan(volume, NONE, others=[first]).is_too_large) == (False, True)
 
 
-def test_a_sidecars_mount_and_a_post_hook_count() -> None:
+def test_a_sidecars_mount_counts_and_a_post_hook_prevents_no_pause() -> None:
     writer = pod("a", post_hook="true")
     writer["spec"] |= {"initContainers": writer["spec"]["containers"], "containers": [{}]}
     assert pause_policy.writers(["ns/a"], [writer]) == [writer]
-    assert pause_policy.max_pause([writer]) == 0
+    assert pause_policy.max_pause([writer]) == 5
 
 
 def test_all_paused_pods_are_searched_for_mappings_and_thawed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -74,6 +74,8 @@ class VolumeStatus(JsonStruct, frozen=True):
     mark: str = ""
     #: What is wrong with this volume, if anything.
     problem: str = ""
+    #: If set, the volume is held until `skiff volumes release`, since its backup was not marked consistent.
+    repairId: str = ""
 
 
 class NodeStatus(JsonStruct, frozen=True):

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Annotated, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from apimachinery import Obj, timestamps
 from component_base.suggested_commands import shell_command
@@ -31,9 +32,11 @@ PARAMETERS = frozenset({REPLICATE, REPLICATION_INTERVAL, FAILOVER_MAX_AGE})
 #: The origin of a generation that is the node's live copy as it was.
 LIVE = "live"
 REPLICA, RESTORED = "replica", "restored"
+REPAIR_MESSAGE = "it was restored from a backup that is not marked consistent, so a database in it may be corrupt"
 _COPY_NAME = re.compile(rf"\A({REPLICA}|{RESTORED})\.([0-9]{{1,10}})\.([0-9]{{1,14}})\Z")
 
 Generation = Annotated[int, msgspec.Meta(ge=0, lt=1 << 31)]
+RepairId = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{0,16}\Z")]
 CopyName = Annotated[str, msgspec.Meta(pattern=_COPY_NAME.pattern)]
 
 
@@ -64,7 +67,7 @@ class Hold(StrEnum):
     NONE = ""
     #: The datastore was restored, and not every node has reported its copies since.
     UNVERIFIED = "Unverified"
-    #: A node has a later generation than the record. Only the owner's choice ends this.
+    #: A node has a later generation than the record, or the record has a `Repair`. Only the owner's choice ends this.
     CONFLICT = "Conflict"
     #: A restore has created the PersistentVolume, but not its data.
     EMPTY = "Empty"
@@ -95,6 +98,20 @@ class LastBackup(JsonStruct, frozen=True):
     verifiedTime: float = 0.0
 
 
+class Repair(JsonStruct, frozen=True):
+    """The hold of a volume that was restored from a backup which is not marked consistent.
+
+    Its `Hold` is CONFLICT, which earlier versions respect; with a new value, they would overwrite the record as
+    damaged. The ID is also on the node's disk, since restores, backups and the trash there work without the record.
+    """
+
+    #: Random for each restore, so that a release applies only to the data that the owner has seen.
+    id: RepairId
+    #: The only pod that may mount the volume.
+    podName: str = ""
+    podUID: str = ""
+
+
 class VolumeRecord(JsonStruct, frozen=True):
     #: Increases whenever another copy becomes the current one.
     generation: Generation = 0
@@ -116,6 +133,9 @@ class VolumeRecord(JsonStruct, frozen=True):
     backup: LastBackup | None = None
     #: When this generation began. Its node reports it a little later.
     switchTime: float = 0.0
+    repair: Repair | None = None
+    #: The ID of the last `Repair` that was released, which its node reports for a little longer.
+    releasedId: RepairId = ""
 
     @classmethod
     def parse(cls, annotations: Mapping[str, str] | None) -> "VolumeRecord":
@@ -128,6 +148,28 @@ class VolumeRecord(JsonStruct, frozen=True):
     @property
     def replicated_with(self) -> tuple[str, ...]:
         return self.replica.group if self.replica else ()
+
+    @property
+    def repair_id(self) -> str:
+        return self.repair.id if self.repair else ""
+
+    @property
+    def needs_repair(self) -> bool:
+        """Whether a `Repair` is the only reason for the hold."""
+        return self.repair is not None and self.hold == Hold.CONFLICT
+
+    @property
+    def copy_hold(self) -> Hold:
+        """The hold, if it is about which copy is the current one. A volume that only needs repair can be moved."""
+        return Hold.NONE if self.needs_repair else self.hold
+
+    def is_repair_pod(self, uid: str) -> bool:
+        return self.needs_repair and self.repair is not None and self.repair.podUID == uid != ""
+
+    def held_for(self, repair: Repair | None) -> "VolumeRecord":
+        """Returns the record with no other hold than `repair`."""
+        hold, message = (Hold.CONFLICT, REPAIR_MESSAGE) if repair else (Hold.NONE, "")
+        return replace(self, hold=hold, message=message, repair=repair)
 
     def annotations(self) -> dict[str, str]:
         return {RECORD_ANNOTATION: msgspec.json.encode(self).decode()}
@@ -149,6 +191,8 @@ class DiskState(JsonStruct, frozen=True):
     successor: Annotated[str, msgspec.Meta(pattern=r"\A[-a-z0-9.]{0,253}\Z")] = ""
     #: If a backup has taken the place of lost data: the times of that backup and of its restore.
     lostPeriod: tuple[float, float] | None = None
+    #: The ID of a `Repair` that has not been released.
+    repairId: RepairId = ""
 
     def is_behind(self, time: float) -> bool:
         """Returns whether a replica of this time may have writes that the live copy has lost."""
@@ -226,8 +270,21 @@ def how_to_restore(record: VolumeRecord, claim: str) -> str:
     return f"`{shell_command('skiff restore', '--pvc', claim)}` restores it from a backup; or {how_to_choose(claim)}"
 
 
+def describe_repair(claim: str) -> str:
+    """Returns why a volume with a `Repair` is on hold, and what to do."""
+    repair = shell_command("skiff volumes repair", claim, "--pod", "POD")
+    release = shell_command("skiff volumes release", claim)
+    return f"{REPAIR_MESSAGE}; `{repair}` lets one pod check or repair it, and `{release}` starts its workloads"
+
+
+def held_notice(claim: str) -> str:
+    return f"PVC {claim} is on hold: {describe_repair(claim)}"
+
+
 def describe_hold(record: VolumeRecord, claim: str) -> str:
     """Returns why a volume is on hold, and what to do."""
+    if record.needs_repair:
+        return describe_repair(claim)
     if record.hold == Hold.EMPTY:
         return "its data have not been restored; run `skiff restore` again, or delete the PVC to do without them"
     return f"{record.message}; {how_to_choose(claim)}"

@@ -170,7 +170,7 @@ class LocalProvisioner:
 
     async def _purge(self, should_purge: Callable[[TrashedVolume], bool]) -> bool:
         def is_expendable(entry: TrashedVolume) -> bool:
-            return entry.reason != DIVERGED and should_purge(entry)
+            return should_purge(entry) and not volume_copies.is_kept(self._volumes, entry)
 
         try:
             async with self._removal_lock:

@@ -133,7 +133,9 @@ async def _resolve_and_mount(
         name = pv["metadata"]["name"]
         target = csi.volume_directory(pod.uid, name) / "mount" if is_sized_volume(pv) else disks.target(pod.uid, name)
         if not (is_running and await disks.is_mounted(str(target))):
-            await run_isolated_with_timeout(str(standard.directory), _check_is_current, pv, standard, node.name)
+            await run_isolated_with_timeout(
+                str(standard.directory), _check_is_current, pv, standard, node.name, pod.uid
+            )
         pv = await run_isolated_with_timeout(str(standard.directory), _with_current_path, pv, standard)
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
     mounted = await _mount_pv(pod, pv["metadata"]["name"], pv["spec"], read_only, csi, disks)
@@ -143,7 +145,7 @@ async def _resolve_and_mount(
     return replace(mounted, group=group) if group is not None and group < 1 << 32 else mounted
 
 
-def _check_is_current(volume: Obj, standard: LocalPathVolumeStore, node: str) -> None:
+def _check_is_current(volume: Obj, standard: LocalPathVolumeStore, node: str, pod_uid: str = "") -> None:
     """Raises VolumeError unless this node has the generation in a `standard` volume's record. Blocks."""
     name, claim = volume["metadata"]["name"], str(ClaimRecord.from_pv(volume))
     if not VOLUME_NAME.fullmatch(name):
@@ -151,12 +153,14 @@ def _check_is_current(volume: Obj, standard: LocalPathVolumeStore, node: str) ->
     record = VolumeRecord.parse(volume["metadata"].get("annotations"))
     if record.stopped:
         raise VolumeError(f"PVC {claim} is being transferred; see `kubectl get volumetransfers`")
-    if record.hold:
+    if record.hold and not record.is_repair_pod(pod_uid):
         raise VolumeError(f"PVC {claim} is on hold: {volume_records.describe_hold(record, claim)}")
     copies = VolumeCopies(standard, name)
     proof = volume_records.generation_proof(volume["metadata"].get("uid", ""), node, record.generation)
     copies.promote(record, proof, SystemClock().now())
     standard.locate(name)
+    if copies.state().repairId not in ("", record.repair_id):  # from a restore on this node, and not recorded yet
+        raise VolumeError(volume_records.held_notice(claim))
     if mismatch := copies.mismatch(record):
         raise VolumeError(f"PVC {claim} is on hold: {mismatch}; {volume_records.how_to_choose(claim)}")
 

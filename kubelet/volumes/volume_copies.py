@@ -21,8 +21,18 @@ from component_base.durability import make_directories, rename, sync_filesystem,
 from component_base.file_locks import file_lock
 from component_base.safe_paths import remove_tree
 from contracts.local_path_volumes import ALL_COPIES, VOLUME_NAME
-from contracts.volume_records import LIVE, MAX_REPORTS, REPLICA, RESTORED, Copy, DiskReport, DiskState, VolumeRecord
-from kubelet.volumes.local_path_store import DIVERGED, MIGRATED, REPLACED, LocalPathVolumeStore
+from contracts.volume_records import (
+    LIVE,
+    MAX_REPORTS,
+    REPAIR_MESSAGE,
+    REPLICA,
+    RESTORED,
+    Copy,
+    DiskReport,
+    DiskState,
+    VolumeRecord,
+)
+from kubelet.volumes.local_path_store import DIVERGED, IMPORTED, MIGRATED, REPLACED, LocalPathVolumeStore, TrashedVolume
 
 #: The prefix of a migrated volume that is being removed from a full disk, so that no part passes for the whole.
 _REMOVING = ".skiff-removing."
@@ -92,7 +102,23 @@ class VolumeCopies:
             return f"its node has generation {state.generation}, but its record says {record.generation}"
         if record.replica and state.is_behind(record.replica.time):
             return f"it was restored from a backup, but node {record.replica.node} has a newer replica"
+        if state.repairId not in ("", record.repair_id):
+            return REPAIR_MESSAGE
         return ""
+
+    def is_held(self) -> bool:
+        """Returns whether the live copy waits for `skiff volumes release`, or may do so. Never raises."""
+        try:
+            return os.path.lexists(self.live) and bool(self.state().repairId)
+        except OSError:
+            return True
+
+    def mark_held(self, record: VolumeRecord, is_held: bool) -> None:
+        """Stores or removes the ID of the record's `Repair`, unless the live copy has been replaced since."""
+        with self.lock("state"):
+            if mismatch := self.mismatch(record):
+                raise OSError(errno.ESTALE, f"volume {self.volume} has changed: {mismatch}")
+            self._write(replace(self.state(), repairId=record.repair_id if is_held else ""))
 
     def promote(self, record: VolumeRecord, proof: str, now: float) -> None:
         """Makes the record's origin the live copy, unless that is done or impossible. Can be repeated after a crash.
@@ -106,11 +132,12 @@ class VolumeCopies:
                 return
             if source != self.live and os.path.lexists(self.live):
                 is_overwrite = record.origin.startswith(RESTORED) and self.state().generation + 1 == record.generation
-                self._trash(self.live, REPLACED if is_overwrite else DIVERGED, now)
+                self._trash(self.live, REPLACED if is_overwrite and not record.repair else DIVERGED, now)
             for replica in self.replicas():
                 if record.origin.startswith(REPLICA) and self.path(replica) != source:
                     self.remove(replica)  # it shares files with the one that pods will write to
-            self._write(DiskState(generation=record.generation, origin=record.origin, proof=proof))
+            repair_id = record.repair_id or (self.state().repairId if source == self.live else "")
+            self._write(DiskState(generation=record.generation, origin=record.origin, proof=proof, repairId=repair_id))
             if source != self.live:
                 rename(source, self.live)
 
@@ -188,6 +215,11 @@ class VolumeCopies:
     def _trash(self, path: Path, reason: str, now: float) -> None:
         make_directories(self._store.trash, 0o700)
         rename(path, self._store.trash_path(self.volume, reason, now))
+
+
+def is_kept(store: LocalPathVolumeStore, entry: TrashedVolume) -> bool:
+    """Returns whether an entry of the trash may be better than the current copy, so that only its owner purges it."""
+    return entry.reason == DIVERGED or (entry.reason != IMPORTED and VolumeCopies(store, entry.volume).is_held())
 
 
 def list_all(store: LocalPathVolumeStore) -> list[VolumeCopies]:

@@ -311,14 +311,15 @@ class BackupRun:
         by_namespace = {name: claim.partition("/")[0] for name, claim in claims.items() if name not in stored}
         for namespace in sorted({*by_namespace.values(), *(pod["metadata"]["namespace"] for pod in pods)}):
             own_pods = [pod for pod in self._list_pods() if pod["metadata"]["namespace"] == namespace]
+            hook_pods = uploader.without_repair_pods(own_pods)
             try:
-                failures = hooks.run_backup_hooks(hooks.PRE, own_pods, config, layout, self._progress)
+                failures = hooks.run_backup_hooks(hooks.PRE, hook_pods, config, layout, self._progress)
                 self.problems += failures
                 names = [name for name in by_namespace if by_namespace[name] == namespace]
                 for name, volume in uploader.store(names, own_pods).items():
                     stored[name] = replace(volume, defect="hook-failed") if failures else volume
             finally:
-                self.problems += hooks.run_backup_hooks(hooks.POST, own_pods, config, layout, self._progress)
+                self.problems += hooks.run_backup_hooks(hooks.POST, hook_pods, config, layout, self._progress)
         for warning in self.warnings:
             self._progress(f"warning: {warning}")
         return stored

@@ -17,7 +17,7 @@ from component_base.clock import SystemClock
 from component_base.processes import read_text_or_empty
 from component_base.rpc import RpcError
 from contracts.local_path_volumes import node_affinity_for
-from contracts.volume_records import VolumeRecord
+from contracts.volume_records import VolumeRecord, held_notice
 from etcd_raft.entry import is_snapshot
 from kubeclient.paths import path_segment
 from kubeclient.rest import RestClient
@@ -46,7 +46,7 @@ from skiff.backup import (
     volume_data,
     worker_passwords,
 )
-from skiff.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
+from skiff.backup.catalog import CLUSTER_FILE, IMAGES, Consistency, NodeBackup
 from skiff.backup.disk_reserve import DiskReserve
 from skiff.backup.file_move_journal import FileMoveJournal, Move
 from skiff.backup.namespace_restore_plan import VOLUMES, SavedObject
@@ -386,6 +386,8 @@ def _download(context: RestoreContext) -> None:
                 moves.clear()
             if not moves and is_overwritten and claim in context.overwritten:
                 context.overwritten.remove(claim)
+            if moves and context.source.volume(name).consistency != Consistency.CONSISTENT:
+                context.problems.append(held_notice(claim))
             context.moves += moves
     if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
         file_move_journal.remove(layout.restored_images)

@@ -193,7 +193,7 @@ class _Editor:
             record = replace(saved, transfer="", stopped=False)
             # A new host has the backup's data, and a rehearsal never hears from the other nodes.
             is_from_backup = self._is_isolated and node == self._target.config.node_name
-            if has_other_nodes and not is_from_backup and not record.hold:
+            if has_other_nodes and not is_from_backup and not record.copy_hold:
                 record, has_held = replace(record, hold=Hold.UNVERIFIED, message="the datastore was restored"), True
             if record != saved:
                 annotations |= record.annotations()

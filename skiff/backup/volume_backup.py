@@ -14,8 +14,10 @@ from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.durability import write_private
 from contracts import pod_pause
+from contracts.local_path_volumes import VOLUME_NAME
 from kubelet.volumes.local_path_store import LocalPathVolumeStore
-from skiff.backup import file_move_journal, pause_policy
+from kubelet.volumes.volume_copies import VolumeCopies
+from skiff.backup import file_move_journal, inventory, pause_policy
 from skiff.backup.capture import pause
 from skiff.backup.capture.changes import FILES, PATHS, SpaceBudget, StagedChanges
 from skiff.backup.capture.scan import CaptureError, Entry, RacyWindow, Scan, filesystem_time_ns, scan, walk
@@ -93,12 +95,28 @@ class VolumeUploader:
             self.report(f"backing up {self._title(group)}")
             file_move_journal.remove(self.directory / SCRATCH)
             try:
+                held = set(filter(self._is_held, group))  # a release during the upload comes too late for it
                 writers = pause_policy.writers([self.claims[name] for name in group], pods)
                 for name, volume in self._store_group(group, writers).items():
                     stored[name] = replace(volume, group=group[0] if len(group) > 1 else "")
+                    if name in held:  # an exact copy of torn files is torn
+                        stored[name] = replace(stored[name], consistency=Consistency.INCONSISTENT)
+                        self.warnings.append(f"{self._title([name])} is on hold, so its backup is marked inconsistent")
             finally:
                 file_move_journal.remove(self.directory / SCRATCH)
         return stored
+
+    def without_repair_pods(self, pods: Sequence[Obj]) -> list[Obj]:
+        """Returns the pods whose hooks may run. On a held volume, a hook would replace the good dump by a bad one."""
+        return [pod for pod in pods if not self._uses_held_volume(pod)]
+
+    def _uses_held_volume(self, pod: Obj) -> bool:
+        used = inventory.pod_pvc_keys(pod)
+        return any(self._is_held(name) for name, claim in self.claims.items() if claim in used)
+
+    def _is_held(self, name: str) -> bool:
+        store = LocalPathVolumeStore(self.directory)
+        return bool(VOLUME_NAME.fullmatch(name)) and VolumeCopies(store, name).is_held()
 
     def _store_group(self, names: Sequence[str], pods: Sequence[Obj]) -> dict[str, VolumeBackup]:
         """Stores a snapshot of the volumes if the pool can take one, and otherwise the volumes themselves."""
@@ -257,7 +275,8 @@ class VolumeUploader:
         """Describes copies without captured changes. `reason` is why they are not known to be consistent."""
         consistency = Consistency.CONSISTENT
         if reason or not (is_snapshot or all(copy.is_unchanged for copy in copies)):
-            consistency = Consistency.HOOKS if pause_policy.has_pre_hook(pods) else Consistency.INCONSISTENT
+            has_hook = pause_policy.has_pre_hook(self.without_repair_pods(pods))
+            consistency = Consistency.HOOKS if has_hook else Consistency.INCONSISTENT
         if copies and reason and consistency == Consistency.HOOKS:
             self.report(f"{self._title(names)} is marked {consistency}, so trust only what its hook wrote: {reason}")
         if copies and consistency == Consistency.INCONSISTENT:

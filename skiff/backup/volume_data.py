@@ -1,6 +1,7 @@
 """Brings the data of `standard` volumes into place: from a repository, or from their previous directory."""
 
 import os
+import secrets
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -14,12 +15,12 @@ from component_base import mount_table
 from component_base.clock import SystemClock
 from component_base.durability import make_directories, rename, write_private
 from component_base.logs import escape_control_chars
-from kubelet.volumes.local_path_store import COPIES, POOL, REPLACED, ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.local_path_store import COPIES, DIVERGED, POOL, REPLACED, ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.backup import file_move_journal
 from skiff.backup.capture import changes
 from skiff.backup.capture.scan import CaptureError
-from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
 from skiff.backup.disk_reserve import NoSpaceError
 from skiff.backup.file_move_journal import Move
 from skiff.backup.restic import Restic, ResticError
@@ -67,6 +68,11 @@ def staging_directory(directory: Path, layout: Layout) -> Iterator[Path]:
             file_move_journal.remove(staging)
 
 
+def new_repair_id(consistency: Consistency) -> str:
+    """Returns the ID of the hold that a volume from such a backup gets, or "" for none; see `volume_records.Repair`."""
+    return "" if consistency == Consistency.CONSISTENT else secrets.token_hex(4)
+
+
 def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tuple[list[Move], str]:
     """Downloads a volume into `staging`. Raises CommandError or OSError, and then leaves nothing there.
 
@@ -84,18 +90,20 @@ def download(restic: Restic, backup: NodeBackup, name: str, staging: Path) -> tu
         file_move_journal.remove(staging / name)
         raise
     moves = [(staging / name, target)]
+    repair_id = new_repair_id(backup.volume(name).consistency)
     if os.path.lexists(target):
-        moves.insert(0, (target, volumes.trash_path(name, REPLACED, SystemClock().now())))
+        moves.insert(0, (target, volumes.trash_path(name, DIVERGED if repair_id else REPLACED, SystemClock().now())))
     elif not volumes.claim(name).name:
         namespace, _, claim = backup.volumes[name].partition("/")
         volumes.record_claim(name, ClaimRecord(namespace, claim))
-    moves += _stage_generation(VolumeCopies(volumes, name), backup, staging)
+    # The state changes while there are no data, so that a running kubelet never finds held data without their mark.
+    moves[-1:-1] = _stage_generation(VolumeCopies(volumes, name), backup, staging, repair_id)
     return moves, describe_unreadable(unreadable) if unreadable else ""
 
 
-def _stage_generation(copies: VolumeCopies, backup: NodeBackup, staging: Path) -> list[Move]:
+def _stage_generation(copies: VolumeCopies, backup: NodeBackup, staging: Path, repair_id: str) -> list[Move]:
     """Returns the moves that give a restored volume its generation. It stays known if another node has a later one."""
-    state, generation = copies.state(), backup.volume(copies.volume).generation
+    state, generation = replace(copies.state(), repairId=repair_id), backup.volume(copies.volume).generation
     if state.generation != generation:
         state = replace(state, generation=generation, origin="", proof="")
     if not os.path.lexists(copies.live):  # nobody has chosen the backup over a replica, which may be newer

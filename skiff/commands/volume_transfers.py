@@ -1,4 +1,4 @@
-"""The subcommands of `skiff volumes` that concern all nodes: status, copies, migrate, replicate, failover and use."""
+"""The subcommands of `skiff volumes` that concern all nodes, such as status, migrate, failover and release."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
@@ -21,7 +21,7 @@ from skiff.commands.restore import confirm_or_exit
 from skiff.commands.token import require_control_plane
 from skiff.ctl.printing.columns import print_table
 from skiff.errors import CommandError
-from skiff.storage import node_loss, transfer, volume_pods
+from skiff.storage import node_loss, repair, transfer, volume_pods
 from skiff.storage.agent.volumes import Inventory, NodeVolumes
 from skiff.storage.cluster import Cluster, Volume, describe_claims, is_ready, run
 from skiff.storage.placement import controller_of
@@ -73,7 +73,11 @@ def status(state_dir: Path) -> None:
                 replica = replica[0], "Missing"
             backup = (record.backup.goodTime, record.backup.verifiedTime) if record.backup else (0, 0)
             title = str(volume.claim) if volume.is_bound else volume.name
-            rows.append((title, record.hold or state, volume.node, *replica, *map(_age, backup)))
+            if record.repair and record.needs_repair:
+                state = "NeedsRepair"
+                pod = record.repair.podName and f" (its repair pod is {record.repair.podName})"
+                hints.append(volume_records.held_notice(title) + pod)
+            rows.append((title, record.copy_hold or state, volume.node, *replica, *map(_age, backup)))
         print_table([("PVC", "STATE", "NODE", "REPLICA", "REPLICATED", "BACKED-UP", "VERIFIED"), *sorted(rows)])
         for hint in sorted(hints):
             click.echo(hint, err=True)
@@ -155,7 +159,7 @@ async def _transfer_all(
         raise CommandError("\n  ".join(problems))
     deadline = cluster.clock.monotonic() + wait
     for group in done if wait else ():
-        if group[0].name in with_pods:
+        if group[0].name in with_pods and not any(volume.record.repair for volume in group):
             cluster.report(f"waiting for the pods of {describe_claims(group)}")
             if problem := await volume_pods.wait_until_ready(cluster, group, deadline - cluster.clock.monotonic()):
                 problems.append(problem)
@@ -315,4 +319,27 @@ def use(claim: str, node: str, copy: str, yes: bool, state_dir: Path) -> None:
     exit_if_incomplete("change", _run(state_dir, select))
 
 
-COMMANDS = status, copies, migrate, replicate, failover, use
+@click.command("repair", short_help="Let one pod mount a held volume.")
+@CLAIM
+@single_option("--pod", required=True, metavar="NAME", help="An existing pod that uses the PVC.")
+@STATE_DIR
+def allow_repair(claim: str, pod: str, state_dir: Path) -> None:
+    """Let one pod check or repair a volume that is held, since its backup was not marked consistent.
+
+    Create the pod first. All other pods wait until `skiff volumes release`.
+    """
+    _run(state_dir, lambda cluster: repair.allow_pod(cluster, claim, pod))
+
+
+@click.command(short_help="Let a held volume's workloads start.")
+@click.argument("claims", metavar="NAMESPACE/PVC...", nargs=-1, required=True)
+@STATE_DIR
+def release(claims: tuple[str, ...], state_dir: Path) -> None:
+    """Accept the data of volumes that are held, since their backup was not marked consistent.
+
+    Their pods start, their backup hooks run again, and replication overwrites their earlier replicas.
+    """
+    _run(state_dir, lambda cluster: repair.release(cluster, claims))
+
+
+COMMANDS = status, copies, migrate, replicate, failover, use, allow_repair, release

@@ -37,7 +37,8 @@ from contracts.sized_volumes import (
     capacity_for,
     format_size,
 )
-from kubelet.volumes.local_path_store import DELETED, DIVERGED, IMPORTED, REPLACED, LocalPathVolumeStore, TrashedVolume
+from kubelet.volumes import volume_copies
+from kubelet.volumes.local_path_store import DELETED, IMPORTED, REPLACED, LocalPathVolumeStore, TrashedVolume
 from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.node.sandbox import volume_access
 from skiff.node.sandbox.volume_access import Confinement
@@ -181,7 +182,7 @@ class Pool:
     def _is_kept(self, entry: TrashedVolume) -> bool:
         """What a restore has replaced stays, since its owner may still find that it was the better copy."""
         is_restored = entry.reason in (DELETED, REPLACED) and os.path.lexists(self.store.directory / entry.volume)
-        return is_restored or entry.reason == DIVERGED
+        return is_restored or volume_copies.is_kept(self.store, entry)
 
     def _make_room(self, subject: str, size: int) -> None:
         """Purges as little of the trash as necessary, and nothing in vain. Needs the lock."""

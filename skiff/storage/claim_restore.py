@@ -10,7 +10,7 @@ from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.local_path_volumes import node_affinity_for
 from contracts.storage_operations import TransferSpec
-from contracts.volume_records import Hold
+from contracts.volume_records import Hold, Repair
 from contracts.volumes import VOLUMES
 from kubelet.volumes.local_path_store import DELETED
 from skiff.backup import inventory, namespace_restore_plan
@@ -72,7 +72,7 @@ class _ClaimRestore:
                     f"warning: PVC {volume.claim} has a replica of {timestamps.format(replica.time)}; "
                     f"{volume_records.how_to_choose(str(volume.claim)) if found else rescue}"
                 )
-            has_other_copy = volume.record.replica or volume.record.hold not in (Hold.NONE, Hold.EMPTY)
+            has_other_copy = volume.record.replica or volume.record.copy_hold not in (Hold.NONE, Hold.EMPTY)
             return _Target(saved, volume, True, bool(has_other_copy or (found and _has_data(found))))
         body = namespace_restore_plan.manifest_for_restore(saved.target)
         volume = Volume(body)
@@ -87,13 +87,14 @@ class _ClaimRestore:
         if found and _has_data(found) and found.report.generation >= record.generation:
             history = {**record.history, record.generation: node}
             record = replace(record, generation=found.report.generation, history=history)
+            record = record.held_for(Repair(found.report.repairId) if found.report.repairId else None)
         else:
             record = replace(record, hold=Hold.EMPTY)
             if volume.name == saved.source.name and not (self._options.snapshot or self._options.overwrite):
                 await self._report_later_copies(Volume(saved.source.body), record.generation)
         body["metadata"]["annotations"] |= record.annotations()
         body["spec"]["nodeAffinity"] = node_affinity_for(node)
-        return _Target(saved, Volume(body), False, not record.hold)
+        return _Target(saved, Volume(body), False, not record.copy_hold)
 
     async def _report_later_copies(self, volume: Volume, generation: int) -> None:
         """Names nodes that got a deleted volume after `generation`, which a lost predecessor cannot tell.
@@ -139,7 +140,7 @@ class _ClaimRestore:
                     continue
                 group = target.backup.backup.volume(target.saved.source.name).group
                 groups.setdefault((volume.node, group or volume.name), []).append(target)
-            elif volume.record.hold:
+            elif volume.record.copy_hold:
                 hold = volume_records.describe_hold(volume.record, str(volume.claim))
                 problems.append(f"PVC {volume.claim} is on hold: {hold}")
             elif not is_ready(nodes.get(volume.node)):
@@ -181,6 +182,8 @@ class _ClaimRestore:
         async with self._cluster.agent(volume.node, (await self._cluster.nodes()).get(volume.node)) as agent:
             await agent.call(NodeVolumes.promote, name, volume.record, proof, volume.claim)
         self._cluster.report(f"PVC {volume.claim} keeps its data on node {volume.node}")
+        if volume.record.repair:
+            self._context.problems.append(volume_records.held_notice(str(volume.claim)))
 
     async def _choose_backup(self, target: _Target) -> FoundBackup:
         """Returns the newest backup, or with --snapshot the one that is closest to that in time."""

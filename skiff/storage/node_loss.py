@@ -105,7 +105,7 @@ async def plan_recovery(
     title, first = describe_claims(volumes), volumes[0]
     choice = volume_records.how_to_choose(str(first.claim))
     for volume in volumes:
-        if volume.record.hold not in (Hold.NONE, Hold.UNVERIFIED):
+        if volume.record.copy_hold not in (Hold.NONE, Hold.UNVERIFIED):
             raise CommandError(f"{title} is on hold: {volume_records.describe_hold(volume.record, str(volume.claim))}")
     planned: dict[str, list[Volume]] = {}
     for other in earlier:

@@ -35,5 +35,5 @@ def check(transfer: VolumeTransfer, volumes: Sequence[Volume]) -> None:
 
 def check_record_is_current(volume: Volume, latest_generation: int) -> None:
     """Raises CommandError if the record may be behind the nodes: in a restored datastore, old requests match again."""
-    if latest_generation > volume.record.generation or volume.record.hold not in (Hold.NONE, Hold.EMPTY):
+    if latest_generation > volume.record.generation or volume.record.copy_hold not in (Hold.NONE, Hold.EMPTY):
         raise CommandError(f"a node may have a later generation of PVC {volume.claim} than this request. {_ADVICE}")

@@ -10,8 +10,10 @@ from apimachinery import Obj, timestamps
 from component_base.suggested_commands import shell_command
 from contracts import volume_records
 from contracts.storage_operations import TransferVolume, VolumeStatus, VolumeTransfer
-from contracts.volume_records import LIVE, RESTORED, Copy, DiskReport, Hold, Replica
+from contracts.volume_records import LIVE, REPLICA, RESTORED, Copy, DiskReport, Hold, Replica
 from skiff.backup import catalog
+from skiff.backup.catalog import Consistency
+from skiff.backup.volume_data import new_repair_id
 from skiff.errors import CommandError
 from skiff.storage import copying, node_loss, preconditions, volume_pods
 from skiff.storage.agent.file_list import Round
@@ -92,7 +94,8 @@ class Preparation:
 
     def _check_not_on_hold(self, volumes: Sequence[Volume]) -> None:
         for volume in volumes:
-            if volume.record.hold and not self._is_owners_choice:
+            hold = volume.record.hold if self._spec.type == "Replicate" else volume.record.copy_hold
+            if hold and not self._is_owners_choice:
                 reason = volume_records.describe_hold(volume.record, str(volume.claim))
                 raise CommandError(f"PVC {volume.claim} is on hold: {reason}")
 
@@ -131,7 +134,8 @@ class Preparation:
         await copy.finish_stopped()
         copy.check_complete()
         await copy.update_images()
-        return await self._seal(copy)
+        results = zip(await self._seal(copy), self._volumes, strict=True)
+        return [replace(result, repairId=volume.record.repair_id) for result, volume in results]
 
     async def _check_movable(self, destination: str) -> None:
         for group in await self._cluster.groups_on(self._source):
@@ -163,6 +167,11 @@ class Preparation:
             if any(copy.generation > volume.record.generation for copy in Copy.parse_all(report.copies)):
                 choice = volume_records.how_to_choose(str(volume.claim))
                 raise CommandError(f"node {destination.node} has a later generation of PVC {volume.claim}; {choice}")
+            if volume.record.repair and _has_earlier_replica(volume, destination.node, report):
+                raise CommandError(
+                    f"PVC {volume.claim} is on hold, and would overwrite its earlier replica on node "
+                    f"{destination.node}; release it first, or pass --to with another node"
+                )
         return GroupCopy(source, destination, {volume.name: volume.claim for volume in self._volumes}, self._report)
 
     async def _choose_destination(self, candidates: Sequence[str]) -> Agent:
@@ -280,7 +289,19 @@ class Preparation:
             raise CommandError(f"node {destination.node} has no copy {request.copy!r} of PVC {volume.claim}; {choice}")
         gaps = self._inventories[volume.name].describe_gaps(request.copy)
         problem = gaps and f"comes from a replica that is {gaps}"
-        return replace(self._result(volume, destination.node, request.copy), problem=problem)
+        repair_id = self._repair_id_of(volume, destination.node, request.copy)
+        return replace(self._result(volume, destination.node, request.copy), problem=problem, repairId=repair_id)
+
+    def _repair_id_of(self, volume: Volume, node: str, copy: str) -> str:
+        """Returns the ID of the hold that an existing copy brings with it, or ""."""
+        if copy.startswith(RESTORED):  # an interrupted restore has left it
+            return new_repair_id(Consistency.UNKNOWN)
+        found = self._inventories[volume.name]
+        last_live = (LIVE,) if found.report.isLive else found.trashed[-1:]
+        if copy in last_live:
+            recorded = volume.record.repair_id if (node, copy) == (volume.node, LIVE) else ""
+            return found.report.repairId or recorded
+        return ""
 
     async def _restore(self, volume: Volume, request: TransferVolume, destination: Agent) -> VolumeStatus:
         """Only this node gets the repository's password. It streams the data to the destination."""
@@ -304,7 +325,8 @@ class Preparation:
         copy = Copy(RESTORED, volume.record.generation, int(backup.time * 1000))
         await destination.call(Receiver.seal, {name: copy})
         problem = f"is restored, but {lacking}" if lacking else saved.flaw and f"is marked {saved.flaw} in the backup"
-        return replace(self._result(volume, destination.node, str(copy)), mark=str(saved), problem=problem)
+        result = self._result(volume, destination.node, str(copy))
+        return replace(result, mark=str(saved), problem=problem, repairId=new_repair_id(saved.consistency))
 
     def _latest_generation(self, volume: Volume, node: str) -> int:
         """Returns the highest generation that is known, also from before a restore of the datastore."""
@@ -337,3 +359,10 @@ class Preparation:
             path=found.path,
             time="".join(timestamps.format(copy.time) for copy in Copy.parse_all([origin])),
         )
+
+
+def _has_earlier_replica(volume: Volume, node: str, report: DiskReport) -> bool:
+    """Returns whether a node has a replica from before a volume's restore, not just one of a cancelled migration."""
+    generations = [copy.generation for copy in Copy.parse_all(report.copies) if copy.kind == REPLICA]
+    is_recorded = volume.record.replica is not None and volume.record.replica.node == node
+    return any(is_recorded or generation < volume.record.generation for generation in generations)

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from contracts.storage_operations import Phase, TransferSpec, VolumeStatus, VolumeTransfer, describe_problems
-from contracts.volume_records import LIVE, Hold, generation_proof
+from contracts.volume_records import LIVE, Repair, generation_proof, held_notice
 from kubelet.volumes.local_path_store import DIVERGED, MIGRATED
 from skiff.errors import CommandError
 from skiff.storage import volume_pods
@@ -71,6 +71,7 @@ async def _run(
     volumes = await locks.update(partial(_switch, by_name))
     volumes = [volume for volume in volumes if volume.record.generation == by_name[volume.name].generation]
     problems = describe_problems((), by_name.values())
+    problems += [held_notice(str(volume.claim)) for volume in volumes if volume.record.repair]
     if len(volumes) < len(by_name):
         problems.append("a volume was deleted or changed meanwhile, and was not switched")
     try:
@@ -90,7 +91,8 @@ def _switch(results: Mapping[str, VolumeStatus], volume: Volume) -> Obj | None:
     history = dict(sorted({**chosen, **old.history, old.generation: volume.node}.items())[-MAX_HISTORY:])
     record = replace(old, generation=result.generation, origin=result.copy, history=history, replica=None)
     record = replace(record, switchTime=int(SystemClock().now()))
-    return volume.patch(replace(record, stopped=False, hold=Hold.NONE, message=""), result.node, result.path)
+    record = record.held_for(Repair(result.repairId) if result.repairId else None)
+    return volume.patch(replace(record, stopped=False), result.node, result.path)
 
 
 async def _complete(

@@ -160,7 +160,7 @@ class Site:
         restore = self.spare.skiff("restore", *flags, check=False)
         mark = re.search(r"restoring PVC \S+ \((\w+).*\)", restore.stdout + restore.stderr)
         assert mark, restore
-        assert restore.returncode == (3 if mark[1] == "inconsistent" else 0), restore
+        assert restore.returncode == (0 if mark[1] == "consistent" else 3), restore
         [volume] = layout.default_volumes.glob("pvc-*")
         self.spare.sh(f"PGDATA=/data/pg; {after_restore}".replace("/data", str(volume)))
         damage = (postgres_damage if node is self.b else sqlite_damage)(volume)

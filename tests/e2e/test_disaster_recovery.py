@@ -163,8 +163,10 @@ def test_postgresql_moves_to_another_host_through_s3(
     marks = re.findall(r"default/data-app-0\((\w+)", skiff(new, "backup", "list", *repository))
     assert len(marks) == 1 or marks == ["consistent", "hooks"], "only a better backup outlives --keep"
     assert "wrong password" in skiff(new, "restore", repository[0], f"--password-file={__file__}", code=1)
-    skiff(new, "restore", *repository)
+    skiff(new, "restore", *repository, code=0 if marks[-1] == "consistent" else 3)
     skiff(new, "up", "--no-kubeconfig")
+    if marks[-1] != "consistent":
+        skiff(new, "volumes", "release", "default/data-app-0")
     shell(new, "psql -c 'select 1'")
     assert dump_checksum(new, "pg_dump") == checksum
     assert dump_checksum(new, "cat", "/data/dump.sql") == checksum

@@ -20,7 +20,9 @@ from click.testing import CliRunner
 from component_base import mount_table
 from component_base.durability import write_private
 from component_base.safe_paths import open_beneath, remove_tree
+from contracts.volume_records import Repair, VolumeRecord
 from kubelet.volumes.local_path_store import ClaimRecord, LocalPathVolumeStore
+from kubelet.volumes.volume_copies import VolumeCopies
 from skiff.__main__ import root
 from skiff.backup import catalog, file_move_journal, hooks, inventory, schedules, suspension
 from skiff.backup.capture import scan
@@ -174,6 +176,20 @@ def test_a_pod_with_hooks_is_paused_between_them_if_that_fits(
     assert worker.backups()[0].volume("pvc-a").consistency == mark
 
 
+def test_a_held_volume_runs_no_hook_and_is_held_again_after_a_restore(
+    worker: Worker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(hooks, "run_backup_hooks", run_hooks := Mock(return_value=[]))
+    worker.pods = [pod("data", namespace=namespace, pre_hook="dump") for namespace in "ab"]
+    copies, record = VolumeCopies(worker.store, "pvc-a"), VolumeRecord().held_for(Repair("1"))
+    copies.mark_held(record, True)
+    worker.back_up()
+    assert [ran for call in run_hooks.call_args_list for ran in call.args[1]] == [worker.pods[1]] * 2
+    copies.mark_held(record, False)
+    assert "skiff volumes release a/data" in worker.lose_and_restore(code=3)
+    assert (copies.is_held(), VolumeCopies(worker.store, "pvc-b").is_held()) == (True, False)
+
+
 def test_writes_through_a_mapping_are_not_lost(worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
     file = (worker.a / "d/small").rename(worker.a / "d/[ä] *\udcff")
     worker.mapped = frozenset({file.stat().st_ino})
@@ -276,7 +292,7 @@ def test_a_backup_of_an_earlier_version_restores_but_newer_data_in_the_trash_com
     (worker.a / "newer").touch()
     for flags in ([], ["--keep-volumes"], ["--overwrite-volumes"]):
         worker.store.delete("pvc-a", time.time())
-        assert "trash" in worker.lose_and_restore(*flags)
+        assert "trash" in worker.lose_and_restore(*flags, code=3)  # its consistency is unknown
         assert (worker.a / "newer").exists() == (flags != ["--overwrite-volumes"])
         assert describe(worker.b) == expected
 

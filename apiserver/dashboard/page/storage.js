@@ -19,7 +19,7 @@ const whenOr = (time, severity) => (time ? html`<${When} time=${time} />` : html
 
 const COLUMNS = {
   "PVC": ({ namespace, name }) => html`<${ObjectLink} kind=${kindOf("persistentvolumeclaims")} namespace=${namespace} name=${name} /><${Remark}>${namespace}<//>`,
-  "Node": (claim) => html`${claim.node ?? (claim.phase === "Bound" ? "unknown" : claim.phase)}<${Remark}>${claim.record?.hold && `on hold: ${claim.record.hold}`}<//>`,
+  "Node": (claim) => html`${claim.node ?? (claim.phase === "Bound" ? "unknown" : claim.phase)}<${Remark}>${claim.record?.hold && `on hold: ${claim.record.repair ? "NeedsRepair" : claim.record.hold}`}<//>`,
   "Requested": ({ requested }) => bytes(quantity(requested)),
   "Used": fromRecord((_, { usage, requested }) => (usage?.usedBytes == null ? "unknown" : html`${bytes(usage.usedBytes)}${" "}
     ${usage.usedBytes > quantity(requested) && html`<${Severity} severity="warning">More than requested<//>`}

@@ -266,7 +266,7 @@ class LocalPathProvisioner(Controller):
                 *(() if volume.is_sized else self._expand(volume)),
             ]
         record = VolumeRecord.parse(volume.metadata.annotations)
-        if not deleted and (record.transfer or record.hold not in (Hold.NONE, Hold.EMPTY)):
+        if not deleted and (record.transfer or record.copy_hold not in (Hold.NONE, Hold.EMPTY)):
             return []  # it is not known yet which node has the data
         if state == GONE:
             return [
@@ -330,7 +330,7 @@ class LocalPathProvisioner(Controller):
             return [[release], self._retry_later(name, volume.node, event, now)]
         record = VolumeRecord.parse(volume.metadata.annotations)
         # A migration has reserved the present size on its destination.
-        if record.hold or record.transfer or (state and not sized_volumes.parse_expanded(state)):
+        if record.copy_hold or record.transfer or (state and not sized_volumes.parse_expanded(state)):
             return []
         request = ExpandVolume(min(capacity, sized_volumes.MAX_BYTES))
         return [self._request_sized(claim, name, volume.node, request, now)]

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from contracts import local_path_volumes, stored_volumes, volume_records
 from contracts.storage_operations import OUT_OF_SERVICE_TAINT
-from contracts.volume_records import REPLICA, Copy, DiskReport, Hold, VolumeRecord
+from contracts.volume_records import REPLICA, Copy, DiskReport, Hold, Repair, VolumeRecord
 from contracts.volumes import PersistentVolume
 from controller_manager.addons.node_requests import request_node_volume_operation
 from controller_manager.views import Node
@@ -34,8 +34,11 @@ class StorageNode:
 
 
 def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]) -> VolumeRecord:
-    """Puts a volume on hold if a node has a later generation, and releases it once no node can have one."""
-    if record.hold not in (Hold.NONE, Hold.UNVERIFIED):
+    """Puts a volume on hold if a node has a later generation, and releases it once no node can have one.
+
+    A conflict takes the place of a `Repair`, which returns from the disk if the owner chooses that copy.
+    """
+    if record.copy_hold not in (Hold.NONE, Hold.UNVERIFIED):
         return record
     current = volume.node
     reports = {name: node.reports.get(volume.metadata.name, DiskReport()) for name, node in nodes.items()}
@@ -46,12 +49,12 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
                 f"but node {reporter} reports generation {generation}"
                 + ("" if holder == reporter else f" on node {holder}")
             )
-            return replace(record, hold=Hold.CONFLICT, message=message)
+            return replace(record, hold=Hold.CONFLICT, message=message, repair=None)
     if record.replica and {current, record.replica.node} <= reports.keys():
         replicas = Copy.parse_all(reports[record.replica.node].copies)
         if any(reports[current].is_behind(copy.time) for copy in replicas):
             message = f"it was restored from a backup, but node {record.replica.node} has a newer replica"
-            return replace(record, hold=Hold.CONFLICT, message=message)
+            return replace(record, hold=Hold.CONFLICT, message=message, repair=None)
     silent = sorted(name for name, node in nodes.items() if not node.has_reported and node.out_of_service is None)
     if record.hold == Hold.UNVERIFIED and silent:
         message = (
@@ -59,7 +62,11 @@ def with_current_hold(volume: PersistentVolume, record: VolumeRecord, nodes: Map
             "start or upgrade it, or run `skiff node remove` if it is gone"
         )
         return replace(record, message=message)
-    return replace(record, hold=Hold.NONE, message="")
+    own = reports.get(current, DiskReport())
+    # A restore on the node itself can only mark the disk.
+    if own.generation == record.generation and own.repairId not in ("", record.repair_id, record.releasedId):
+        return record.held_for(Repair(own.repairId))
+    return record.held_for(record.repair)
 
 
 def clean_up(volume: PersistentVolume, record: VolumeRecord, nodes: Mapping[str, StorageNode]) -> Iterator[Action]:

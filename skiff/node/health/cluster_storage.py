@@ -98,7 +98,7 @@ def evaluate_replicas(volumes: Sequence[Obj], nodes: Mapping[str, Obj], now: flo
     for volume in volumes:
         record, claim = VolumeRecord.parse(volume["metadata"].get("annotations")), ClaimRecord.from_pv(volume)
         replica, error = record.replica, record.replicationError
-        if not record.replicationSeconds:
+        if not record.replicationSeconds or record.needs_repair:  # the hold is listed, and stops replication
             continue
         subject = f"{REPLICAS} in {claim.namespace}"
         source = inventory.volume_node_name(volume)  # named so that its loss explains this in notifications

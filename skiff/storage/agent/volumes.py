@@ -164,6 +164,11 @@ class NodeVolumes:
             raise CommandError(f"PVC {claim} is not current here: {mismatch}; {how_to_choose(str(claim))}")
         self._session.store.record_claim(volume, claim)
 
+    @rpc("NodeVolumes.mark_held")
+    def mark_held(self, volume: str, record: VolumeRecord, is_held: bool) -> None:
+        """See `VolumeCopies.mark_held`."""
+        VolumeCopies(self._session.store, volume).mark_held(record, is_held)
+
     @rpc("NodeVolumes.import_files")
     def import_files(self, volume: str, claim: ClaimRecord) -> None:
         """Does for a promoted `sized` volume what the CSI driver would do for the next pod."""

@@ -13,11 +13,13 @@ import pytest
 from component_base.clock_steps import ClockMonitor, Reading
 from contracts import local_path_volumes, stored_volumes
 from contracts.local_path_volumes import ALL_COPIES, DISCARD, DROP, GONE, MAKE, PREFIX, REMOVE, RETIRE
+from contracts.volume_records import Repair, VolumeRecord
 from kubelet.volumes.local_path_store import DIVERGED, REPLACED, ClaimRecord, LocalPathVolumeStore
 from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
 from kubelet.volumes.persistent_volumes import _with_current_path
 from kubelet.volumes.projected_files import VolumeError
 from kubelet.volumes.sized_requests import SizedRequests
+from kubelet.volumes.volume_copies import VolumeCopies
 from tests.support.quick_clock import QuickClock
 from tests.support.waiting import until
 from tests.unit.kubelet.fake_api import FakeApi
@@ -136,6 +138,14 @@ async def test_a_clock_step_does_not_empty_the_trash(
     bench.clock.advance(1e7)
     await until(lambda: not bench.volumes.trashed())
     expiring.cancel()
+
+
+async def test_the_trash_keeps_the_earlier_data_of_a_held_volume(bench: ProvisionerHarness, tmp_path: Path) -> None:
+    await delete_with_data(bench)
+    bench.path.mkdir()
+    for is_held in (True, False):
+        VolumeCopies(bench.volumes, NAME).mark_held(VolumeRecord().held_for(Repair("1")), is_held)
+        assert await bench.directories.reclaim(tmp_path) != is_held
 
 
 async def test_disk_pressure_empties_the_trash_only_on_the_same_filesystem(

@@ -187,21 +187,21 @@ def test_a_workers_images_are_restored_only_on_that_worker(
     node: Layout, monkeypatch: pytest.MonkeyPatch, role: str, owner: str, loads: bool
 ) -> None:
     settings.save(node.settings, msgspec.structs.replace(settings.require(node), role=role))
-    skiff(node, *from_worker(node, monkeypatch, owner, "pvc-2"))
+    skiff(node, *from_worker(node, monkeypatch, owner, "pvc-2"), code=3)  # held, since its consistency is unknown
     assert (node.default_volumes / "pvc-2").is_dir()
     assert node.restored_images.exists() == loads
 
 
 @pytest.mark.parametrize(
     ("namespace", "flags", "code"),
-    [("shop", [], 1), ("bank", ["--namespace=shop"], 1), ("shop", ["--namespace=shop"], 0)],
+    [("shop", [], 1), ("bank", ["--namespace=shop"], 1), ("shop", ["--namespace=shop"], 3)],
 )
 def test_a_worker_does_not_choose_which_volumes_of_another_node_it_overwrites(
     node: Layout, monkeypatch: pytest.MonkeyPatch, namespace: str, flags: list[str], code: int
 ) -> None:
     LocalPathVolumeStore(node.default_volumes).record_claim("pvc-1", ClaimRecord(namespace, "data"))
     skiff(node, *from_worker(node, monkeypatch, "w", "pvc-1"), "--overwrite-volumes", *flags, code=code)
-    assert (node.default_volumes / "pvc-1/file").exists() == bool(code)
+    assert (node.default_volumes / "pvc-1/file").exists() == (code == 1)
 
 
 def test_damaged_settings_and_deleted_volumes_come_back(node: Layout, saved: Path) -> None:

@@ -27,7 +27,7 @@ from contracts.volumes import VOLUMES
 from kubeclient.rest import JSON_PATCH
 from kubelet.volumes.persistent_volumes import _check_is_current
 from kubelet.volumes.projected_files import VolumeError
-from skiff.backup.catalog import NodeBackup, VolumeBackup
+from skiff.backup.catalog import Consistency, NodeBackup, VolumeBackup
 from skiff.backup.inventory import HOSTNAME
 from skiff.errors import CommandError
 from skiff.storage import transfer
@@ -72,7 +72,7 @@ class FakeCluster(Cluster):
             body["metadata"] |= {"uid": name, "resourceVersion": "1"}
             self.hosts["a"].copies(name).live.mkdir()
             (self.hosts["a"].copies(name).live / "file").touch()
-        stored = dict.fromkeys(NAMES, VolumeBackup(snapshot="2"))
+        stored = dict.fromkeys(NAMES, VolumeBackup(snapshot="2", consistency=Consistency.CONSISTENT))
         backup = NodeBackup(id="1", node="a", cluster_id="", time=50, stored=stored)
         self.repositories = Mock(list=AsyncMock(return_value=[backup]), find=AsyncMock(return_value=[]))
         #: The errors of the files that a restore cannot read.

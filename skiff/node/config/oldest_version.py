@@ -5,11 +5,11 @@ import msgspec
 from skiff.errors import CommandError
 from skiff.node.config.settings import Layout
 
-#: The oldest commit whose nodes this version takes over. It migrates those of all earlier ones.
-COMMIT = "fef44346"
+#: The oldest commit whose nodes this version takes over. It migrates earlier ones, or names the commit that does.
+COMMIT = "78240e613"
 #: That commit's newest setting. Each version saves all of its settings, and no others, when it starts or upgrades a
-#: node, so a rollback removes the key again.
-_NEWEST_SETTING = "published_ingress"
+#: node, so a rollback removes the key again. Nodes of the commits between its introduction and `COMMIT` pass, too.
+_NEWEST_SETTING = "pool_size"
 
 
 def check(layout: Layout) -> None:

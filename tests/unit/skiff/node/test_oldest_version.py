@@ -11,6 +11,10 @@ from skiff.node import workflow
 from skiff.node.config import oldest_version, settings
 from skiff.node.config.settings import ClusterSettings, Layout
 
+#: Excerpts of cluster.json, with the newest settings that each commit saves.
+SAVED_BY_FEF44346 = {"node_name": "a", "node_ip": "192.0.2.1", "published_ingress": {}}
+SAVED_BY_78240E613 = {**SAVED_BY_FEF44346, "backup": {}, "pool_size": "", "pool_file": ""}
+
 
 @pytest.fixture
 def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Layout:
@@ -34,14 +38,19 @@ def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Layout:
     ],
 )
 def test_an_old_node_is_rejected_before_any_change(layout: Layout, tmp_path: Path, command: str) -> None:
-    layout.settings.write_text(old := json.dumps({"node_name": "a", "node_ip": "192.0.2.1"}))
+    layout.settings.write_text(old := json.dumps(SAVED_BY_FEF44346))
     config = tmp_path / "config.yaml"
     config.write_text(f"state-dir: {layout.state}\n")
     environment = {"SKIFF_STATE_DIR": None if "--config" in command else str(layout.state)}
     result = CliRunner().invoke(root, command.format(config).split(), env=environment)
     assert result.exit_code == 1
-    assert "Upgrade through commit fef44346" in result.output
+    assert "Upgrade through commit 78240e613" in result.output
     assert {path: path.read_text() for path in layout.state.iterdir()} == {layout.settings: old}
+
+
+def test_a_node_of_the_oldest_version_is_accepted(layout: Layout) -> None:
+    layout.settings.write_text(json.dumps(SAVED_BY_78240E613))
+    oldest_version.check(layout)
 
 
 def test_current_damaged_and_missing_settings_are_not_old(layout: Layout) -> None:

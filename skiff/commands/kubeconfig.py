@@ -126,7 +126,7 @@ def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None,
             if user:
                 await revocation.revoke_users(client, layout, [user], clock)
             else:
-                await revocation.revoke_certificate(client, layout, matching[0].group, matching[0].fingerprint, clock)
+                await revocation.revoke_certificate(client, layout, matching[0].group, clock)
         finally:  # it matters most if an apiserver does not apply the revocation
             for entry in matching:
                 await user_credentials.unbind(client, entry, clock)

@@ -115,10 +115,10 @@ async def revoke_users(client: RestClient, layout: Layout, names: Sequence[str],
     await _verify(client.config, layout, entries[0], clock)
 
 
-async def revoke_certificate(client: RestClient, layout: Layout, group: str, fingerprint: str, clock: Clock) -> None:
-    """Revokes the certificate with this kubeconfig group. The fingerprint is for apiservers of earlier versions."""
+async def revoke_certificate(client: RestClient, layout: Layout, group: str, clock: Clock) -> None:
+    """Revokes the certificate with this kubeconfig group."""
     entry = Revocation("certificate", group)
-    await synchronize(client, layout, [entry, Revocation("certificate", fingerprint)])
+    await synchronize(client, layout, [entry])
     await _verify(client.config, layout, entry, clock)
 
 

@@ -98,6 +98,7 @@ def test_rollback_and_upgrade_do_not_disrupt_pods_or_clients(earlier: Cluster) -
     kubectl("create", "secret", "generic", "kept", "--from-literal=a=b")
     before = containers(kubectl)
     old_admin = f"--kubeconfig={shutil.copy(earlier.kubeconfig, earlier.directory.parent)}"
+    protections = earlier.directory / "protections.json"
     service = kubectl.json("get", "service", "web")["spec"]["clusterIP"]
     commands = {process.name: process.argv for process in components(earlier)}
     failed = upgrade_with_crashing_kubelet(earlier)
@@ -105,6 +106,7 @@ def test_rollback_and_upgrade_do_not_disrupt_pods_or_clients(earlier: Cluster) -
     assert "was rolled back" in failed.stderr
     assert {process.name: process.argv for process in components(earlier) if process.state == "ready"} == commands
     assert containers(kubectl) == before
+    protections.unlink(missing_ok=True)  # the earlier version writes it too, which would hide that the upgrade does not
     with (
         watched(earlier, f"https://{NODE_IP}:6443/readyz", "the API"),
         watched(earlier, f"http://{service}/cgi-bin/hostname", "a Service"),
@@ -112,7 +114,7 @@ def test_rollback_and_upgrade_do_not_disrupt_pods_or_clients(earlier: Cluster) -
         print(earlier.skiff("upgrade", timeout=600).stdout)
     assert {process.argv[0] for process in components(earlier)} == {str(SKIFF.with_name("python"))}
     assert containers(kubectl) == before
-    assert "credential revocation" in (earlier.directory / "protections.json").read_text()
+    assert "credential revocation" in protections.read_text()
     assert kubectl.json("get", "secret", "kept")["data"] == {"a": "Yg=="}
     kubectl("scale", "deployment/web", "--replicas=3")
     eventually(lambda: len(ready_pods(kubectl, "default")) == 3, "a third pod")

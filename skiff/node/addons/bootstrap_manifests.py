@@ -21,8 +21,6 @@ KUBELET_CLIENT = "kube-apiserver-kubelet-client"
 NODE_AGENT_PREFIX, NODE_AGENTS = "system:node-agent:", "system:node-agents"
 #: The user prefix and group of the nodes' DNS servers, which must not read the TLS keys that kube-proxy needs.
 NODE_DNS_PREFIX, NODE_DNS_GROUP = "system:node-dns:", "system:node-dns"
-#: In the cluster's settings: present if the control plane issues certificates for that group and grants it a role.
-DNS_IDENTITY = "dnsIdentity"
 BOOTSTRAPPERS = "system:bootstrappers:skiff:default-node-token"
 CLUSTER_INFO, CLUSTER_SETTINGS = "cluster-info", "skiff-settings"
 #: In the cluster's settings: `skiff up` adds the default classes only once, and each release of the Gateway API.
@@ -105,7 +103,6 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
         "metrics": settings.metrics,
         "podMTU": str(settings.pod_mtu),
         "standardPaths": str(standard_paths).lower(),
-        DNS_IDENTITY: "true",  # workers of fef44346 read it
     }
     if settings.history:  # a control-plane node without this setting keeps what another one has published
         data["history"] = f"{settings.history:g}"

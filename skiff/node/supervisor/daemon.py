@@ -404,11 +404,6 @@ async def supervise(layout: Layout, finish: bool) -> None:
         layout.supervisor_pid.unlink(missing_ok=True)
 
 
-def _is_earlier_version_running(layout: Layout) -> bool:
-    """Returns whether a supervisor uses the former lock file. Any user could open that, so its lock proves nothing."""
-    return (layout.run / "supervisor.lock").exists() and bool(set(launch.find_supervisors(layout)) - {os.getpid()})
-
-
 def main() -> int:
     flags = FlagSet("supervisor", "keep the components of a cluster on this host running")
     flags.string("state-dir", str(DEFAULT_STATE), "directory that holds the cluster's state")
@@ -423,9 +418,7 @@ def main() -> int:
     # Two supervisors would start each component twice. The kernel frees the lock when this process ends or becomes the
     # next one.
     with file_lock(layout.locks / "supervisor.lock", wait=False) as acquired:
-        if not acquired or _is_earlier_version_running(layout):
+        if not acquired:
             raise SystemExit("supervisor: another supervisor is already running for this node")
-        for name in ("supervisor.lock", "certs-sync.lock", "connectivity.lock"):  # of earlier versions
-            (layout.run / name).unlink(missing_ok=True)
         asyncio.run(supervise(layout, values["finish"]))
     return 0

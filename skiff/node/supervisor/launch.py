@@ -207,7 +207,7 @@ async def begin_shutdown(layout: Layout, clock: Clock) -> None:
 
     The components keep running.
     """
-    for pid in find_supervisors(layout):
+    for pid in _find_supervisors(layout):
         commands = _commands_of(pid)
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGUSR1)
@@ -224,7 +224,7 @@ def is_shutting_down(layout: Layout) -> bool:
 
 async def stop_supervisor(layout: Layout) -> None:
     """Has the supervisor stop all components, and waits until it has exited."""
-    for pid in find_supervisors(layout):
+    for pid in _find_supervisors(layout):
         await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
     for pid in find_health_checks(layout):  # those of a killed or replaced supervisor would write files later
         with suppress(ProcessLookupError):
@@ -242,7 +242,7 @@ def find_health_checks(layout: Layout) -> list[int]:
     return status.find(lambda argv: argv[1:] == expected)
 
 
-def find_supervisors(layout: Layout) -> list[int]:
+def _find_supervisors(layout: Layout) -> list[int]:
     """Searches by command line, since the PID file may be lost or not written yet."""
     expected = supervisor_command(layout)[1:]
     return status.find(lambda argv: argv[1:] in (expected, [*expected, FINISH_FLAG]))
